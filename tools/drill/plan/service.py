@@ -63,6 +63,12 @@ def _shell_word(text: str) -> str:
     return f'"{variable}"'.join(map(shlex.quote, text.split(variable)))
 
 
+def replicas_of(name: str, plan: ServicePlan) -> list[str]:
+    """Return the names under which a service runs. A group runs nothing of its own."""
+    numbered = [f"{name}-{number + 1}" for number in range(plan.replicas)]
+    return [] if plan.group else numbered or [name]
+
+
 def part_of(plan: ServicePlan) -> str:
     """The part of a Kubernetes control plane that a service runs; "" = it is something else."""
     match plan.run.split():

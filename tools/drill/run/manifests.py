@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.tools.drill.plan.drill import Drill
+from conclave.tools.drill.plan.service import replicas_of
 from conclave.tools.drill.plan.variable import for_shell, variables_in
 from conclave.tools.kube.manifests.install import Installation
 from conclave.tools.kube.manifests.prepare import Manifests, prepare
@@ -42,7 +43,7 @@ def stand_in_notes(drill: Drill, client: ClusterClient) -> list[str]:
     replicas = []
     for name, plan in drill.services.items():
         if plan.deployment:
-            replicas += [name, *(f"{name}-{number + 1}" for number in range(plan.replicas))]
+            replicas += replicas_of(name, plan)
     return read_report(client.status(), *replicas).notes if replicas else []
 
 

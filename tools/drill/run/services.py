@@ -134,7 +134,7 @@ def _add(client: ClusterClient, settings: ServiceSettings) -> None:
         client.add_service(settings)
     except (StartFailed, WaitTimeout) as error:
         # The log may be deleted with the cluster of the drill. The error has its last lines.
-        cause = read_report(client.status(), settings.name, f"{settings.name}-1").hint
+        cause = read_report(client.status(), *settings.replica_names).hint
         error.hint = cause or "check its command and its 'ready' check"
         raise
 

@@ -21,7 +21,7 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import RECOVERY_MS, ClusterPlan, Drill, KubernetesPlan
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.jobs import read_jobs
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, service_selectors
+from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, replicas_of, service_selectors
 from conclave.tools.drill.plan.step import (
     Command,
     Exec,
@@ -169,12 +169,6 @@ class Scenario:
     def title_of(self, number: int) -> str:
         """Return the name of a step in a sentence. Steps count from 1, and `setup` is 0."""
         return self.titles.get(number, f"step {number}" if number else "setup")
-
-
-def replicas_of(name: str, plan: ServicePlan) -> list[str]:
-    """Return the names under which a service runs. A group runs nothing of its own."""
-    numbered = [f"{name}-{number + 1}" for number in range(plan.replicas)]
-    return [] if plan.group else numbered or [name]
 
 
 def is_check(step: Step) -> bool:

@@ -22,8 +22,8 @@ from conclave.cluster.model.document import Event, Exit, ServiceDocument, exit_r
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.tools.drill.judge.service import is_death
-from conclave.tools.drill.plan.service import ReadyPlan, service_order, settings_of
-from conclave.tools.explore.plan.scenario import Scenario, given_timeout_ms, replicas_of
+from conclave.tools.drill.plan.service import ReadyPlan, replicas_of, service_order, settings_of
+from conclave.tools.explore.plan.scenario import Scenario, given_timeout_ms
 from conclave.tools.explore.result import Failed, OwnExit
 from conclave.tools.explore.run.limits import TimeLimits
 from conclave.tools.explore.waits import (

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator, Mapping
 from math import inf
 from typing import Final
 
-from conclave.tools.drill.plan.service import service_order
+from conclave.tools.drill.plan.service import replicas_of, service_order
 from conclave.tools.explore.doubt import Doubt, late_requests, started_ms, with_margin_s
-from conclave.tools.explore.plan.scenario import Scenario, replicas_of
+from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.records import count_requests
 from conclave.tools.explore.run.cpu import CpuUse
 from conclave.tools.explore.run.limits import TimeLimits
