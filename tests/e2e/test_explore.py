@@ -18,15 +18,15 @@ from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.model.result import RunResult, StepBegin
+from conclave.tools.explore.model.waits import FAULT_S, TTL_MAX_S
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.scenario import from_drill, from_one_shot
-from conclave.tools.explore.result import RunResult, StepBegin
+from conclave.tools.explore.run.kinds import RunSpec
 from conclave.tools.explore.run.run import perform_run
-from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import CLEAN_RUNS, Search
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.waits import FAULT_S, TTL_MAX_S
 from tests.cluster.traffic.test_connection import wait_until
 from tests.support import explored_program
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome

@@ -10,16 +10,16 @@ import pytest
 
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.model.waits import STEP_MS
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.scenario import from_drill
+from conclave.tools.explore.report.tally import Listener
+from conclave.tools.explore.report.view.text import summary_lines
 from conclave.tools.explore.run.control import RunControl
+from conclave.tools.explore.run.kinds import RunSpec
 from conclave.tools.explore.run.run import perform_run
-from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Search
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.tally import Listener
-from conclave.tools.explore.view.text import summary_lines
-from conclave.tools.explore.waits import STEP_MS
 
 pytestmark = pytest.mark.e2e
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.backend.workspace import open_workspace
 from tests.cluster.traffic.test_connection import wait_until
 from tests.support.conclave_process import ConclaveHome
 from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
@@ -21,7 +21,7 @@ from tests.support.process_end import end_all, wait_ended
 
 KILLED = """
 import os
-from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.backend.workspace import open_workspace
 with open_workspace() as workspace:
     workspace.renew()
     os.kill(os.getpid(), 9)

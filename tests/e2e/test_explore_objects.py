@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.explore.view.text import report_lines
+from conclave.tools.explore.report.view.text import report_lines
 from conclave.tools.pytest.clusters import new_cluster
 from conclave.tools.pytest.kube import SharedPlane, new_plane
 from tests.support import copying_controller

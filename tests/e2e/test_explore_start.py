@@ -9,10 +9,10 @@ import pytest
 
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.plan.scenario import from_drill
-from conclave.tools.explore.run.workspace import open_workspace
 from conclave.tools.explore.search import Search
 
 pytestmark = pytest.mark.e2e

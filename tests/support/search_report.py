@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.report import (
+from conclave.tools.explore.report.document import (
     ExcerptLine,
     Finding,
     RunOutcome,

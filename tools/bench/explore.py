@@ -31,10 +31,11 @@ from conclave.tools.bench.explore_kube import measure_kubernetes
 from conclave.tools.bench.explore_timing import Result, Timed, result_of, timed
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.model.scenario import Function
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.plan.scenario import PROGRAM, Function, from_program
-from conclave.tools.explore.run.workspace import open_workspace
-from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.plan.scenario import PROGRAM, from_program
+from conclave.tools.explore.run.kinds import RunSpec
 from conclave.tools.kube.control_plane.programs import NoProgram
 
 SCHEMA: Final = "conclave/bench-explore.v1"

@@ -18,9 +18,9 @@ from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import Exec, Step
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.plan.scenario import from_program
-from conclave.tools.explore.run.workspace import open_workspace
-from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.run.kinds import RunSpec
 from conclave.tools.kube.control_plane.programs import folders, require
 
 RUN_MS_MAX: Final = 1_500.0

@@ -10,10 +10,10 @@ import msgspec
 
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.report import percentile_ms
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.backend.backend import Backend
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.run.kinds import RunSpec
 from conclave.tools.explore.run.run import perform_run
-from conclave.tools.explore.spec import RunSpec
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):

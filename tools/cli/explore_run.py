@@ -26,23 +26,24 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, write, write_error
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import backend_for
-from conclave.tools.explore.outcome import LIST
+from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.model.scenario import Scenario, Source
+from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.plan.choice import Choice, read_choice
-from conclave.tools.explore.plan.scenario import Scenario, Source
-from conclave.tools.explore.report import Finding, SearchReport
-from conclave.tools.explore.run.workspace import open_workspace
-from conclave.tools.explore.search import Search
-from conclave.tools.explore.tally import Listener
-from conclave.tools.explore.view.extent import untried_lines
-from conclave.tools.explore.view.github import annotation_lines
-from conclave.tools.explore.view.text import (
-    counted,
+from conclave.tools.explore.plan.scenario import with_entries
+from conclave.tools.explore.report.document import Finding, SearchReport
+from conclave.tools.explore.report.outcome import LIST
+from conclave.tools.explore.report.tally import Listener
+from conclave.tools.explore.report.view.extent import untried_lines
+from conclave.tools.explore.report.view.github import annotation_lines
+from conclave.tools.explore.report.view.text import (
     coverage_lines,
     finding_lines,
     mask_lines,
     plan_line,
     summary_lines,
 )
+from conclave.tools.explore.search import Search
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
@@ -131,7 +132,7 @@ def with_options(scenario: Scenario, file: str | None, options: Mapping[str, Any
     """
     source = SOURCES.get(Path(file).suffix.lower(), "yaml") if file else "options"
     scenario = dataclasses.replace(scenario, source=source)
-    scenario = scenario.with_jobs(options["jobs"]).with_entries(options["accept"])
+    scenario = with_entries(scenario.with_jobs(options["jobs"]), options["accept"])
     return scenario.with_keys(fail_on=(*scenario.drill.fail_on, *options["fail_on"]))
 
 

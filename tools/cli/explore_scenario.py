@@ -26,14 +26,10 @@ from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
 from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import check_settings
-from conclave.tools.explore.plan.scenario import (
-    Scenario,
-    from_drill,
-    from_one_shot,
-    from_program,
-)
-from conclave.tools.explore.run.workspace import OF_CLUSTER, Workspace
-from conclave.tools.explore.waits import READY_MS
+from conclave.tools.explore.backend.workspace import OF_CLUSTER, Workspace
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.model.waits import READY_MS
+from conclave.tools.explore.plan.scenario import from_drill, from_one_shot, from_program
 from conclave.tools.settings.service_declaration import check_keys
 from conclave.tools.terminal.shell_words import shell_line, shell_word
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from conclave.cluster.model.trace import FORBIDDEN, KUBERNETES_WRITES, LACKS_RULE, Record
-from conclave.tools.explore.plan.scenario import Scenario, is_check
-from conclave.tools.explore.records import is_event_object
+from conclave.tools.explore.model.records import is_event_object
+from conclave.tools.explore.model.scenario import Scenario, is_check
 
 RULES_MAX: Final = 5
 BLOCKED_HINT: Final = (

@@ -11,17 +11,17 @@ from math import inf
 from typing import NamedTuple
 
 from conclave.cluster.model.trace import EVENT, WATCH, Record
-from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.records import CHANGES, DISCOVERY, WRITES, is_routine
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.start import (
+from conclave.tools.explore.model.records import CHANGES, DISCOVERY, WRITES, is_routine
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.model.start import (
     Process,
     Request,
     Start,
     first_processes,
     processes_of,
 )
-from conclave.tools.explore.waits import (
+from conclave.tools.explore.model.waits import (
     DOUBT_MARGIN_S,
     DOUBT_SLOWDOWN,
     LONG_PAUSE_S,

@@ -7,8 +7,8 @@ the controller is down during both steps.
 
 from __future__ import annotations
 
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.spec import RunSpec
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.run.kinds import RunSpec
 
 
 def reference_place(spec: RunSpec) -> tuple[str, int] | None:

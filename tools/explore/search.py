@@ -18,44 +18,44 @@ from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
 from conclave.tools.drill.run.secret import secrets_of
-from conclave.tools.explore.baseline import first_runs
-from conclave.tools.explore.confirm import (
-    Inconclusive,
-    Rule,
-    Rules,
-    RunVerdict,
-    run_without_fault,
-)
+from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.denied import BLOCKED_HINT, blocking_rules, missing_rules
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.jobs.pool import Perform, Pool
 from conclave.tools.explore.jobs.trial import Trial
-from conclave.tools.explore.notes import Notes
-from conclave.tools.explore.outcome import LIST, outcome_of, require_selections
+from conclave.tools.explore.model.records import CHANGES
+from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.start import common_starts
+from conclave.tools.explore.model.waits import SHORT_WAIT_S
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import find_points
-from conclave.tools.explore.records import CHANGES
-from conclave.tools.explore.report import (
+from conclave.tools.explore.report.document import (
     EXIT_CODES,
     SearchOutcome,
     SearchReport,
 )
-from conclave.tools.explore.result import RunResult, Symptom
-from conclave.tools.explore.resume.takeover import FRESH, Origin, hidden_row
-from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.report.notes import Notes
+from conclave.tools.explore.report.outcome import LIST, outcome_of, require_selections
+from conclave.tools.explore.report.resume.earlier import FRESH, Origin, hidden_row
+from conclave.tools.explore.report.tally import Listener, Tally
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.hidden import hidden_run
+from conclave.tools.explore.run.kinds import RunSpec
 from conclave.tools.explore.run.run import perform_run
-from conclave.tools.explore.schedule import Order, Schedule, Task
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.start import common_starts
-from conclave.tools.explore.tally import Listener, Tally
-from conclave.tools.explore.waits import SHORT_WAIT_S
+from conclave.tools.explore.verdict.baseline import first_runs
+from conclave.tools.explore.verdict.confirm import (
+    Inconclusive,
+    Rule,
+    Rules,
+    RunVerdict,
+    run_without_fault,
+)
+from conclave.tools.explore.verdict.schedule import Order, Schedule, Task
 
 CLEAN_RUNS: Final = 3
 CLEAN_HINT: Final = "make the scenario pass without a fault"
@@ -266,7 +266,7 @@ class Search:
     def _try_all(self, tally: Tally, for_s: float) -> dict[str, RunVerdict]:
         """Return the verdicts of the runs that were performed, by name."""
         clean, points, began_s = self._clean, tally.catalog.points, time.monotonic()
-        runs = tally.takeover.due(rfc3339(datetime.now(UTC) - FRESH) if for_s < inf else None)
+        runs = tally.earlier.due(rfc3339(datetime.now(UTC) - FRESH) if for_s < inf else None)
         planned = self.report  # masks and notes cannot be read while jobs run
         self._listener.changed(planned)
         specs = [
@@ -286,7 +286,7 @@ class Search:
             tally.take(task)
             self._listener.changed(self._with_results(planned))
 
-        least = len(tally.takeover.urgent) + 1
+        least = len(tally.earlier.urgent) + 1
         schedule = Schedule(self._rules, specs, take, is_parallel=is_parallel, least=least)
 
         def announce(order: Order) -> None:

@@ -24,7 +24,7 @@ from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
     from conclave.tools.api.handle import Duration
-    from conclave.tools.explore.report import SearchReport
+    from conclave.tools.explore.report.document import SearchReport
     from conclave.tools.pytest.explore import Use, Words
 
 NODES = ClusterConfig().nodes

@@ -25,21 +25,15 @@ from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import Exec, Expect, Step
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.model.scenario import ExpectFunction, Function, Scenario
+from conclave.tools.explore.model.waits import READY_MS
 from conclave.tools.explore.plan.choice import Choice, read_choice
-from conclave.tools.explore.plan.scenario import (
-    PROGRAM,
-    ExpectFunction,
-    Function,
-    Scenario,
-    from_one_shot,
-    from_program,
-)
+from conclave.tools.explore.plan.scenario import PROGRAM, from_one_shot, from_program, with_entries
 from conclave.tools.explore.plan.selector import Selector, read_selection
-from conclave.tools.explore.report import SearchReport
-from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.report.document import SearchReport
+from conclave.tools.explore.report.view.text import finding_lines, obsolete_texts, summary_lines
 from conclave.tools.explore.search import Search
-from conclave.tools.explore.view.text import finding_lines, obsolete_texts, summary_lines
-from conclave.tools.explore.waits import READY_MS
 from conclave.tools.settings.service_declaration import plan_of
 
 Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
@@ -167,7 +161,7 @@ def search(
     """Perform a search, on the control plane of a test if there is one."""
     scenario = scenario.with_keys(fail_on=tuple(map(str, _listed(fail_on))))
     entries = [accept] if isinstance(accept, Mapping) else _listed(accept)
-    scenario = replace(scenario.with_entries(entries), source="pytest")
+    scenario = replace(with_entries(scenario, entries), source="pytest")
     with open_workspace() as workspace:
         return Search(backend_for(scenario, workspace, kube), choice, _repeats).run()
 

@@ -17,7 +17,7 @@ from conclave.tools.kube.control_plane.plane import NAMES
 
 if TYPE_CHECKING:
     from conclave.tools.api.handle import Duration
-    from conclave.tools.explore.report import SearchReport
+    from conclave.tools.explore.report.document import SearchReport
     from conclave.tools.pytest.explore import KubeStep, KubeSteps, Sources, Words
 
 FAKE_NODES: Final = 3

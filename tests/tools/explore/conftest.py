@@ -7,13 +7,14 @@ import pytest
 
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
+from conclave.tools.explore.model.result import Injection
 from conclave.tools.explore.plan.choice import read_choice
-from conclave.tools.explore.result import Injection
-from conclave.tools.explore.resume.takeover import Origin
-from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.explore.plan.scenario import with_entries
+from conclave.tools.explore.report.resume.earlier import Origin
+from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.search import Search
-from conclave.tools.explore.tally import Listener
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 
@@ -28,7 +29,7 @@ class Scripted(Listener):
 
     def __call__(self, *only, faults=("lost",), shard=(1, 1), resume=(), for_s=inf, accept=()):
         self.performed, self.saved = [], []
-        scenario = replace(scenario_of(self.text), source=self.source).with_entries(accept)
+        scenario = with_entries(replace(scenario_of(self.text), source=self.source), accept)
         rows = [row for it in resume for row in (*it.runs, *it.other_runs) if row.outcome != "left"]
         return Search(
             backend_for(scenario, Workspace(self._directory)),

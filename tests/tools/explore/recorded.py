@@ -2,8 +2,8 @@
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.file import read_drill
+from conclave.tools.explore.model.result import RunResult, StepBegin, Symptom
 from conclave.tools.explore.plan.scenario import from_drill
-from conclave.tools.explore.result import RunResult, StepBegin, Symptom
 
 SECRET = "tok-12345-secret"
 APP = "services: {app: {run: ./app}}\n"

@@ -2,9 +2,9 @@
 
 import pytest
 
-from conclave.tools.explore.backend.kube.step_writes import Write, written_by_step
-from conclave.tools.explore.result import Failed, Retry
-from conclave.tools.explore.run.retries import failed_retry, require_later_check
+from conclave.tools.explore.backend.kube.writes import Write, written_by_step
+from conclave.tools.explore.model.result import Failed, Retry
+from conclave.tools.explore.run.rules.step import failed_retry, require_later_check
 from tests.tools.explore.objects.test_expected import generated, thing
 from tests.tools.explore.recorded import APP, record, scenario_of
 

@@ -3,11 +3,11 @@
 import pytest
 
 from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
+from conclave.tools.explore.model.result import Injection, Retry, Symptom
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
-from conclave.tools.explore.result import Injection, Retry, Symptom
-from conclave.tools.explore.run.workspace import Workspace
 from conclave.tools.explore.search import Search
 from tests.tools.explore.recorded import APP, SECRET, record, run_of, scenario_of
 

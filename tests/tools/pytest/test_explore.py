@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.explore.run.attempt import error_text
+from conclave.tools.explore.backend.attempt import error_text
 from conclave.tools.pytest.explore import choice_of, require_pass, scenario_of, service_plan
 from tests.support import small_bank
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome

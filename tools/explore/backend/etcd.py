@@ -10,10 +10,9 @@ from typing import Final
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.contents import advance
 from conclave.tools.drill.run.cluster import own_cluster
-from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.run.attempt import text_of
-from conclave.tools.explore.run.backend import Backend
-from conclave.tools.explore.run.workspace import Workspace
+from conclave.tools.explore.backend.backend import Backend
+from conclave.tools.explore.backend.workspace import Workspace
+from conclave.tools.explore.model.scenario import Scenario, text_of
 
 KUBE_HINT: Final = "for a program that uses Kubernetes, add --kube, or 'kubernetes: true' in a file"
 OF_KUBERNETES: Final = re.compile(r"(?i)\b(?:kube(?:ctl|config|rnetes)|helm|kopf)\b")

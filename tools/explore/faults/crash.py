@@ -8,8 +8,8 @@ from __future__ import annotations
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import EVENT
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.records import CHANGES, STEP
-from conclave.tools.explore.server import Server
+from conclave.tools.explore.model.records import CHANGES, STEP
+from conclave.tools.explore.model.server import Server
 
 
 class Crash(Fault):

@@ -7,7 +7,7 @@ from __future__ import annotations
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import EVENT, WATCH
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Wording
-from conclave.tools.explore.server import Server
+from conclave.tools.explore.model.server import Server
 
 
 class Cut(Fault):

@@ -8,7 +8,7 @@ from typing import ClassVar, Literal, NamedTuple, Protocol, TypeAlias
 
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.server import Server
+from conclave.tools.explore.model.server import Server
 
 FaultName: TypeAlias = Literal[
     "crash",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import EVENT, FROM_NOW, WATCH
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.server import Server
+from conclave.tools.explore.model.server import Server
 
 
 class Gap(Fault):

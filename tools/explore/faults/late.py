@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.records import CHANGES, is_change
-from conclave.tools.explore.server import Server
+from conclave.tools.explore.model.records import CHANGES, is_change
+from conclave.tools.explore.model.server import Server
 
 
 class Late(Fault):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import EVENT, KUBERNETES_WRITES
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.records import is_routine
-from conclave.tools.explore.server import Server
+from conclave.tools.explore.model.records import is_routine
+from conclave.tools.explore.model.server import Server
 
 
 class Race(Fault):

@@ -21,7 +21,7 @@ from conclave.tools.explore.faults.pause import Pause
 from conclave.tools.explore.faults.race import Race
 from conclave.tools.explore.faults.reject import Reject
 from conclave.tools.explore.faults.stale import Stale
-from conclave.tools.explore.server import Server
+from conclave.tools.explore.model.server import Server
 
 FAULTS: Final[Mapping[FaultName, Fault]] = {
     each.name: each

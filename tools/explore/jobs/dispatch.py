@@ -13,11 +13,11 @@ from conclave.tools.explore.jobs.capacity import OVERLOAD, Capacity
 from conclave.tools.explore.jobs.pool import Job, Pool
 from conclave.tools.explore.jobs.shared import SharedFiles
 from conclave.tools.explore.jobs.trial import Trial
-from conclave.tools.explore.notes import Notes
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.schedule import Order, Schedule
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.view.text import first_few
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.words import first_few
+from conclave.tools.explore.report.notes import Notes
+from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.verdict.schedule import Order, Schedule
 
 
 class Active(NamedTuple):

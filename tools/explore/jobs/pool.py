@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 from threading import Barrier, Event, Thread
 from typing import Any, TypeAlias, TypeVar
 
+from conclave.tools.explore.backend.backend import Backend
+from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.jobs.machine import Machine
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.waits import JOBS_POLL_S
 from conclave.tools.explore.run.control import RunControl
-from conclave.tools.explore.run.workspace import open_workspace
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.waits import JOBS_POLL_S
+from conclave.tools.explore.run.kinds import RunSpec
 
 Perform: TypeAlias = Callable[[Backend, RunSpec, RunControl], RunResult]
 Some = TypeVar("Some")

@@ -15,8 +15,8 @@ from itertools import pairwise
 from math import inf
 from typing import Final
 
-from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.run.files import command_texts, nearest_entries
+from conclave.tools.explore.backend.files import command_texts, nearest_entries
+from conclave.tools.explore.model.scenario import Scenario
 
 PATH: Final = re.compile(r"[\w./-]*[./][\w./-]*\w")
 OF_KERNEL: Final = ("/dev/", "/proc/", "/sys/")

@@ -11,13 +11,13 @@ from threading import Barrier
 
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.point import Point
-from conclave.tools.explore.confirm import Inconclusive
 from conclave.tools.explore.jobs.pool import Job, Pool
+from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.waits import LOCKSTEP_S
+from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.plan.points import occurrences
-from conclave.tools.explore.result import RunResult, Symptom
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.view.text import first_few
-from conclave.tools.explore.waits import LOCKSTEP_S
+from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.verdict.confirm import Inconclusive
 
 
 class Trial:

@@ -11,15 +11,15 @@ from msgspec.structs import replace
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import FaultName
 from conclave.tools.explore.faults.table import FAULTS, faults_on
+from conclave.tools.explore.model.records import allows_stale
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.model.waits import PAUSE_TTL_S
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points, occurrences
-from conclave.tools.explore.plan.scenario import Scenario
 from conclave.tools.explore.plan.selector import Name, Selector, has_unknown_keys
-from conclave.tools.explore.records import allows_stale
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.waits import PAUSE_TTL_S
 
 
 class Catalog:

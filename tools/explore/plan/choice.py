@@ -20,15 +20,15 @@ from conclave.tools.explore.faults.table import (
     faults_on,
     read_faults,
 )
+from conclave.tools.explore.model.records import CHANGES, STEP
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.scenario import Scenario, is_action
+from conclave.tools.explore.model.waits import PAUSE_TTL_MAX_S, PAUSE_TTL_S
 from conclave.tools.explore.plan.order import most_promising_first
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import SeenPoint
-from conclave.tools.explore.plan.scenario import Scenario, is_action
 from conclave.tools.explore.plan.selector import Name, Selector, read_selection
 from conclave.tools.explore.plan.stale import stale_points
-from conclave.tools.explore.records import CHANGES, STEP
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.waits import PAUSE_TTL_MAX_S, PAUSE_TTL_S
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -11,14 +11,14 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from conclave.cluster.model.trace import PROGRESS, Record
-from conclave.tools.explore.records import (
+from conclave.tools.explore.model.records import (
     DISCOVERY,
     NOT_REQUESTS,
     is_change,
     is_event_object,
     resource_of,
 )
-from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.model.result import RunResult
 
 Reason: TypeAlias = Literal[
     "discovery",

@@ -7,8 +7,7 @@ from collections.abc import Mapping
 from enum import IntEnum, auto
 
 from conclave.cluster.model.trace import EVENT, Record
-from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.records import (
+from conclave.tools.explore.model.records import (
     WRITES,
     is_change,
     is_renewal,
@@ -16,7 +15,8 @@ from conclave.tools.explore.records import (
     without_numbers,
     words_of,
 )
-from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.plan.planned_run import PlannedRun
 
 
 class Cause(IntEnum):

@@ -19,8 +19,8 @@ from conclave.cluster.model.point import Point, pastable
 from conclave.cluster.model.trace import KEEP_ALIVE
 from conclave.tools.explore.faults.fault import FaultName, Wording
 from conclave.tools.explore.faults.table import FAULTS, faults_at, read_fault
-from conclave.tools.explore.records import CHANGES, STEP
-from conclave.tools.explore.server import Server
+from conclave.tools.explore.model.records import CHANGES, STEP
+from conclave.tools.explore.model.server import Server
 
 NAME: Final = re.compile(
     r"(?:(?P<fault>\S+) (?P<place>at|before) )?(?P<service>\S+) (?!at\b|before\b)(?P<verb>\S+)"

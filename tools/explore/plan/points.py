@@ -18,17 +18,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.point import Point, pastable
 from conclave.cluster.model.trace import EVENT, Record
-from conclave.tools.explore.plan.coverage import (
-    CONTENTS_IN_STEP_MAX,
-    LeftOut,
-    Reason,
-    count_left_out,
-    requests_of,
-)
-from conclave.tools.explore.plan.patterns import NUMBERED_MAX, by_segment, candidates, patterns_of
-from conclave.tools.explore.plan.similar import similar_points
-from conclave.tools.explore.plan.writes import Row, WriteMatch, Writes
-from conclave.tools.explore.records import (
+from conclave.tools.explore.model.records import (
     CHANGES,
     grouped,
     is_change,
@@ -40,7 +30,17 @@ from conclave.tools.explore.records import (
     without_numbers,
     words_of,
 )
-from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.plan.coverage import (
+    CONTENTS_IN_STEP_MAX,
+    LeftOut,
+    Reason,
+    count_left_out,
+    requests_of,
+)
+from conclave.tools.explore.plan.patterns import NUMBERED_MAX, by_segment, candidates, patterns_of
+from conclave.tools.explore.plan.similar import similar_points
+from conclave.tools.explore.plan.writes import Row, WriteMatch, Writes
 
 DELETED: Final = re.compile(r"\bdeleted [1-9]")
 """In the response of a transaction."""

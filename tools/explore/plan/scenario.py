@@ -1,31 +1,22 @@
-"""The *scenario* of a search: services and steps, without faults and without conclave's own load.
-
-It comes from a drill file, or from a command with a script or a function that uses it.
-"""
+"""Builds the scenario of a search from a drill file, or from a command and its steps."""
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
-from typing import Any, Final, Literal, TypeAlias
+from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
-from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.service_settings import PORT
 from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import RECOVERY_MS, ClusterPlan, Drill, KubernetesPlan
+from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
 from conclave.tools.drill.plan.file import describe_step
-from conclave.tools.drill.plan.jobs import read_jobs
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, replicas_of, service_selectors
+from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, service_selectors
 from conclave.tools.drill.plan.step import (
     Command,
-    Exec,
-    Expect,
     Parallel,
     Repeat,
     Restart,
@@ -38,155 +29,20 @@ from conclave.tools.drill.plan.step import (
 )
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.explore.faults.table import read_faults
+from conclave.tools.explore.model.scenario import (
+    ONE_NODE,
+    Function,
+    OneShot,
+    Scenario,
+)
+from conclave.tools.explore.model.waits import READY_MS
 from conclave.tools.explore.plan.entry import checked_entries, read_entry
 from conclave.tools.explore.plan.parts import without_parts
 from conclave.tools.explore.plan.unused import UNUSED_CHECKS, unused_keys
-from conclave.tools.explore.server import API_SERVER, ETCD, Server
-from conclave.tools.explore.waits import EXPECT_MS, READY_MS, STEP_MS
 
-Source: TypeAlias = Literal["yaml", "json", "toml", "options", "pytest"]
 STEPS_MAX: Final = 1_000
 PROGRAM: Final = "app"
 """The name of the service in a scenario without a file."""
-ONE_NODE: Final = ClusterPlan(nodes=1)
-"""The proxy injects the faults, so more nodes would only cost time."""
-
-
-class Function(Step, frozen=True, kw_only=True):
-    """A step in Python. It fails if it raises an exception."""
-
-    act: Callable[[ClusterClient], object]
-    timeout_ms: float = STEP_MS
-    allow_failure: bool = False
-
-
-class ExpectFunction(Function, frozen=True, kw_only=True):
-    """A step in Python that is repeated until it succeeds."""
-
-    timeout_ms: float = EXPECT_MS
-
-
-class OneShot(Step, frozen=True, kw_only=True):
-    """Start a service that exits by itself, and wait for its exit. The step is not repeated."""
-
-    service: str
-    timeout_ms: float = STEP_MS
-    is_second: bool = False
-
-
-@dataclass(frozen=True, kw_only=True)
-class Scenario:
-    """What each run of a search does."""
-
-    drill: Drill
-    """Its steps are a flat list, and its services have no checks but `ready` and `leads`."""
-    titles: Mapping[int, str] = field(default_factory=dict)
-    """Names of steps by their number, instead of `step 1`."""
-    dropped: tuple[str, ...] = ()
-    """Keys that the user has set, and that no search uses."""
-    source: Source = "yaml"
-    """Where the user has written it."""
-
-    @property
-    def unused(self) -> tuple[str, ...]:
-        """All keys that have no effect in this search."""
-        compares = self.server.has_controllers and not self.is_one_shot
-        is_unused = {
-            "ignore": self.drill.ignore and not compares,
-            "recovery": self.recovery_s is not None and self.is_one_shot,
-            "fail_on": self.drill.fail_on and not any(map(is_action, self.drill.steps)),
-        }
-        return *self.dropped, *(key for key, unused in is_unused.items() if unused)
-
-    def with_keys(self, **keys: Any) -> Scenario:
-        """Return the scenario with other values for fields of its drill."""
-        return dataclasses.replace(self, drill=replace(self.drill, **keys))
-
-    def with_jobs(self, jobs: int | str | None) -> Scenario:
-        """Return the scenario with the setting of an option; None = it keeps its own.
-
-        Raises:
-            BadRequest: the setting is invalid.
-        """
-        try:
-            return self if jobs is None else self.with_keys(jobs=read_jobs(str(jobs)))
-        except ValueError as error:
-            raise BadRequest(str(error), hint="use auto to follow free CPU and memory") from error
-
-    def with_entries(self, entries: Iterable[object]) -> Scenario:
-        """Return the scenario with more entries of `accept`, each a mapping or its JSON.
-
-        Raises:
-            BadRequest: one is invalid.
-        """
-        return self.with_keys(accept=(*self.drill.accept, *map(read_entry, entries)))
-
-    @property
-    def is_one_shot(self) -> bool:
-        """Whether its program exits by itself."""
-        return isinstance(self.drill.steps[0], OneShot)
-
-    @property
-    def server(self) -> Server:
-        """The server whose requests are explored."""
-        return API_SERVER if self.drill.kubernetes else ETCD
-
-    @property
-    def recovery_s(self) -> float | None:
-        """The time for the program to recover after the fault; None = the user has set none."""
-        given_ms = self.drill.recovery_ms
-        return None if given_ms is RECOVERY_MS else given_ms / 1e3  # by identity, as for timeouts
-
-    def compares_after(self, number: int) -> bool:
-        """Whether objects are compared after a step; 0 = the start. A step that only waits belongs
-        to the one before."""
-        return not any(map(is_wait, self.drill.steps[number : number + 1]))
-
-    def next_action(self, number: int) -> int:
-        """Return the next step that does not only wait, if it is an action; else 0."""
-        for later, step in enumerate(self.drill.steps[number:], number + 1):
-            if not is_wait(step):
-                return later if is_action(step) else 0
-        return 0
-
-    @property
-    def owners(self) -> dict[str, str]:
-        """The service of each replica."""
-        return {
-            replica: name
-            for name, plan in self.drill.services.items()
-            for replica in replicas_of(name, plan)
-        }
-
-    def plan_of(self, replica: str) -> ServicePlan:
-        """Return the plan of a replica's service."""
-        return self.drill.services[self.owners[replica]]
-
-    def comparison_title(self, number: int) -> str:
-        """Return the name of the step that a comparison follows; 0 = the services' start."""
-        return self.title_of(number) if number else "the start"
-
-    def title_of(self, number: int) -> str:
-        """Return the name of a step in a sentence. Steps count from 1, and `setup` is 0."""
-        return self.titles.get(number, f"step {number}" if number else "setup")
-
-
-def is_check(step: Step) -> bool:
-    """Whether a step is repeated until it succeeds, also without a fault. A command may have to
-    wait for a replica that leads."""
-    return isinstance(step, Expect | ExpectFunction | Command)
-
-
-def is_wait(step: Step) -> bool:
-    """Whether a step only waits, for a time or for a result."""
-    return isinstance(step, Expect | ExpectFunction | Sleep | Wait)
-
-
-def is_action(step: Step) -> bool:
-    """Whether a step runs code of the user that may change something."""
-    if isinstance(step, Parallel):
-        return any(is_action(each) for branch in step.branches for each in branch)
-    return isinstance(step, Exec | Function) and not is_check(step)
 
 
 def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
@@ -303,13 +159,13 @@ def from_one_shot(
     return dataclasses.replace(found, dropped=(*found.dropped, *dropped))
 
 
-def given_timeout_ms(plan: Step | ReadyPlan) -> float | None:
-    """Return the timeout of a step or a check; None = the user has set none."""
-    for known in msgspec.structs.fields(plan):
-        # By identity: the user may have written a timeout that equals the default.
-        if known.name == "timeout_ms" and (value := getattr(plan, known.name)) is not known.default:
-            return float(value)
-    return None
+def with_entries(scenario: Scenario, entries: Iterable[object]) -> Scenario:
+    """Return a scenario with more entries of `accept`, each a mapping or its JSON.
+
+    Raises:
+        BadRequest: one is invalid.
+    """
+    return scenario.with_keys(accept=(*scenario.drill.accept, *map(read_entry, entries)))
 
 
 def _check_service(name: str, plan: ServicePlan) -> None:

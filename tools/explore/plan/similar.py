@@ -12,9 +12,9 @@ from collections.abc import Iterable, Mapping
 
 from conclave.cluster.model.point import ANY, Point
 from conclave.cluster.model.trace import Record
+from conclave.tools.explore.model.records import is_change, resource_of, without_numbers, words_of
+from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.plan.patterns import SIBLINGS_MAX
-from conclave.tools.explore.records import is_change, resource_of, without_numbers, words_of
-from conclave.tools.explore.result import RunResult
 
 
 def similar_points(points: Mapping[Point, Record], run: RunResult) -> set[Point]:

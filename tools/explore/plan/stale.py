@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT, WATCH, Record
+from conclave.tools.explore.model.records import allows_stale, resource_of
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.plan.points import SeenPoint
-from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.records import allows_stale, resource_of
-from conclave.tools.explore.result import RunResult
 
 STEPS_BACK: Final = 2
 

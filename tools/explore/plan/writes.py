@@ -15,8 +15,8 @@ from typing import Final, NamedTuple, TypeAlias
 from conclave.cluster.model.digest import SEPARATOR, digest_fits, whole_hash
 from conclave.cluster.model.point import ANY
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.records import grouped, is_change, is_idle
-from conclave.tools.explore.result import RunResult
+from conclave.tools.explore.model.records import grouped, is_change, is_idle
+from conclave.tools.explore.model.result import RunResult
 
 Row: TypeAlias = tuple[Record, ...]
 """The same request in each clean run."""

@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.tools.explore.run.backend import Backend
+from conclave.tools.explore.backend.backend import Backend
 
 
 def held_by_services(client: ClusterClient, backend: Backend) -> Iterator[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from conclave.tools.drill.plan.hiding import Secrets, hidden_texts
-from conclave.tools.explore.result import RunResult, Symptom
+from conclave.tools.explore.model.result import RunResult, Symptom
 
 
 def hidden_run(run: RunResult, known: Secrets, *, is_reference: bool) -> RunResult:

@@ -23,10 +23,10 @@ from conclave.tools.drill.judge.promise import (
 from conclave.tools.drill.judge.service import pauses_of
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.service_health import replica_rows
-from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.result import Failed
-from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.waits import LED_MS, POLL_S, STEADY_LEADER_CHECKS, STEADY_LEADER_S
+from conclave.tools.explore.model.result import Failed
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.model.waits import LED_MS, POLL_S, STEADY_LEADER_CHECKS, STEADY_LEADER_S
+from conclave.tools.explore.run.timeline import TimeLimits
 from conclave.tools.settings.quantity import format_measured
 
 

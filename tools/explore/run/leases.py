@@ -21,10 +21,16 @@ from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
 from conclave.cluster.model.trace import KEEP_ALIVE, Record
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
-from conclave.tools.explore.result import LongLeases
-from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.explore.waits import ADOPT_S, LATE_EXPIRY_S, POLL_S, SHORT_TTL_S, TTL_MAX_S
+from conclave.tools.explore.backend.trace import RunTrace
+from conclave.tools.explore.model.result import LongLeases
+from conclave.tools.explore.model.waits import (
+    ADOPT_S,
+    LATE_EXPIRY_S,
+    POLL_S,
+    SHORT_TTL_S,
+    TTL_MAX_S,
+)
+from conclave.tools.explore.run.timeline import TimeLimits
 
 LEASES_MAX: Final = 200
 Lease = rpc.LeaseTimeToLiveResponse

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from conclave.cluster.host.stack_trace import GO, RUST
-from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.result import Panic, RunResult
+from conclave.tools.explore.model.result import Panic, RunResult
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.run.kinds import RunSpec
 from conclave.tools.explore.run.services import Services
-from conclave.tools.explore.spec import RunSpec
 
 LOST_ELECTION: Final = re.compile(
     r"(?i)(?:leader ?election|leadership|lease) lost|stopped leading"

@@ -17,31 +17,32 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.drill.plan.step import Expect, Restart, Sleep, Stop
 from conclave.tools.drill.run.cluster_secrets import credentials_of, read_secrets
+from conclave.tools.explore.backend.attempt import Attempts
+from conclave.tools.explore.backend.backend import Backend, RunParts, StateCheck
+from conclave.tools.explore.backend.processes import CpuUse
+from conclave.tools.explore.backend.trace import RunTrace
 from conclave.tools.explore.faults.table import FAULTS
-from conclave.tools.explore.plan.planned_run import is_heartbeat
-from conclave.tools.explore.plan.scenario import (
+from conclave.tools.explore.model.result import Failed, RunResult, StepBegin, Symptom
+from conclave.tools.explore.model.scenario import (
     ExpectFunction,
     OneShot,
     is_action,
     is_wait,
+    text_of,
 )
-from conclave.tools.explore.result import Failed, RunResult, StepBegin, Symptom
-from conclave.tools.explore.run.attempt import Attempts, text_of
-from conclave.tools.explore.run.backend import Backend, RunParts, StateCheck
+from conclave.tools.explore.model.waits import LINGER_S, NOTICE_S, STARVED_MAX_S
+from conclave.tools.explore.plan.planned_run import is_heartbeat
 from conclave.tools.explore.run.control import RunControl
-from conclave.tools.explore.run.cpu import CpuUse
 from conclave.tools.explore.run.held import held_by_services
 from conclave.tools.explore.run.inject.choose import injector_for
+from conclave.tools.explore.run.kinds import RunSpec
 from conclave.tools.explore.run.leaders import Leaders
 from conclave.tools.explore.run.leases import Leases
-from conclave.tools.explore.run.limits import TimeLimits, longest_ttl_s
 from conclave.tools.explore.run.panics import panics_of
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
-from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.waits import LINGER_S, NOTICE_S, STARVED_MAX_S
+from conclave.tools.explore.run.timeline import TimeLimits, longest_ttl_s
 from conclave.tools.kube.errors import BadManifest
 from conclave.tools.terminal.view.trace_marks import Mark, marks_of
 

@@ -23,14 +23,14 @@ from conclave.cluster.model.errors import WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.tools.drill.judge.service import is_death
 from conclave.tools.drill.plan.service import ReadyPlan, replicas_of, service_order, settings_of
-from conclave.tools.explore.plan.scenario import Scenario, given_timeout_ms
-from conclave.tools.explore.result import Failed, OwnExit
-from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.waits import (
+from conclave.tools.explore.model.result import Failed, OwnExit
+from conclave.tools.explore.model.scenario import Scenario, given_timeout_ms
+from conclave.tools.explore.model.waits import (
     SERVICE_POLL_MS,
     START_S,
     START_SLOWDOWN,
 )
+from conclave.tools.explore.run.timeline import TimeLimits
 from conclave.tools.kube.stand_in.report import read_report
 from conclave.tools.settings.stand_in import READY_MS
 from conclave.tools.terminal.view.trace_marks import time_ms_of

@@ -12,22 +12,19 @@ from math import inf
 from typing import Final
 
 from conclave.tools.drill.plan.service import replicas_of, service_order
+from conclave.tools.explore.backend.processes import CpuUse
+from conclave.tools.explore.backend.trace import RunTrace
 from conclave.tools.explore.doubt import Doubt, late_requests, started_ms, with_margin_s
-from conclave.tools.explore.plan.scenario import Scenario
-from conclave.tools.explore.records import count_requests
-from conclave.tools.explore.run.cpu import CpuUse
-from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.run.services import Services
-from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.start import (
+from conclave.tools.explore.model.records import count_requests
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.model.start import (
     Process,
     Start,
     first_processes,
     processes_of,
     starts_of,
 )
-from conclave.tools.explore.waits import (
+from conclave.tools.explore.model.waits import (
     COMPUTING_S,
     DOUBT_MAX_S,
     FIRST_REQUEST_S,
@@ -38,6 +35,9 @@ from conclave.tools.explore.waits import (
     TRACE_POLL_MAX_S,
     TRACE_POLL_S,
 )
+from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.services import Services
+from conclave.tools.explore.run.timeline import TimeLimits
 
 EXITS_MAX: Final = 3
 """A replica that has exited by itself more often is in a crash loop, and is no longer awaited."""

@@ -17,24 +17,25 @@ from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Command, Parallel, Sleep, Step
 from conclave.tools.drill.run.execute import repeat_pauses
-from conclave.tools.explore.plan.scenario import (
+from conclave.tools.explore.backend.attempt import Attempts
+from conclave.tools.explore.backend.trace import RunTrace
+from conclave.tools.explore.model.result import Failed, FailedRetry, Retry, RunResult, SymptomKind
+from conclave.tools.explore.model.scenario import (
     Function,
     OneShot,
     Scenario,
     given_timeout_ms,
     is_action,
     is_check,
+    text_of,
 )
-from conclave.tools.explore.result import Failed, FailedRetry, Retry, RunResult, SymptomKind
-from conclave.tools.explore.run.attempt import Attempts, text_of
-from conclave.tools.explore.run.inject.injector import FaultInjector
-from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.run.retries import failed_retry, require_later_check
+from conclave.tools.explore.model.waits import NOTICE_S, SHORT_WAIT_S, STEP_SLOWDOWN
+from conclave.tools.explore.run.injector import FaultInjector
+from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.rules.step import failed_retry, require_later_check
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
-from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.explore.spec import RunSpec
-from conclave.tools.explore.waits import NOTICE_S, SHORT_WAIT_S, STEP_SLOWDOWN
+from conclave.tools.explore.run.timeline import TimeLimits
 
 DETAIL_LINES: Final = 8
 OUTPUTS_MAX: Final = 4

@@ -27,8 +27,8 @@ from conclave.tools.drill.run.manifests import installing
 from conclave.tools.drill.run.secret import hiding_secrets
 from conclave.tools.drill.run.services import exec_variables
 from conclave.tools.explore.backend.kube.control_plane import new_kube
-from conclave.tools.explore.plan.scenario import ONE_NODE
-from conclave.tools.explore.run.workspace import open_workspace
+from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.model.scenario import ONE_NODE
 from conclave.tools.explore.scaffold.project import Project, Sample
 from conclave.tools.explore.scaffold.steps import changes_of, create_command, delete_command
 from conclave.tools.kube.manifests.documents import of_kind

@@ -3,7 +3,7 @@
 import pytest
 
 from conclave.tools.explore.jobs.capacity import Capacity
-from conclave.tools.explore.server import API_SERVER, ETCD
+from conclave.tools.explore.model.server import API_SERVER, ETCD
 from tests.tools.explore.jobs.test_machine import V2, Host
 
 

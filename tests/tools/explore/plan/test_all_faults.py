@@ -8,7 +8,7 @@ from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import read_choice
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points
-from conclave.tools.explore.view.text import summary_lines
+from conclave.tools.explore.report.view.text import summary_lines
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 SCENARIO = scenario_of(APP + "kubernetes: true\nsteps: [exec: a, exec: b, exec: c]")

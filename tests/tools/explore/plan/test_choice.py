@@ -2,10 +2,10 @@
 
 import pytest
 
+from conclave.tools.explore.model.waits import PAUSE_TTL_S
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.plan.points import find_points
-from conclave.tools.explore.waits import PAUSE_TTL_S
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 SCENARIO = scenario_of(APP + "steps: [exec: a, expect: b]")

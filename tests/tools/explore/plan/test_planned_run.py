@@ -5,8 +5,8 @@ import pytest
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
 from conclave.tools.explore.faults.table import faults_at
+from conclave.tools.explore.model.server import ETCD
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
-from conclave.tools.explore.server import ETCD
 
 
 @pytest.mark.parametrize(

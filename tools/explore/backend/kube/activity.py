@@ -7,11 +7,11 @@ from collections.abc import Iterable, Mapping
 from typing import TypeAlias
 
 from conclave.cluster.model.trace import END, WATCH, Record
-from conclave.tools.explore.records import is_routine, resource_of, without_numbers
-from conclave.tools.explore.run.cpu import CpuUse
+from conclave.tools.explore.backend.processes import CpuUse
+from conclave.tools.explore.backend.trace import RunTrace
+from conclave.tools.explore.model.records import is_routine, resource_of, without_numbers
+from conclave.tools.explore.model.start import processes_of
 from conclave.tools.explore.run.services import Services
-from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.explore.start import processes_of
 
 Watch: TypeAlias = tuple[str, str, str]
 """A service, a resource and its API group."""

@@ -15,21 +15,21 @@ from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.step import Step
 from conclave.tools.drill.run.kubernetes import require_programs
 from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
-from conclave.tools.explore.backend.kube.comparison import CleanRuns, Comparison
+from conclave.tools.explore.backend.backend import Backend, Finalizer, RunParts, StateCheck
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
 from conclave.tools.explore.backend.kube.elections import leases_of, release
 from conclave.tools.explore.backend.kube.finalizer import OtherFinalizer
+from conclave.tools.explore.backend.trace import RunTrace
+from conclave.tools.explore.backend.workspace import Workspace
+from conclave.tools.explore.model.records import is_routine
+from conclave.tools.explore.model.result import Mismatch, RunResult
+from conclave.tools.explore.model.scenario import Function, Scenario
+from conclave.tools.explore.model.waits import CLEAN_S
+from conclave.tools.explore.model.words import LISTED_MAX
 from conclave.tools.explore.objects.compare import ABSENT
 from conclave.tools.explore.objects.expected import Expected, Mask, OwnValues
-from conclave.tools.explore.plan.scenario import Function, Scenario
-from conclave.tools.explore.records import is_routine
-from conclave.tools.explore.result import Mismatch, RunResult
-from conclave.tools.explore.run.backend import Backend, Finalizer, RunParts, StateCheck
-from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.run.trace import RunTrace
-from conclave.tools.explore.run.workspace import Workspace
-from conclave.tools.explore.view.text import LISTED_MAX
-from conclave.tools.explore.waits import CLEAN_S
+from conclave.tools.explore.run.comparison import CleanRuns, Comparison
+from conclave.tools.explore.run.timeline import TimeLimits
 from conclave.tools.kube.manifests.prepare import Manifests
 from conclave.tools.kube.stand_in.namespaces import refusal
 

@@ -23,8 +23,8 @@ from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.run.cluster import own_cluster
 from conclave.tools.drill.run.kubernetes import bin_directory
 from conclave.tools.explore.backend.kube.client import RunClient
+from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.objects.stored import STORES_JSON
-from conclave.tools.explore.run.workspace import Workspace
 from conclave.tools.kube.control_plane.files import PlaneFiles
 
 STATE: Final = "explore"

@@ -12,9 +12,9 @@ from contextlib import suppress
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
 from conclave.tools.api.kv import KeyValues
-from conclave.tools.explore.records import is_lease
-from conclave.tools.explore.run.limits import TimeLimits
-from conclave.tools.explore.waits import TTL_MAX_S
+from conclave.tools.explore.model.records import is_lease
+from conclave.tools.explore.model.waits import TTL_MAX_S
+from conclave.tools.explore.run.timeline import TimeLimits
 from conclave.tools.kube.rest.access import OBJECTS
 
 

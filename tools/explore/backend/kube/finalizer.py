@@ -11,10 +11,10 @@ from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.backend.kube.store import Store
+from conclave.tools.explore.model.records import is_change
 from conclave.tools.explore.objects.fields import stored_fields
+from conclave.tools.explore.objects.store import Store
 from conclave.tools.explore.objects.stored import Stored
-from conclave.tools.explore.records import is_change
 from conclave.tools.kube.client import MERGE, KubeClient
 from conclave.tools.kube.errors import Refused
 from conclave.tools.kube.kubeconfig import load_kubeconfig

@@ -6,10 +6,10 @@ import time
 from collections.abc import Callable, Sequence
 
 from conclave.tools.explore.backend.kube.activity import Activity
-from conclave.tools.explore.backend.kube.store import Store
+from conclave.tools.explore.model.waits import CPU_POLL_S, OBJECTS_POLL_S, QUIET_TIMES_MAX
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import Objects, Snapshot
-from conclave.tools.explore.waits import CPU_POLL_S, OBJECTS_POLL_S, QUIET_TIMES_MAX
+from conclave.tools.explore.objects.store import Store
 
 
 class Wait:

@@ -7,10 +7,10 @@ from typing import Final
 
 from conclave.tools.explore.faults.fault import FaultName
 from conclave.tools.explore.run.inject.conflict import ConflictInjector
-from conclave.tools.explore.run.inject.injector import FaultInjector
 from conclave.tools.explore.run.inject.late import LateInjector
 from conclave.tools.explore.run.inject.race import RaceInjector, ReferenceInjector
 from conclave.tools.explore.run.inject.stale import StaleInjector
+from conclave.tools.explore.run.injector import FaultInjector
 
 INJECTORS: Final[Mapping[FaultName, type[FaultInjector]]] = {
     "race": RaceInjector,

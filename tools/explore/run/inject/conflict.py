@@ -6,10 +6,10 @@ from collections.abc import Callable
 from contextlib import closing
 
 from conclave.cluster.model.document import Event as ClusterEvent
-from conclave.tools.explore.records import resource_of
-from conclave.tools.explore.result import Failed
-from conclave.tools.explore.run.inject.injector import FaultInjector
-from conclave.tools.explore.waits import FAULT_QUIET_S, RETRY_S
+from conclave.tools.explore.model.records import resource_of
+from conclave.tools.explore.model.result import Failed
+from conclave.tools.explore.model.waits import FAULT_QUIET_S, RETRY_S
+from conclave.tools.explore.run.injector import FaultInjector
 
 
 class ConflictInjector(FaultInjector):

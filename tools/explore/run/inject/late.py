@@ -16,10 +16,10 @@ from threading import Lock, Thread
 from conclave.cluster.model.document import Event as ClusterEvent
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.run.backend import StateCheck
-from conclave.tools.explore.run.inject.injector import FaultInjector
-from conclave.tools.explore.waits import RETRY_S
+from conclave.tools.explore.backend.backend import StateCheck
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.waits import RETRY_S
+from conclave.tools.explore.run.injector import FaultInjector
 
 
 class LateInjector(FaultInjector):

@@ -12,10 +12,10 @@ from functools import partial
 from pathlib import Path
 
 from conclave.cluster.model.document import Event as ClusterEvent
-from conclave.tools.explore.result import RunResult
-from conclave.tools.explore.run.backend import StateCheck
-from conclave.tools.explore.run.inject.injector import FaultInjector
-from conclave.tools.explore.waits import FAULT_QUIET_S, RETRY_S, STEP_GRACE_S
+from conclave.tools.explore.backend.backend import StateCheck
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.waits import FAULT_QUIET_S, RETRY_S, STEP_GRACE_S
+from conclave.tools.explore.run.injector import FaultInjector
 from conclave.tools.kube.control_plane.files import CUT_OFF, PlaneFiles
 from conclave.tools.kube.stand_in.namespaces import refusal
 

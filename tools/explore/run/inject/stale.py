@@ -12,10 +12,10 @@ from functools import partial
 from conclave.cluster.model.point import REPLAY_PAUSE_S
 from conclave.cluster.model.trace import EVENT
 from conclave.tools.api.kv import KeyValues
-from conclave.tools.explore.records import resource_of
-from conclave.tools.explore.run.backend import StateCheck
-from conclave.tools.explore.run.inject.injector import FaultInjector
-from conclave.tools.explore.waits import REPLAY_MAX_S, RETRY_S
+from conclave.tools.explore.backend.backend import StateCheck
+from conclave.tools.explore.model.records import resource_of
+from conclave.tools.explore.model.waits import REPLAY_MAX_S, RETRY_S
+from conclave.tools.explore.run.injector import FaultInjector
 
 
 class StaleInjector(FaultInjector):

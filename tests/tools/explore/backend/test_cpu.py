@@ -1,0 +1,17 @@
+import subprocess
+
+from conclave.tools.explore.backend.processes import CpuUse
+
+
+def test_cpu_time_stays_while_descendants_exit():
+    compute = "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done"
+    fork = "for i in 1 2 3 4 5 6 7 8; do sleep 0.00$i & done; wait"
+    script = f"{compute}; echo; while :; do {fork}; done"
+    with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as program:
+        try:
+            program.stdout.readline()
+            readings = [CpuUse(lambda: [program.pid]).used_s() for _ in range(100)]
+        finally:
+            program.kill()
+
+    assert min(readings) > 0

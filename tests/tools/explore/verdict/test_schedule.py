@@ -1,0 +1,138 @@
+"""The order in which a schedule wants its runs. Each planned run has a script of results."""
+
+from dataclasses import replace
+from math import inf
+
+import pytest
+
+from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
+from conclave.tools.explore.verdict.confirm import Rules
+from conclave.tools.explore.verdict.schedule import Schedule
+from tests.tools.explore.verdict.test_confirm import RESULTS, SPEC
+
+RUN_S = 10.0
+
+
+class Played:
+    """The last result of a script repeats. Clean runs pass."""
+
+    def __init__(self, *, is_parallel=False, **scripts):
+        self._scripts = {key: script.split() for key, script in scripts.items()}
+        names = (read_name(f"lost at app put {key}") for key in scripts)
+        specs = [replace(SPEC, planned=PlannedRun(*each)) for each in names]
+        self.schedule = Schedule(Rules(lambda _: 0), specs, lambda _: None, is_parallel=is_parallel)
+
+    def wanted(self, left_s=inf):
+        return {name_of(order): order for order in self.schedule.wanted(left_s)}
+
+    def perform(self, *names):
+        for name in names:
+            order = self.wanted()[name]
+            planned = self.schedule.start(order).planned
+            script = self._scripts[planned.point.key] if planned else ["no-fault"]
+            result = RESULTS[script.pop(0) if script[1:] else script[0]]
+            self.schedule.take(order, replace(result, took_s=RUN_S))
+
+    def finish(self, for_s=inf):
+        names = []
+        while wanted := self.wanted(for_s - RUN_S * len(names)):
+            names.append(next(iter(wanted)))
+            self.perform(names[-1])
+        return " ".join(names)
+
+    @property
+    def outcomes(self):
+        return " ".join(it.verdict.outcome if it.verdict else "left" for it in self.schedule.tasks)
+
+
+def name_of(order):
+    if order.spec.planned is None:
+        return "idle"
+    return order.spec.planned.point.key + "-long" * order.spec.long_wait + "-alone" * order.alone
+
+
+def test_survey_comes_first_and_one_suspect_of_a_group_is_confirmed():
+    played = Played(a="fails", b="passes", c="fails")
+
+    assert played.finish() == "a b c a-long a-alone idle"
+    assert played.outcomes == "failed passed failed"
+
+
+@pytest.mark.parametrize(("second", "outcome"), [("passes", "flaky"), ("recovers-late", "passed")])
+def test_next_suspect_is_confirmed_if_the_first_is_flaky_or_slow(second, outcome):
+    played = Played(a=f"fails {second}", b="fails")
+
+    assert played.finish() == "a b a-long b-long b-alone idle"
+    assert played.outcomes == f"{outcome} failed"
+
+
+@pytest.mark.parametrize("is_parallel", [False, True])
+@pytest.mark.parametrize(("a", "b"), [("fails", "hangs"), ("wrong-a", "wrong-b")])
+def test_one_idle_run_serves_all_suspects_of_a_step(a, b, is_parallel):
+    played = Played(a=a, b=b, is_parallel=is_parallel)
+
+    assert played.finish().count("idle") == 1
+    assert [each.verdict.finding for each in played.schedule.tasks] == [1, 2]
+
+
+def test_confirmation_begins_in_time_for_the_limit():
+    played = Played(a="fails", **dict.fromkeys("bcdefg", "passes"))
+
+    assert played.finish(for_s=6.5 * RUN_S) == "a b c a-long a-alone idle"
+
+
+def test_suspect_is_confirmed_after_the_limit():
+    played = Played(a="fails", b="passes")
+
+    played.finish(for_s=0)
+
+    assert played.outcomes == "failed left"
+
+
+def test_jobs_begin_the_long_waits_at_once_and_leave_the_run_alone_for_the_end():
+    played = Played(a="fails", b="passes", is_parallel=True)
+
+    assert played.finish() == "a a-long idle b a-alone"
+
+
+def test_first_suspect_of_the_plan_is_confirmed_although_a_later_one_fails_sooner():
+    played = Played(a="fails", b="fails", is_parallel=True)
+
+    played.perform("b", "a")
+
+    assert [*played.wanted()] == ["a-long", "idle"]
+
+
+def test_slow_suspect_cancels_its_idle_run_and_frees_its_whole_group():
+    played = Played(a="fails recovers-late", b="fails", c="fails", is_parallel=True)
+
+    played.perform("a", "b", "c", "a-long")
+
+    assert [*played.wanted()] == ["b-long", "c-long"]
+
+
+@pytest.mark.parametrize(
+    ("script", "outcome"),
+    [
+        ("fails fails passes", "passed"),
+        ("fails passes fails", "failed"),
+        ("no-fault no-fault fails", "failed"),
+        ("no-fault-fails passes", "passed"),
+        ("no-fault", "not-reached"),
+    ],
+)
+def test_unclear_run_is_decided_alone(script, outcome):
+    played = Played(a=script, is_parallel=True)
+
+    assert "a-alone" in played.finish()
+    assert played.outcomes == outcome
+
+
+def test_step_that_was_given_up_early_joins_a_finding_only_after_its_own_long_wait():
+    played = Played(
+        a="hurried hangs", b="hurried fails", c="hurried recovers-late", d="hurried hangs"
+    )
+
+    played.finish()
+
+    assert [each.verdict.finding for each in played.schedule.tasks] == [1, 2, 0, 1]

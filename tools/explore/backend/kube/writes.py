@@ -1,0 +1,77 @@
+"""Tells which client has made the writes in etcd. Pure.
+
+Steps are not traced. A write is the step's if neither a service nor Kubernetes has made it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
+from conclave.tools.explore.model.records import is_change
+from conclave.tools.explore.objects.fields import Fields, stored_fields
+from conclave.tools.explore.objects.stored import Stored
+
+
+class Write(NamedTuple):
+    """A change in etcd. None stands for an object that does not exist."""
+
+    revision: int
+    before: Stored | None
+    after: Stored | None
+
+
+def written_by_step(writes: Iterable[Write], records: Sequence[Record]) -> Counter[str]:
+    """Return the number of such objects of each kind. Their names may be random."""
+    sent = [each for each in records if each.verb in KUBERNETES_WRITES and not each.unchanged]
+    revisions = {each.revision for each in sent}
+    # The response to a deletion lacks its revision, and a fault may replace a response.
+    unsure = (it for it in sent if it.verb == "delete" or it.injected or not it.revision)
+    keys = {each.key for each in unsure}
+    found = dict[str, str]()
+    for revision, before, after in writes:
+        stored = after or before
+        if stored is None or not stored.is_compared or _fields(before) == _fields(after):
+            continue
+        has_owner = any(it.startswith("metadata.ownerReferences") for it in _fields(stored))
+        by_service = revision in revisions or any(_is_key_of(each, stored) for each in keys)
+        if not (by_service or has_owner or _is_terminating(before)):
+            found[stored.uid] = stored.kind.kind
+    return Counter(found.values())
+
+
+def deleted_by_services(
+    writes: Iterable[Write], records: Sequence[Record]
+) -> Iterator[tuple[Stored, Record]]:
+    """Yield each object whose deletion a request has begun, with that request."""
+    sent = [each for each in records if each.verb.startswith("delete") and is_change(each)]
+    for _, before, after in writes:
+        if before and not _is_terminating(before) and (after is None or _is_terminating(after)):
+            for each in sent:
+                key = each.key if each.verb == "delete" else f"{each.key}/{before.name}"
+                if key.endswith(f"{before.namespace}/{before.name}") and _is_key_of(key, before):
+                    yield before, each
+
+
+def live_updates(writes: Iterable[Write]) -> set[int]:
+    """Return the revisions at which an object that is not being deleted has changed."""
+    return {
+        it.revision for it in writes if it.before and it.after and not _is_terminating(it.after)
+    }
+
+
+def _is_terminating(stored: Stored | None) -> bool:
+    return "metadata.deletionTimestamp" in _fields(stored)
+
+
+def _is_key_of(key: str, stored: Stored) -> bool:
+    """A resource is the plural of its kind, whose last letter may change."""
+    resource, *names = key.split("/")
+    is_named = stored.name in names or stored.prefix in names
+    return is_named and resource.startswith(stored.kind.kind.lower()[:-1])
+
+
+def _fields(stored: Stored | None) -> Fields:
+    return stored_fields(stored.kind, stored.text) if stored else {}

@@ -1,0 +1,278 @@
+"""What one run has shown: whether its fault was injected, what failed, and the requests."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_right
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from itertools import takewhile
+from typing import Literal, NamedTuple, TypeAlias
+
+import msgspec
+
+from conclave.cluster.model.trace import (
+    Record,
+)
+from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.explore.model.records import count_requests, without_numbers
+from conclave.tools.explore.model.start import Start
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.terminal.view.trace_marks import Mark
+
+SymptomKind: TypeAlias = Literal[
+    "fails",
+    "hangs",
+    "exits",
+    "not-ready",
+    "two-leaders",
+    "no-leader",
+    "no-watch",
+    "objects",
+    "deletes",
+    "finalizer",
+    "unknown",
+]
+"""`no-watch`: a controller has stopped watching. `objects`: those of Kubernetes differ from the
+clean runs. `deletes`: a controller with a stale list has deleted an object that they keep.
+`finalizer`: it has removed another client's finalizer.
+`unknown`: conclave could not perform or check the run. That is never a finding."""
+
+
+class Symptom(NamedTuple):
+    """How a run has failed."""
+
+    kind: SymptomKind
+    text: str
+    """A clause such as `step 2 fails`. It is the same in each run that fails in this way."""
+    detail: tuple[str, ...] = ()
+    """What was seen, such as the command and the end of its output."""
+    output: str = ""
+    """The last line that the step has printed, or a line for each difference of objects."""
+    hint: str = ""
+    """Of the kind `unknown`: how the user can make the run a test."""
+    facts: str = ""
+    """The whole error, or the differences with their values, for `accept`; "" = `output`."""
+    fault: str = ""
+    """The run's fault, if it has findings of its own."""
+    short_facts: str = ""
+    """The differences with shortened values, as entries of version 0.6.0 have them."""
+    secrets: Secrets = Secrets()
+    """The values that were hidden in it. An entry of version 0.6.0 may still have them."""
+
+    @property
+    def identity(self) -> tuple[str, str]:
+        """Failures with the same identity are one finding. Objects may differ after any step."""
+        title = self.kind if self.kind == "objects" else self.text
+        return self.fault + title, without_numbers(self.output)
+
+    def repeats(self, other: Symptom) -> bool:
+        """Whether another run of the same name has failed in this way."""
+        if self.kind == other.kind == "objects":
+            return self.output.splitlines()[0] == other.output.splitlines()[0]
+        # A scenario may have the same check twice, and a race decides which one fails.
+        is_same_check = self.kind == other.kind == "fails" and self.detail[:1] == other.detail[:1]
+        return self.text == other.text or (is_same_check and bool(self.detail))
+
+
+class Failed(Exception):
+    """Ends a run."""
+
+    def __init__(
+        self,
+        kind: SymptomKind,
+        text: str,
+        *detail: str,
+        output: str = "",
+        hint: str = "",
+        facts: str = "",
+        short_facts: str = "",
+    ) -> None:
+        super().__init__(text)
+        self.symptom = Symptom(kind, text, detail, output, hint, facts, short_facts=short_facts)
+
+
+@dataclass(slots=True)
+class Injection:
+    """The fault of a run was injected."""
+
+    replica: str
+    time_ms: float
+    """In milliseconds since 1970, as in a trace."""
+    key: str = ""
+    lasted_s: float = 0.0
+    missed: str = ""
+    """How the request differs from the planned one; "" = it is the planned one."""
+    shortfall: str = ""
+    """The fault was weaker than usual in this way."""
+
+
+class OwnExit(NamedTuple):
+    """A replica has exited by itself."""
+
+    time_ms: float
+    replica: str
+    reason: str
+    log: tuple[str, ...] = ()
+    """Its last lines."""
+
+
+class Panic(msgspec.Struct, frozen=True):
+    """A controller has panicked, or has exited by itself."""
+
+    replica: str
+    text: str
+    """A clause without its subject, such as `exits (exit code 2)`."""
+    log: tuple[str, ...]
+
+
+class Mismatch(NamedTuple):
+    """The objects did not become those of the clean runs."""
+
+    step: int
+    differences: tuple[Difference, ...]
+    waited_s: float
+    masked: int = 0
+    """How many of the differences were in fields with a learned mask at that time."""
+
+
+class StepBegin(NamedTuple):
+    """The moment at which a step began."""
+
+    time_ms: float
+    running: frozenset[str]
+    """The replicas that were running."""
+    waits: bool = False
+    """The step only waits, so it belongs to the one before."""
+
+
+class Retry(msgspec.Struct, frozen=True):
+    """A step has failed after the fault, and was retried."""
+
+    step: int
+    output: str
+    """The error and the end of the output."""
+
+    @property
+    def identity(self) -> tuple[int, str]:
+        """The same for equal failures. A short number may be a wrong result, so it stays."""
+        return self.step, re.sub(r"\d+(?:[.:]\d+)+|\d+ ?ms\b|[0-9a-f]{4,}", "0", self.output)
+
+
+class FailedRetry(NamedTuple):
+    """The last attempt of a step whose retries have all failed."""
+
+    step: int
+    output: str
+    signs: frozenset[str]
+    """Its output, each word of that, and the services' requests during the attempt. A clean run
+    keeps those that all its attempts have, so random words and polls do not count."""
+    is_foreseen: bool = False
+    """The run knew that this step cannot be repeated."""
+
+    def is_among(self, usual: Iterable[FailedRetry]) -> bool:
+        """Whether the step fails in this way without a fault too."""
+        return any(each.step == self.step and each.signs <= self.signs for each in usual)
+
+
+@dataclass(slots=True)
+class LongLeases:
+    """What a run has done with the long leases of dead processes."""
+
+    revoked: list[str] = field(default_factory=list)
+    """A clause for each lease that it has revoked."""
+    notes: list[str] = field(default_factory=list)
+    """A clause for each lease that it has awaited, or has treated as data."""
+    kept_keys: set[bytes] = field(default_factory=set)
+    """Of a run without revocations: the keys of the leases that another run would revoke."""
+
+
+@dataclass(slots=True, kw_only=True)
+class RunResult:
+    """One run. `run.hidden` removes the secrets from its texts."""
+
+    symptom: Symptom | None = None
+    """None = it has passed, or its fault was not injected."""
+    injection: Injection | None = None
+    took_s: float = 0.0
+    was_hurried: bool = False
+    """A step was given up before its timeout (`RunSpec.hurries`)."""
+    held: set[str] = field(default_factory=set)
+    """Of a run in lockstep: the services' ports and files that another run could use too."""
+    steps: list[StepBegin] = field(default_factory=list)
+    steps_s: float = 0.0
+    """The duration of the steps, without the waits between them."""
+    ended_ms: float = 0.0
+    """Later requests are not points."""
+    records: list[Record] = field(default_factory=list)
+    marks: list[Mark] = field(default_factory=list)
+    holds_after_first_run: bool = False
+    """The expectation of a program that exits by itself does not need its second run."""
+    final_checks: tuple[int, ...] = ()
+    """Of a clean run: the numbers of the last `expect` steps that still hold at its end."""
+    recovery_s: float = 0.0
+    """The longest time that a step or a service took to recover after the fault."""
+    renewal_s: float = 0.0
+    """The wait after the last step for a lease whose keep-alive the fault has failed."""
+    leases: LongLeases = field(default_factory=LongLeases)
+    retries: list[Retry] = field(default_factory=list)
+    """The first failure of each step that was retried, and later ones with another output."""
+    failed_retries: list[FailedRetry] = field(default_factory=list)
+    two_leaders_ms: dict[str, float] = field(default_factory=dict)
+    """By service: the longest time with two leaders, which its budget has allowed."""
+    starts: list[tuple[float, str]] = field(default_factory=list)
+    """When each process of a replica was started."""
+    ready_s: dict[str, float] = field(default_factory=dict)
+    """How long each replica took to become ready for the first time."""
+    usual_starts: dict[str, Start] = field(default_factory=dict)
+    """Of a clean run: the start of each replica that sends requests before the first step."""
+    longer_starts: dict[str, Start] = field(default_factory=dict)
+    """Of a run with doubts: the starts that are longer than was known."""
+    silent: list[str] = field(default_factory=list)
+    """The replicas that have sent no request after their restart."""
+    exits: list[OwnExit] = field(default_factory=list)
+    panics: list[Panic] = field(default_factory=list)
+    log: tuple[str, ...] = ()
+    """After a failure: the end of the log of the replica that it concerns."""
+    mismatch: Mismatch | None = None
+    creations: list[tuple[str, int, int]] = field(default_factory=list)
+    """Objects that were created more or less often than in the clean runs, with both numbers."""
+    deviations: list[Difference] = field(default_factory=list)
+    """Masked values that a step has changed or kept unlike in the clean runs, without damage."""
+    live_updates: set[int] = field(default_factory=set)
+    """Of a clean run: the revisions at which an object that is not being deleted has changed."""
+    other_records: list[Record] = field(default_factory=list)
+    """Requests to a server that the search does not explore. They are not among `records`."""
+    secrets: Secrets = field(default_factory=Secrets)
+    """The values that `records` and `mismatch` may contain, and that a report must not."""
+
+    def step_at(self, time_ms: float) -> int:
+        """Return the number of the step that was running; 0 = the services were starting."""
+        return bisect_right([each.time_ms for each in self.steps], time_ms)
+
+    def action_at(self, time_ms: float) -> int:
+        """As `step_at`, but a step that only waits counts as the one before."""
+        return self.action_of(self.step_at(time_ms))
+
+    def action_of(self, number: int) -> int:
+        """Return the last step up to this one that does not only wait; 0 = there is none."""
+        while number and self.steps[number - 1].waits:
+            number -= 1
+        return number
+
+    def step_seconds(self, number: int) -> float:
+        """Return how long a step took."""
+        times = [*(each.time_ms for each in self.steps), self.ended_ms]
+        is_known = 0 < number < len(times)
+        return max(0.0, times[number] - times[number - 1]) / 1e3 if is_known else 0.0
+
+    def seconds_into_action(self, time_ms: float) -> float:
+        """Return the time since the beginning of `action_at`; 0 = it is before the first step."""
+        began_ms = self.steps[max(0, self.action_at(time_ms) - 1)].time_ms
+        return max(0.0, time_ms - began_ms) / 1e3
+
+    def sent_at_start(self, replica: str) -> int:
+        """Return how many requests a replica has sent before the first step."""
+        return count_requests(
+            takewhile(lambda it: not self.step_at(it.time_ms), self.records), replica
+        )

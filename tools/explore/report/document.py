@@ -1,0 +1,238 @@
+"""The report of a search, as `conclave explore --json` prints it.
+
+No text in it has a secret (`tools.drill.plan.hiding`). Texts are not escaped.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.trace import Record
+from conclave.tools.drill.plan.drill import AcceptEntry
+from conclave.tools.explore.faults.fault import FaultName
+from conclave.tools.explore.model.result import Panic, Retry, SymptomKind
+from conclave.tools.explore.model.scenario import Source
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.expected import Mask
+from conclave.tools.explore.plan.coverage import LeftOut
+from conclave.tools.explore.plan.planned_run import PlannedRun
+
+SCHEMA: Final = "conclave/explore.v1"
+RunOutcome: TypeAlias = Literal[
+    "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted"
+]
+AcceptState: TypeAlias = Literal["matched", "obsolete", "untested"]
+SearchOutcome: TypeAlias = Literal["passed", "found", "inconclusive", "listed", "interrupted"]
+EXIT_CODES: Final[dict[SearchOutcome, int]] = {
+    "passed": 0,
+    "listed": 0,
+    "found": 11,
+    "inconclusive": 12,
+    "interrupted": 130,
+}
+
+
+class RunRow(msgspec.Struct, frozen=True, kw_only=True):
+    """One fault at one point."""
+
+    name: str
+    """As `--only` takes it."""
+    fault: FaultName
+    point: Point
+    outcome: RunOutcome = "left"
+    """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
+    `not-reached`: the fault was not injected at its point. `left`: it was not run.
+    `suspect`: it has failed, and the search was interrupted before the confirmation.
+    `accepted`: it has failed as an entry of `accept` says."""
+    note: str = ""
+    """Why it has this outcome; may be empty if it has passed. If it is flaky or a suspect, a
+    second line has the command that repeats it."""
+    finding: int = 0
+    """The number of its finding; 0 = none."""
+    duration_ms: float = 0.0
+    """With the runs that have confirmed it."""
+    retries: tuple[Retry, ...] = ()
+    """If it has passed: the steps that passed only when retried."""
+    panics: tuple[Panic, ...] = ()
+    """The controllers that have panicked or exited after a fault other than `crash`."""
+    symptom: str = ""
+    """If it is failed, a suspect or accepted: the text with which `accept` is compared."""
+    short_symptom: str = ""
+    """The same with shortened values, for entries of version 0.6.0; "" = none is shortened."""
+    step: int | None = None
+    """The step that has caused its point; null = it was not run."""
+    performed: str = ""
+    """When it got its outcome. RFC 3339, in UTC."""
+    program_digest: str = ""
+    """That of the search that has performed it."""
+    taken_over: bool = False
+    """An earlier search has performed it."""
+    program_changed: bool = False
+    """It was taken over from a search with another `program_digest`."""
+
+    @property
+    def planned(self) -> PlannedRun:
+        """Its fault and its point."""
+        return PlannedRun(self.fault, self.point)
+
+    @property
+    def is_decided(self) -> bool:
+        """Whether it shows what the fault does to the program."""
+        return self.outcome in ("passed", "failed", "accepted")
+
+
+class CoveredRuns(msgspec.Struct, frozen=True):
+    """The runs with one fault during one step."""
+
+    step: int
+    """0 = the start of the services."""
+    fault: FaultName
+    runs: int
+    """In a whole search."""
+    performed: int
+    """With those that were taken over."""
+
+
+class AcceptResult(msgspec.Struct, frozen=True):
+    """What a search has shown about an entry of `accept`."""
+
+    entry: AcceptEntry
+    state: AcceptState
+    """`obsolete`: each of its runs has another result, or no longer exists."""
+    runs: tuple[str, ...]
+    """The runs that it has accepted."""
+    replacement: tuple[AcceptEntry, ...] = ()
+    """If it has the weaker form of version 0.6.0: the entries to write instead."""
+
+
+class TraceMark(msgspec.Struct, frozen=True):
+    """A step, the fault, a start or an exit between the records of a trace."""
+
+    time_ms: float
+    text: str
+
+
+class Trace(msgspec.Struct, frozen=True, kw_only=True):
+    """The requests of one run around a point."""
+
+    records: tuple[Record, ...] = ()
+    marks: tuple[TraceMark, ...] = ()
+    point: int | None = None
+    """The index of the point's record; null = it has none, as a step or an undelivered event."""
+    time_ms: float = 0.0
+    """The moment of the point."""
+    omitted: int = 0
+    """The number of earlier and later records that are left out."""
+
+
+class ExcerptLine(msgspec.Struct, frozen=True, kw_only=True):
+    """A request near the fault."""
+
+    role: Literal["before", "point", "never", "after"]
+    """`never`: the replica sends it next in a clean run, and was killed before. The verbs `starts`
+    and `exits` are not requests, and `…` stands for lines that are left out."""
+    replica: str
+    verb: str
+    key: str
+    text: str = ""
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """A failure that has repeated with its fault, and not without."""
+
+    number: int
+    kind: SymptomKind
+    title: str
+    """The symptom and the fault in one sentence."""
+    cause: str = ""
+    """How the fault happens in production, and the usual fix."""
+    run: str
+    """The name of the run that was confirmed."""
+    detail: tuple[str, ...]
+    """What was seen, such as a command and the end of its output."""
+    excerpt: tuple[ExcerptLine, ...]
+    log: tuple[str, ...]
+    """The last lines that the affected replica has printed, and its panics and exceptions."""
+    failed_runs: int
+    """Those of `fault_runs` that have failed."""
+    fault_runs: int = 0
+    """How often the fault was injected; 0 = as often as it has failed."""
+    clean_runs: int
+    """Runs without a fault that the search had performed."""
+    failed_clean_runs: int = 0
+    """Those of `clean_runs` that have failed in the same way."""
+    also: tuple[str, ...] = ()
+    """Other runs that have failed with the same symptom. They were not repeated."""
+    command: str
+    """Repeats the run."""
+    regression_command: str = ""
+    """Performs all runs with this fault during this step, so it still works after a fix."""
+    accept: tuple[AcceptEntry, ...] = ()
+    """The entries that would accept it."""
+    trace: Trace
+    clean_trace: Trace
+    """The same place in a clean run."""
+    differences: tuple[Difference, ...] = ()
+    """Of the kind `objects`: how they differ from those of the clean runs."""
+    waited_ms: float = 0.0
+    """How long the run has waited for them."""
+
+
+class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a search."""
+
+    schema: str = SCHEMA
+    name: str
+    engine: str
+    began: str
+    """RFC 3339, in UTC."""
+    duration_ms: float = 0.0
+    outcome: SearchOutcome = "interrupted"
+    """`passed`: no finding in the runs that were performed. `listed`: `--list`."""
+    exit_code: int = EXIT_CODES["interrupted"]
+    reason: str = ""
+    """Why the search is inconclusive."""
+    detail: tuple[str, ...] = ()
+    """What the clean run that has failed has shown."""
+    hint: str = ""
+    clean_runs: int = 0
+    """Runs without a fault that have passed before the search."""
+    requests: int = 0
+    """Requests and watch events of one clean run, without those that can never be points."""
+    points: int = 0
+    left_out: tuple[LeftOut, ...] = ()
+    """All requests and events of the clean runs that are not points, counted by reason."""
+    runs: tuple[RunRow, ...] = ()
+    findings: tuple[Finding, ...] = ()
+    masks: tuple[Mask, ...] = ()
+    """On Kubernetes: what is not compared, because it differs between the clean runs."""
+    notes: tuple[str, ...] = ()
+    """What was not tested, and what else the user should know."""
+    jobs: int = 1
+    """How many jobs have performed its runs."""
+    jobs_saving_ms: float = 0.0
+    """Without the setting `jobs`: an estimate of the time that `auto` would save."""
+    accepted: tuple[AcceptResult, ...] = ()
+    """One for each entry of `accept`."""
+    covered: tuple[CoveredRuns, ...] = ()
+    """The search is partial unless it has performed all of these runs."""
+    untried_faults: dict[FaultName, int] = {}
+    """The server's faults that `covered` lacks, each with the number of runs that `--faults all`
+    would add; 0 = it applies to no point."""
+    shard: tuple[int, int] = (1, 1)
+    """Its number, and the count of shards."""
+    source: Source = "yaml"
+    """Where the scenario is written."""
+    scenario_digest: str = ""
+    """Only a search with the same digest can resume from this report."""
+    program_digest: str = ""
+    """Changes with the program's files, and with the values of the scenario's variables."""
+    other_runs: tuple[RunRow, ...] = ()
+    """Results of earlier searches that are not among `runs`. They stay for the next `--resume`."""
+
+    def count(self, outcome: RunOutcome) -> int:
+        """Return the number of runs with an outcome."""
+        return sum(run.outcome == outcome for run in self.runs)

@@ -1,0 +1,221 @@
+"""Explains a confirmed failure by the requests around its fault. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
+from typing import Final, Literal
+
+from conclave.cluster.model.point import escaped, pastable
+from conclave.cluster.model.trace import (
+    CUT,
+    EVENT,
+    Record,
+)
+from conclave.tools.drill.plan.hiding import hidden_texts
+from conclave.tools.drill.run.service_trace import hidden
+from conclave.tools.explore.denied import missing_rules
+from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.model.records import CHANGES, is_routine, without_numbers
+from conclave.tools.explore.model.result import Injection, RunResult, Symptom
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.plan.points import occurrences
+from conclave.tools.explore.report.document import ExcerptLine, Finding, Trace, TraceMark
+from conclave.tools.explore.report.unsent import unsent_writes
+from conclave.tools.explore.verdict.confirm import RunCounts
+from conclave.tools.terminal.view.trace_view import Repeated, folded, request_text, summary
+
+LINES_BEFORE: Final = 3
+LINES_AFTER: Final = 5
+NEVER_MAX: Final = 3
+LEASES_MAX: Final = 3
+DIFFERENCES_MAX: Final = 200
+KINDS_MAX: Final = 6
+TRACE_BEFORE: Final = 200
+TRACE_AFTER: Final = 300
+STARTS: Final = "starts"
+EXITS: Final = "exits"
+
+
+class Explanation:
+    """A run whose fault was injected, beside a clean one.
+
+    Args:
+        write: the point in the clean run; None = its number identifies it.
+    """
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        planned: PlannedRun,
+        run: RunResult,
+        injection: Injection,
+        clean: RunResult,
+        write: Record | None = None,
+    ) -> None:
+        self._scenario = scenario
+        self._planned = planned
+        self._run = run
+        self._injection = injection
+        self._clean = clean
+        self._hide = (run.secrets | clean.secrets).hide
+        """For the records and the differences. The other texts of a run are hidden already."""
+        title = scenario.title_of(planned.step)
+        self._wording = planned.wording(injection.replica, title, scenario.server)
+        self._in_clean = write or self._record_at_point(clean)
+        # The trace lacks an event that was not delivered. A later one has taken its number.
+        is_missing = planned.point.verb == EVENT and FAULTS[planned.fault].drops_event
+        self._at_point = None if is_missing else self._record_at_point(run)
+        if write is not None:
+            self._at_point = self._held_write()
+        elif planned.point.as_of is not None:
+            self._at_point = next((it for it in run.records if it.injected == planned.fault), None)
+
+    def finding(self, number: int, symptom: Symptom, counts: RunCounts, command: str) -> Finding:
+        """Return the finding of the run."""
+        first_errors = {each.step: each.output for each in reversed(self._run.retries)}
+        repeated = (
+            f"{self._scenario.title_of(step)} was retried after: {error.splitlines()[-1]}"
+            for step, error in sorted(first_errors.items())
+            if not symptom.text.startswith(f"{self._scenario.title_of(step)} ")
+        )
+        leases = dict.fromkeys([*self._run.leases.revoked, *self._run.leases.notes])
+        mismatch = self._run.mismatch if symptom.kind == "objects" else None
+        differences = mismatch.differences[:DIFFERENCES_MAX] if mismatch else ()
+        denied = missing_rules(self._run.records, self._clean.records)
+        detail = *list(leases)[:LEASES_MAX], *repeated, *denied, *symptom.detail
+        return Finding(
+            number=number,
+            kind=symptom.kind,
+            title=f"{symptom.text} if {self._wording.condition}",
+            cause=FAULTS[self._planned.fault].cause,
+            run=str(self._planned),
+            detail=tuple(map(self._hide, detail)),
+            excerpt=tuple(self._excerpt()),
+            log=self._run.log,
+            **counts._asdict(),
+            command=command,
+            trace=self._trace(self._run, self._at_point, self._injection.time_ms),
+            clean_trace=self._trace(self._clean, self._in_clean, self._clean_time_ms()),
+            differences=tuple(hidden_texts(each, self._hide) for each in differences),
+            waited_ms=round(1e3 * mismatch.waited_s) if mismatch else 0.0,
+        )
+
+    def _record_at_point(self, run: RunResult) -> Record | None:
+        point = self._planned.point
+        equal = occurrences(point, run.records, self._scenario.owners)
+        return equal[point.occurrence - 1] if point.occurrence <= len(equal) else None
+
+    def _held_write(self) -> Record | None:
+        held = self._injection
+        place = held.replica, self._planned.point.verb, held.key
+        sent = [
+            it
+            for it in self._run.records
+            if (it.service, it.verb, it.key) == place and it.time_ms <= held.time_ms
+        ]
+        return sent[-1] if sent else None
+
+    def _clean_time_ms(self) -> float:
+        if self._planned.step:
+            return self._clean.steps[self._planned.step - 1].time_ms
+        return self._in_clean.time_ms if self._in_clean else 0.0
+
+    def _excerpt(self) -> Iterator[ExcerptLine]:
+        """The affected replica's requests before the fault, and those of all replicas after it."""
+        injection = self._injection
+        shown = [
+            each
+            for each in self._run.records
+            if not is_routine(each) and each is not self._at_point
+        ]
+        own = [
+            it
+            for it in shown
+            if it.time_ms <= injection.time_ms and it.service == injection.replica
+        ]
+        yield from (self._line("before", row) for row in folded(own, polls=True)[-LINES_BEFORE:])
+        yield self._point_line()
+        for record in self._never():
+            key = self._key(record.key)
+            yield ExcerptLine(role="never", replica=injection.replica, verb=record.verb, key=key)
+        yield from self._later([each for each in shown if each.time_ms > injection.time_ms])
+
+    def _point_line(self) -> ExcerptLine:
+        point, injection = self._planned.point, self._injection
+        request = ""
+        if self._at_point:
+            record = hidden(self._at_point, self._hide)
+            shows_response = FAULTS[self._planned.fault].shows_response
+            request = summary(Repeated.once(record)) if shows_response else request_text(record)
+        return ExcerptLine(
+            role="point",
+            replica=injection.replica,
+            verb=point.verb,
+            key=point.key if self._planned.step else self._key(injection.key),
+            text=f"{request} ← {self._wording.effect}".lstrip(),
+        )
+
+    def _later(self, records: Sequence[Record]) -> Iterator[ExcerptLine]:
+        """The next requests, and then only new kinds of exits and writes. `CUT` is a gap."""
+        # Errors are not folded: the requests between them would seem to have succeeded.
+        rows = folded((each for each in records if each.outcome == "ok"), polls=True)
+        rows += (Repeated.once(each) for each in records if each.outcome != "ok")
+        timed = [(row.first.time_ms, self._line("after", row)) for row in rows]
+        # The restart of `stale` comes before its point.
+        listed = self._at_point if self._planned.point.as_of is not None else None
+        since_ms = (listed or self._injection).time_ms
+        timed += (each for each in self._starts_and_exits() if each[0] > since_ms)
+        seen, is_cut = set[str](), False
+        for place, (_, line) in enumerate(sorted(timed, key=itemgetter(0))):
+            kind = line.replica + without_numbers(f" {line.verb} {line.key} {line.text}")
+            is_new = line.verb in {*CHANGES, EXITS} and kind not in seen and len(seen) < KINDS_MAX
+            seen |= {kind} if is_new else set()
+            if place < LINES_AFTER or is_new:
+                is_cut = False
+                yield line
+            elif not is_cut:
+                is_cut = True
+                yield ExcerptLine(role="after", replica="", verb=CUT, key="")
+
+    def _starts_and_exits(self) -> Iterator[tuple[float, ExcerptLine]]:
+        for at_ms, name in self._run.starts:
+            yield at_ms, ExcerptLine(role="after", replica=name, verb=STARTS, key="")
+        for at_ms, name, reason, _ in self._run.exits:
+            yield at_ms, ExcerptLine(role="after", replica=name, verb=EXITS, key="", text=reason)
+
+    def _key(self, key: str) -> str:
+        """A key as in the name of a point, so that binary keys stay distinct."""
+        return pastable(escaped(self._hide(key)))
+
+    def _never(self) -> list[Record]:
+        if not FAULTS[self._planned.fault].kills or self._in_clean is None:
+            return []
+        return [*unsent_writes(self._clean, self._in_clean, self._run, self._injection)][:NEVER_MAX]
+
+    def _line(self, role: Literal["before", "after"], row: Repeated) -> ExcerptLine:
+        record = hidden(row.first, self._hide)
+        text = summary(row._replace(first=record))
+        return ExcerptLine(
+            role=role,
+            replica=record.service,
+            verb=record.verb,
+            key=self._key(row.first.key),
+            text=text,
+        )
+
+    def _trace(self, run: RunResult, at_point: Record | None, time_ms: float) -> Trace:
+        middle = sum(each.time_ms < time_ms for each in run.records)
+        kept = run.records[max(0, middle - TRACE_BEFORE) : middle + TRACE_AFTER]
+        return Trace(
+            records=tuple(hidden(each, self._hide) for each in kept),
+            marks=tuple(TraceMark(each.time_ms, each.text) for each in run.marks),
+            point=_index_of(at_point, kept),
+            time_ms=time_ms,
+            omitted=len(run.records) - len(kept),
+        )
+
+
+def _index_of(record: Record | None, records: Sequence[Record]) -> int | None:
+    return next((place for place, each in enumerate(records) if each is record), None)

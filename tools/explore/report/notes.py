@@ -1,0 +1,284 @@
+"""The notes of a report: what a search has not tested, and what else its user should know."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from math import ceil
+from typing import Final
+
+from msgspec.structs import replace
+
+from conclave.cluster.model.trace import DROPPED, Record
+from conclave.tools.drill.run.secret import secrets_of
+from conclave.tools.explore.backend.backend import Backend
+from conclave.tools.explore.denied import missing_rules
+from conclave.tools.explore.model.records import unreadable_connections
+from conclave.tools.explore.model.result import FailedRetry, Retry, RunResult
+from conclave.tools.explore.model.waits import SETTLE_S
+from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.plan.choice import Choice
+from conclave.tools.explore.plan.coverage import requests_of
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.plan.points import Points
+from conclave.tools.explore.report.document import RunRow
+from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.kube.errors import NOT_READY
+from conclave.tools.settings.quantity import format_measured
+
+RETRIES_MAX: Final = 20
+OUTPUT_LINES: Final = 8
+"""The JSON report has all retries, with more of their output."""
+
+
+class Notes:
+    """Collects the notes of one search."""
+
+    def __init__(self, backend: Backend, choice: Choice) -> None:
+        self._scenario = backend.scenario
+        self._choice = choice
+        self._backend = backend
+        self._taken = set[PlannedRun | None]()
+        self._added: list[str] = []
+        self._unread: dict[tuple[str, str], Record] = {}
+        """An example of undecoded traffic for each replica and verb."""
+        self._retries = defaultdict[object, list[tuple[str, Retry]]](list)
+        """Equal failures of a step that then passed, each with its run."""
+        self._unrepeatable: dict[int, FailedRetry] = {}
+        self._disturbed: list[tuple[PlannedRun, str]] = []
+        self._slow = set[str]()
+        """The replicas whose start was longer than the first clean run had waited."""
+        self._denied = defaultdict[str, list[str]](list)
+        """The runs that have passed without a permission, by the missing rule."""
+        self._shortfalls = defaultdict[str, list[str]](list)
+        self._silent = defaultdict[str, list[str]](list)
+        self._explained = defaultdict[str, list[str]](list)
+        """The races that have ended as their reference run, by their symptom."""
+        self._deviations = defaultdict[Difference, list[str]](list)
+        self._two_leaders = defaultdict[str, list[tuple[float, str]]](list)
+        self._clean_two_leaders_ms = defaultdict[str, float](float)
+        self._exits = defaultdict[str, list[str]](list)
+        """The runs after which a service has exited by itself, by its name."""
+        self._creations = defaultdict[str, list[tuple[str, int, int]]](list)
+        """By object: each run with its number of creations, and that of the clean runs."""
+
+    def add(self, text: str) -> None:
+        """Add a note."""
+        self._added.append(text)
+
+    def take_plan(self, points: Points, chosen: Sequence[PlannedRun]) -> None:
+        """Note the changes that get no fault, and the options that select nothing."""
+        choice = self._choice
+        for each in () if choice.only else points.left_out:
+            if each.changes and each.reason in ("similar-key", "too-many", "not-in-all-runs"):
+                count, writes = counted(each.changes, "write"), ", ".join(first_few(each.writes))
+                self.add(f"no fault is injected at {count} ({each.text}): {writes}")
+        used = {each.fault for each in chosen}
+        for name in dict.fromkeys(choice.faults):
+            if name not in used:
+                runs = "run" if choice.shard[1] == 1 else "run of this shard"
+                self.add(f"no {runs} has the fault '{name}'")
+        selected = {
+            (it, replace(run.point, before=False)) for run in chosen for it in (run.fault, None)
+        }
+        for fault, point in choice.only:
+            if (fault, replace(point, before=False)) not in selected:
+                self.add(
+                    f"'{PlannedRun(fault, point) if fault else point}' is left out"
+                    " by the selected faults or the shard"
+                )
+            elif point.step is None and not points.write_at(point) and points.has_writes(point):
+                self.add(
+                    f"'{point}' is not the same change in all clean runs;"
+                    " --list has names that identify one"
+                )
+
+    def take_earlier(self, rows: Iterable[RunRow]) -> None:
+        """Take the results of earlier searches that this one has kept."""
+        for row in rows:
+            for retry in row.retries:
+                self._retries[retry.identity].append((row.name, retry))
+
+    def take_passed(self, planned: PlannedRun, run: RunResult) -> None:
+        """Take the run that has let a fault pass."""
+        if run.symptom:
+            self._explained[run.symptom.text].append(str(planned))
+        for text in missing_rules(run.records):
+            self._denied[text].append(str(planned))
+        if run.injection and run.injection.shortfall:
+            self._shortfalls[run.injection.shortfall].append(str(planned))
+        for replica in run.silent:
+            self._silent[replica].append(str(planned))
+        for deviation in run.deviations:
+            self._deviations[deviation].append(str(planned))
+        failed = {each.step for each in run.failed_retries}
+        for retry in (each for each in run.retries if each.step not in failed):
+            self._retries[retry.identity].append((str(planned), retry))
+        for name, length_ms in run.two_leaders_ms.items():
+            self._two_leaders[name].append((length_ms, str(planned)))
+
+    def take_disturbed(self, planned: PlannedRun, failure: str) -> None:
+        """Take a run that has failed beside other runs, and has passed alone."""
+        self._disturbed.append((planned, failure))
+
+    def take(self, spec: RunSpec, run: RunResult) -> None:
+        """Take any run. Of those with the same fault, the first one counts."""
+        planned = spec.planned
+        self._slow.update(run.longer_starts)
+        if spec.repeats and not run.symptom:
+            self._unrepeatable |= {each.step: each for each in run.failed_retries}
+        unread = [each for each in run.records if each.undecoded or each.verb == DROPPED]
+        for record in unread if planned else (*unread, *unreadable_connections(run.records)):
+            self._unread.setdefault((record.service, record.verb), record)
+        for name, length_ms in () if planned else run.two_leaders_ms.items():
+            self._clean_two_leaders_ms[name] = max(self._clean_two_leaders_ms[name], length_ms)
+        if run.injection is None or spec.is_reference or planned in self._taken:
+            return
+        self._taken.add(planned)
+        scenario = self._scenario
+        for name in {scenario.owners[each.replica] for each in run.exits}:
+            if scenario.drill.services[name].restart is None:
+                self._exits[name].append(str(planned))
+        for title, found, usual in run.creations:
+            self._creations[title].append((str(planned), found, usual))
+
+    def texts(self, clean: RunResult) -> list[str]:
+        """Return all notes so far."""
+        of_backend = self._backend.notes(clean) if requests_of(clean) else ()
+        texts = (
+            *self._of_plan(clean),
+            *dict.fromkeys(self._added),
+            *self._of_starts(clean),
+            *self._of_unrepeatable(),
+            *self._of_unread(),
+            *of_backend,
+            *self._of_permissions(clean),
+            *self._of_runs(),
+            *self._of_leaders(),
+            *self._of_retries(),
+        )
+        # Notes also quote records, the names of objects, and the scenario.
+        secrets = secrets_of(self._scenario.drill) | clean.secrets
+        return list(map(secrets.hide, texts))
+
+    def _of_plan(self, clean: RunResult) -> Iterator[str]:
+        if unused := self._scenario.unused:
+            yield f"explore does not use {', '.join(unused)}"
+        seen = {self._scenario.owners[each.service] for each in requests_of(clean)}
+        for name in dict.fromkeys(self._scenario.owners.values() if seen else ()):
+            if name not in seen:
+                yield f"no requests from {name} were seen"
+        ttl_s = max((each.ttl_s for each in clean.records), default=0)
+        faults = self._choice.faults or self._choice.whole_faults
+        whole = not self._choice.selections and "pause" in faults
+        if whole and ttl_s > self._choice.pause_ttl_s:
+            named = "" if self._choice.faults else ", or pass --faults pause"
+            yield f"pause is skipped for a lease of {ttl_s} s: use a shorter TTL{named}"
+
+    def _of_starts(self, clean: RunResult) -> Iterator[str]:
+        for replica, start in sorted(clean.usual_starts.items()):
+            if replica in self._slow and start.took_s > SETTLE_S:
+                took = format_measured(1e3 * start.took_s)
+                yield f"{replica} needs {took} for the requests of its start, and each run waits"
+        for replica, runs in self._silent.items():
+            yield (
+                f"{replica} sent no request after its restart in {counted(len(runs), 'run')}, such"
+                f" as '{runs[0]}'; add a step that needs it, or a 'ready' check"
+            )
+
+    def _of_unrepeatable(self) -> Iterator[str]:
+        for step, retry in self._unrepeatable.items():
+            yield (
+                f"{self._scenario.title_of(step)} cannot be repeated even without a fault"
+                f" ({retry.output.splitlines()[-1]}), so an equal failure is not a finding;"
+                f" to make it repeatable, {self._scenario.server.repeat_hint}"
+            )
+
+    def _of_unread(self) -> Iterator[str]:
+        for (name, verb), record in self._unread.items():
+            if verb == DROPPED:
+                yield f"the trace of {name} is incomplete, and may lack points: {record.response}"
+            else:
+                example = " ".join(
+                    filter(None, (verb, record.key, record.request or record.response))
+                )
+                yield f"traffic of {name} could not be decoded, so it may lack points: {example}"
+
+    def _of_leaders(self) -> Iterator[str]:
+        for name, rows in self._two_leaders.items():
+            clean_ms = self._clean_two_leaders_ms[name]
+            if longer := [each for each in rows if each[0] > clean_ms]:
+                length_ms, run = max(longer)
+                usual = f"at most {format_measured(clean_ms)}" if clean_ms else "never"
+                yield (
+                    f"{name} had two leaders (split brain) in {counted(len(longer), 'run')},"
+                    f" for {format_measured(length_ms)} in '{run}', but {usual} in a clean run;"
+                    f" to make that a finding, give {name}"
+                    f" 'budget: {{two_leaders_max: {ceil(clean_ms)}ms}}'"
+                )
+
+    def _of_retries(self) -> Iterator[str]:
+        """Rare outputs come first: most failures only report the injected error."""
+        texts = list[str]()
+        refused = set[str]()
+        for rows in sorted(self._retries.values(), key=len):
+            run, retry = rows[0]
+            if "failed calling webhook" in retry.output and NOT_READY in retry.output:
+                refused.update(name for name, _ in rows)
+                continue
+            first, *others = retry.output.splitlines() or [""]
+            texts.append(
+                f"{self._scenario.title_of(retry.step)} passed only when retried in"
+                f" {counted(len(rows), 'run')}, such as '{run}', after:"
+                f" {' | '.join([first, *others[-OUTPUT_LINES:]])}"
+            )
+        if refused:
+            yield (
+                f"in {counted(len(refused), 'run')}, such as '{min(refused)}', the API server"
+                " refused a step until its webhook was back; such a run tests no missed change"
+            )
+        yield from first_few(texts, RETRIES_MAX)
+        if texts:
+            yield (
+                "if such an output shows a wrong result, make it a failure with --fail-on TEXT"
+                " (fail_on in a file or in pytest), where TEXT is a part of that output"
+            )
+
+    def _of_permissions(self, clean: RunResult) -> Iterator[str]:
+        usual = missing_rules(clean.records)
+        yield from (f"a request is denied without a fault: {text}" for text in usual)
+        for text, runs in self._denied.items():
+            if text not in usual:
+                count = counted(len(runs), "run")
+                yield f"a request is denied in {count} that passed, such as '{runs[0]}': {text}"
+
+    def _of_runs(self) -> Iterator[str]:
+        yield from first_few(
+            [f"'{run}' passed alone, but beside other runs {text}" for run, text in self._disturbed]
+        )
+        for text, runs in self._explained.items():
+            yield (
+                f"{text} in {counted(len(runs), 'run')}, such as '{runs[0]}', but also if the"
+                " controller is down during both steps; this is not a finding"
+            )
+        for text, runs in self._shortfalls.items():
+            yield f"in {counted(len(runs), 'run')}, such as '{runs[0]}', {text}"
+        for name, runs in self._exits.items():
+            yield (
+                f"{name} exited on its own and was restarted in {counted(len(runs), 'run')},"
+                f" such as '{runs[0]}'; set 'restart: never' to report such exits"
+            )
+        for title, rows in list(self._creations.items())[:LISTED_MAX]:
+            (planned, found, usual), count = rows[0], counted(len(rows), "run")
+            yield (
+                f"{title} ends up correct, but was created a different number of times in {count}:"
+                f" {found} instead of {usual} in '{planned}'"
+            )
+        yield from first_few(
+            [
+                f"{deviation}; this is not a finding, and occurred in {counted(len(runs), 'run')},"
+                f" such as '{runs[0]}'"
+                for deviation, runs in self._deviations.items()
+            ]
+        )

@@ -1,0 +1,85 @@
+"""Decides whether a search has tested what the user has asked for: the runs of `--only`, and the
+failures of earlier searches."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from difflib import get_close_matches
+from typing import Final
+
+from msgspec.structs import replace
+
+from conclave.tools.explore.model.words import first_few
+from conclave.tools.explore.report.document import SearchOutcome
+from conclave.tools.explore.report.notes import Notes
+from conclave.tools.explore.report.tally import Tally
+from conclave.tools.explore.report.view.extent import change_text
+from conclave.tools.explore.verdict.confirm import Inconclusive, RunVerdict, search_outcome
+
+LIST: Final = "conclave explore --list"
+"""A hint. The command line completes it with the scenario."""
+
+
+def require_selections(tally: Tally) -> None:
+    """Check the values of `--only` before the first fault.
+
+    Raises:
+        Inconclusive: one matches nothing.
+    """
+    catalog = tally.catalog
+    for selector in catalog.choice.selectors:
+        if not catalog.select(selector):
+            steps = sorted(
+                {catalog.step_of(it) for it in catalog.whole if it.fault == selector.fault}
+            )
+            known = f"steps with '{selector.fault}' runs: {', '.join(map(str, steps)) or 'none'}"
+            raise Inconclusive(f"no run matches '{selector}'", LIST, [known])
+    for point in (run.point for run in tally.rows if catalog.choice.only and not catalog.has(run)):
+        for run, row in tally.rows.items():
+            if run.point == point:
+                tally.rows[run] = replace(row, outcome="not-reached")
+        similar = get_close_matches(str(point), [str(it.point) for it in catalog.points.seen], n=3)
+        raise Inconclusive(
+            f"the clean runs have no point '{point}'",
+            LIST,
+            [f"a similar point: {each}" for each in similar],
+        )
+
+
+def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -> SearchOutcome:
+    """Return the outcome of a search, and note the earlier failures that have gone.
+
+    Args:
+        verdicts: of the runs that this search has performed, by name.
+
+    Raises:
+        Inconclusive: a selected run or an earlier failure was not tested.
+    """
+    catalog, earlier = tally.catalog, tally.earlier
+    kept = [row for row in tally.rows.values() if row.taken_over and row.is_decided]
+    notes.take_earlier(kept)
+    gone = [(it, "passes now") for it in earlier.failed if verdicts[it.name].outcome == "passed"]
+    gone += ((row, "no longer exists") for row in earlier.vanished)
+    for text in first_few(
+        [
+            f"'{row.name}' failed on {row.performed[:10]}, but {now}; {change_text(row)}"
+            for row, now in gone
+        ]
+    ):
+        notes.add(text)
+    if failed := [row.name for row in earlier.others if row.outcome == "suspect"]:
+        notes.add(f"the options leave out runs that failed earlier: {', '.join(first_few(failed))}")
+    selections = [
+        *([str(run)] for name in catalog.choice.only for run in catalog.select(name)),
+        *(list(map(str, catalog.select(each))) for each in catalog.choice.selectors),
+        *([row.name] for row in earlier.failed),
+    ]
+    kept_verdicts = {row.name: RunVerdict(row.outcome) for row in kept}
+    outcome = search_outcome({**kept_verdicts, **verdicts}, selections)
+    for row in earlier.vanished:
+        if outcome == "passed" and not row.program_changed:
+            raise Inconclusive(
+                f"cannot repeat an earlier failure: the clean runs have no point '{row.point}'",
+                "if the bug is fixed, start a new search without --resume",
+            )
+    return outcome

@@ -1,0 +1,110 @@
+"""Decides what a search does with the results of earlier ones. Pure.
+
+It performs its runs in this order, and takes over the results of all others:
+
+1. Runs that have failed, even if the time is up. So no finding is lost. If such a point has gone,
+   all runs with its fault during its step take its place.
+2. Runs without a result.
+3. Runs that were flaky or not reached, and accepted runs of another program, the oldest first.
+4. With a time limit: runs whose result is old or from another program, the oldest first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Final
+
+from msgspec.structs import replace
+
+from conclave.tools.drill.plan.hiding import Hide, hidden_texts
+from conclave.tools.explore.plan.catalog import Catalog
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.report.accept import Acceptance, without_hashes
+from conclave.tools.explore.report.document import RunRow
+
+FRESH: Final = timedelta(hours=12)
+"""Nightly searches then renew all results in turn, even after a change that no digest shows."""
+
+
+@dataclass(frozen=True)
+class Origin:
+    """What a search knows before its first run. `SearchReport` describes the digests."""
+
+    scenario_digest: str = ""
+    program_digest: str = ""
+    rows: Sequence[RunRow] = ()
+    """The results of earlier searches."""
+
+
+def hidden_row(row: RunRow, hide: Hide) -> RunRow:
+    """Return an earlier result without the secrets and hashes that version 0.6.0 has left in it."""
+    return replace(
+        row,
+        note=without_hashes(hide(row.note)),
+        symptom=without_hashes(hide(row.symptom)),
+        retries=tuple(hidden_texts(each, hide) for each in row.retries),
+        panics=tuple(hidden_texts(each, hide) for each in row.panics),
+    )
+
+
+class EarlierResults:
+    """The rows with which a search begins."""
+
+    def __init__(self, origin: Origin, catalog: Catalog, acceptance: Acceptance) -> None:
+        self._program_digest = origin.program_digest
+        self._acceptance = acceptance
+        self._hide = catalog.clean.secrets.hide
+        choice, identity = catalog.choice, catalog.identity
+        by_age = sorted(origin.rows, key=lambda row: row.performed)
+        earlier = {identity(row.planned): self._taken_over(row) for row in by_age}
+        self.rows: list[RunRow] = []
+        for run in catalog.chosen():
+            new = RunRow(name=str(run), fault=run.fault, point=run.point)
+            self.rows.append(
+                replace(earlier.pop(identity(run), new), name=new.name, point=run.point)
+            )
+        self.others: list[RunRow] = []
+        """Results of runs that the user has not chosen this time."""
+        self.vanished: list[RunRow] = []
+        """Failures whose point no longer exists."""
+        for row in earlier.values():
+            if choice.selections or not choice.allows(row.planned):
+                self.others.append(row)
+            elif row.outcome == "suspect":
+                (self.rows if catalog.has(row.planned) else self.vanished).append(row)
+        self.failed = [row for row in self.rows if row.outcome == "suspect"]
+        places = {(row.fault, row.step) for row in self.vanished}
+        heirs = (it for it in self.rows if (it.fault, catalog.step_of(it.planned)) in places)
+        self.urgent = list(dict.fromkeys((*self.failed, *heirs)))
+        """The runs that are performed even if the time is up."""
+
+    def due(self, old_before: str | None) -> list[PlannedRun]:
+        """Return the runs to perform.
+
+        Args:
+            old_before: earlier results are old; None = the search has no time limit.
+        """
+        by_age = sorted(self.rows, key=lambda row: row.performed)
+        unclear = [
+            row
+            for row in by_age
+            if not row.is_decided or (row.outcome == "accepted" and row.program_changed)
+        ]
+        old = [
+            it for it in by_age if old_before and (it.program_changed or it.performed < old_before)
+        ]
+        return list(dict.fromkeys(row.planned for row in (*self.urgent, *unclear, *old)))
+
+    def _taken_over(self, row: RunRow) -> RunRow:
+        changed = row.program_digest != self._program_digest
+        row = replace(
+            hidden_row(row, self._hide), taken_over=True, program_changed=changed, finding=0
+        )
+        if row.outcome not in ("failed", "suspect", "accepted"):
+            return row
+        if entries := self._acceptance.entries_for(row.planned, row.symptom, row.short_symptom):
+            return replace(row, outcome="accepted", note=entries[0].reason)
+        note = f"it failed in an earlier search, and was not repeated yet: {row.symptom}"
+        return replace(row, outcome="suspect", note=note)

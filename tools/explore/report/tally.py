@@ -1,0 +1,178 @@
+"""Turns the suspects and verdicts of a search into the rows and findings of its report."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Callable
+from datetime import UTC, datetime
+from typing import Any
+
+from msgspec.structs import replace
+
+from conclave.cluster.host.event import rfc3339
+from conclave.tools.explore.model.result import Symptom
+from conclave.tools.explore.plan.catalog import Catalog
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.report.accept import Acceptance, proposed_entries, symptom_text
+from conclave.tools.explore.report.document import CoveredRuns, Finding, RunRow, SearchReport
+from conclave.tools.explore.report.finding import Explanation
+from conclave.tools.explore.report.notes import Notes
+from conclave.tools.explore.report.resume.earlier import EarlierResults, Origin
+from conclave.tools.explore.report.symptom_pattern import pattern_of
+from conclave.tools.explore.verdict.confirm import Evidence, RunVerdict
+from conclave.tools.explore.verdict.schedule import Task
+
+
+class Listener:
+    """Follows a search. This class ignores all."""
+
+    def running(self, done: int, total: int | None, text: str) -> None:
+        """A run begins. `done` and `total` count planned runs; None = not known yet."""
+
+    def planned(self, report: SearchReport) -> None:
+        """The clean runs have passed, and the report lists the runs."""
+
+    def changed(self, report: SearchReport) -> None:
+        """The search begins, has its plan, or has a new result."""
+
+    def suspected(self, suspect: Finding) -> None:
+        """A run has failed with a new symptom. Its number is 0."""
+
+    def found(self, finding: Finding) -> None:
+        """A failure is confirmed."""
+
+
+class Tally:
+    """The results so far, with those of earlier searches.
+
+    Args:
+        command_for: returns what the user types to perform the runs of a name or a selector.
+    """
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        origin: Origin,
+        notes: Notes,
+        command_for: Callable[[str], str],
+        listener: Listener,
+    ) -> None:
+        self.catalog = catalog
+        self._origin = origin
+        self._notes = notes
+        self._command_for = command_for
+        self._listener = listener
+        self._acceptance = Acceptance(catalog.scenario.drill.accept, catalog)
+        self._findings: list[Finding] = []
+        self._patterns: dict[int, str] = {}
+        """The symptom of each finding, by its number."""
+        self._directory = os.getcwd()
+        self._shown = set[tuple[str, str]]()
+        """The groups of suspects that the listener knows."""
+        self.earlier = EarlierResults(origin, catalog, self._acceptance)
+        self.rows = {row.planned: row for row in self.earlier.rows}
+        listed = set(map(catalog.identity, self.rows))
+        runs = [*self.rows, *(it for it in catalog.whole if catalog.identity(it) not in listed)]
+        self._cells = {run: (catalog.step_of(run), run.fault) for run in runs}
+
+    def fill(self, report: SearchReport) -> SearchReport:
+        """Return a report with these results."""
+        rows = tuple(self.rows.values())
+        done = Counter(self._cells[run] for run, row in self.rows.items() if row.outcome != "left")
+        whole = sorted(Counter(self._cells.values()).items())
+        return replace(
+            report,
+            runs=rows,
+            other_runs=tuple(self.earlier.others),
+            findings=tuple(map(self._with_its_runs, self._findings)),
+            accepted=tuple(self._acceptance.results(rows)),
+            covered=tuple(CoveredRuns(*cell, count, done[cell]) for cell, count in whole),
+        )
+
+    def accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str:
+        """Return why the scenario accepts a failure; "" = it does not."""
+        self._acceptance.learn(symptom.secrets)
+        entries = self._acceptance.entries_for(
+            planned, self._text_of(symptom), self._short_text_of(symptom)
+        )
+        return entries[0].reason if entries else ""
+
+    def take(self, task: Task) -> None:
+        """Take a task that has become a suspect, or has its verdict."""
+        if task.verdict is not None:
+            self._take_verdict(task, task.verdict)
+        elif (suspect := task.suspect) is not None:
+            symptom = suspect.evidence.symptom
+            note = f"{symptom.text}, and the search ended before confirming it"
+            self._set_row(task, RunVerdict("suspect", note, symptom=symptom))
+            if suspect.group not in self._shown:
+                self._shown.add(suspect.group)
+                self._listener.suspected(self._explain(task.planned, 0, suspect.evidence))
+
+    def _text_of(self, symptom: Symptom) -> str:
+        return symptom_text(symptom, self._directory)
+
+    def _short_text_of(self, symptom: Symptom) -> str:
+        """Return `RunRow.short_symptom`."""
+        if not symptom.short_facts:
+            return ""
+        text = self._text_of(symptom._replace(facts=symptom.short_facts))
+        return "" if text == self._text_of(symptom) else text
+
+    def _with_its_runs(self, finding: Finding) -> Finding:
+        rows = [row for row in self.rows.values() if row.finding == finding.number]
+        others = tuple(row.name for row in rows if row.name != finding.run)
+        return replace(
+            finding, also=others, accept=proposed_entries(rows, self._patterns[finding.number])
+        )
+
+    def _take_verdict(self, task: Task, verdict: RunVerdict) -> None:
+        planned, retries = task.planned, verdict.passed.retries if verdict.passed else []
+        self._set_row(task, verdict, retries=tuple(retries))
+        if verdict.passed is not None:
+            self._notes.take_passed(planned, verdict.passed)
+            if task.discarded and task.discarded.outcome == "flaky":
+                self._notes.take_disturbed(planned, task.discarded.note)
+        elif verdict.evidence is not None:
+            texts = map(self._text_of, verdict.evidence.repetitions)
+            self._patterns[verdict.finding] = pattern_of(texts)
+            self._findings.append(self._explain(planned, verdict.finding, verdict.evidence))
+            self._listener.found(self._findings[-1])
+
+    def _explain(self, planned: PlannedRun, number: int, evidence: Evidence) -> Finding:
+        catalog = self.catalog
+        explanation = Explanation(
+            catalog.scenario,
+            planned,
+            evidence.run,
+            evidence.injection,
+            catalog.clean,
+            catalog.points.write_at(planned.point),
+        )
+        command = self._command_for(str(planned))
+        finding = explanation.finding(number, evidence.symptom, evidence.counts, command)
+        if number and (selector := catalog.selector_of(planned)):
+            return replace(finding, regression_command=self._command_for(str(selector)))
+        return finding
+
+    def _set_row(self, task: Task, verdict: RunVerdict, **more: Any) -> None:
+        planned, note = task.planned, verdict.note
+        if verdict.outcome in ("flaky", "suspect"):
+            note += f"\n{self._command_for(str(planned))}"
+        self.rows[planned] = RunRow(
+            name=str(planned),
+            fault=planned.fault,
+            point=planned.point,
+            outcome=verdict.outcome,
+            note=note,
+            finding=verdict.finding,
+            duration_ms=round(1e3 * task.spent_s),
+            symptom=self._text_of(verdict.symptom) if verdict.symptom else "",
+            short_symptom=self._short_text_of(verdict.symptom) if verdict.symptom else "",
+            panics=tuple(task.panics),
+            step=self.catalog.step_of(planned),
+            performed=rfc3339(datetime.now(UTC)),
+            program_digest=self._origin.program_digest,
+            **more,
+        )

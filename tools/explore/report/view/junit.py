@@ -1,0 +1,63 @@
+"""A search in JUnit's XML format, with one test case for each run. Pure.
+
+Only a run that has passed is a pass. A search that is inconclusive or was interrupted has one more
+case, which is an error. A shard, and a search that has run out of time, have one that is skipped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from conclave.tools.drill.view.junit import Case, Suite, suites_xml
+from conclave.tools.explore.report.document import RunRow, SearchReport
+from conclave.tools.explore.report.view.extent import origin_text, partial_text, uncovered_lines
+from conclave.tools.explore.report.view.text import finding_lines, report_lines
+
+
+def junit_xml(report: SearchReport) -> str:
+    """Return the document of a search."""
+    partial = partial_text(report)
+    suite = Suite(
+        name=f"explore.{report.name}",
+        began=report.began,
+        duration_ms=report.duration_ms,
+        properties={
+            "engine": report.engine,
+            "points": report.points,
+            **({"partial": partial} if partial else {}),
+        },
+        cases=[*_search_cases(report), *(_run_case(report, row) for row in report.runs)],
+        output=report_lines(report),
+    )
+    return suites_xml("conclave explore", [suite])
+
+
+def _search_cases(report: SearchReport) -> Iterator[Case]:
+    if report.outcome == "inconclusive":
+        yield Case("search", "error", f"inconclusive: {report.reason}", "\n".join(report.detail))
+    elif report.outcome == "interrupted":
+        yield Case("search", "error", "interrupted")
+    elif not report.runs:  # some CI servers refuse a document without a case
+        yield Case("search", "skipped", "this shard has no runs")
+    elif (report.count("left") or report.shard[1] > 1) and (partial := partial_text(report)):
+        yield Case("search", "skipped", partial, "\n".join(uncovered_lines(report.covered)))
+
+
+def _run_case(report: SearchReport, row: RunRow) -> Case:
+    case = Case(row.name, duration_ms=row.duration_ms, output=origin_text(row))
+    match row.outcome:
+        case "passed":
+            return case
+        case "failed":
+            finding = report.findings[row.finding - 1]
+            lines, message = finding_lines(finding), finding.title
+            if finding.run != row.name:
+                message = f"{row.note}, as with '{finding.run}'"
+                lines.insert(
+                    0, "This run was not repeated. It has the same symptom as this finding:"
+                )
+            return case._replace(result="failure", message=message, text="\n".join(lines))
+        case _:
+            reason, _, command = (row.note or "the search ended before this run").partition("\n")
+            word = row.outcome.replace("-", " ")
+            return case._replace(result="skipped", message=f"{word}: {reason}", text=command)

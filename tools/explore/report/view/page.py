@@ -1,0 +1,182 @@
+"""Writes the report of a search as one HTML page that loads no other file. Pure.
+
+The page has the style and the content security policy of a drill's report.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from conclave.tools.drill.view.block import Highlight, Tone, Verdict
+from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
+from conclave.tools.drill.view.page import badge, header, tiles, whole_page
+from conclave.tools.drill.view.word import clipped, plural
+from conclave.tools.explore.report.document import (
+    SCHEMA,
+    Finding,
+    RunOutcome,
+    RunRow,
+    SearchOutcome,
+    SearchReport,
+)
+from conclave.tools.explore.report.view.extent import (
+    origin_lines,
+    origin_text,
+    partial_text,
+    uncovered_lines,
+    untried_lines,
+)
+from conclave.tools.explore.report.view.text import (
+    REGRESSION,
+    accept_lines,
+    coverage_lines,
+    evidence,
+    mask_lines,
+    obsolete_texts,
+    panic_lines,
+)
+from conclave.tools.explore.report.view.traces import traces_html
+from conclave.tools.settings.quantity import format_measured
+from conclave.tools.terminal.view.table import printable
+
+SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
+    "passed": Tone("NO FINDING", "✓", "green"),
+    "found": Tone("FOUND", "✗", "red"),
+    "inconclusive": Tone("INCONCLUSIVE", "?", "yellow"),
+    "listed": Tone("LISTED", "?", "yellow"),
+    "interrupted": Tone("INTERRUPTED", "?", "yellow"),
+}
+RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
+    "failed": (Tone("failed", "✗", "red"), "show a finding"),
+    "suspect": (Tone("suspect", "?", "yellow"), "not repeated yet"),
+    "accepted": (Tone("accepted", "-", "yellow"), "show a known finding"),
+    "flaky": (Tone("flaky", "?", "yellow"), "failure not confirmed"),
+    "not-reached": (Tone("not reached", "?", "yellow"), "the fault was not injected"),
+    "passed": (Tone("passed", "✓", "green"), "despite the fault"),
+    "left": (Tone("left", "-", ""), "not tested"),
+}
+"""Each outcome with its meaning, in the order of the table."""
+
+
+def html_page(report: SearchReport) -> str:
+    """Return the page."""
+    verdict = _verdict(report)
+    failure = _lines(report.detail), note(report.hint and f"Try: {report.hint}")
+    parts = [
+        ("cause", "Cause", failure),
+        *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
+        ("panics", "Panics and exits", [_lines(panic_lines(report))]),
+        ("accept", "Accepted findings", [_pasted(accept_lines(report))]),
+        ("uncovered", "Not covered", [_lines(uncovered_lines(report.covered))]),
+        ("untried", "Other faults", [_lines(untried_lines(report))]),
+        ("masks", "Learned masks", [_lines(mask_lines(report))]),
+        ("points", "Points", [_lines(coverage_lines(report))]),
+        ("runs", "Runs", [_runs(report.runs)]),
+    ]
+    shown = [(name, title, content) for name, title, content in parts if any(content)]
+    return whole_page(
+        verdict,
+        header(verdict, report.began, report.exit_code),
+        [(name, title) for name, title, _ in shown],
+        join([tiles(verdict), *(section(name, title, *content) for name, title, content in shown)]),
+        element("code", "conclave explore --json"),
+        SCHEMA,
+    )
+
+
+def tone_of(report: SearchReport) -> Tone:
+    """Return the headline. Only a whole search of the current program gets a tick."""
+    if report.outcome != "passed":
+        return SEARCH_TONES[report.outcome]
+    word = "NO NEW FINDING" if report.count("accepted") else SEARCH_TONES["passed"].word
+    if partial_text(report) or any(row.program_changed for row in report.runs):
+        return Tone(f"{word}, PARTIAL", "?", "yellow")
+    return Tone(word, "✓", "green")
+
+
+def _verdict(report: SearchReport) -> Verdict:
+    reasons = [*filter(None, [report.reason]), *(each.title for each in report.findings)]
+    sizes = (report.clean_runs, "clean run"), (report.requests, "request"), (report.points, "point")
+    return Verdict(
+        name=report.name,
+        title="conclave explore: one fault at one request in each run",
+        tone=tone_of(report),
+        meaning=" ".join(_untested(report)),
+        reasons=[printable(each) for each in reasons],
+        facts=[
+            *(plural(*each) for each in sizes),
+            f"engine {report.engine}",
+            format_measured(report.duration_ms),
+        ],
+        highlights=[
+            Highlight(tone.word, str(count), meaning, tone.colour if count else "")
+            for outcome, (tone, meaning) in (RUN_TONES.items() if report.runs else ())
+            for count in [report.count(outcome)]
+            if count or outcome not in ("suspect", "accepted")
+        ],
+        warnings=[
+            printable(each)
+            for each in (*obsolete_texts(report), *origin_lines(report), *report.notes)
+        ],
+    )
+
+
+def _untested(report: SearchReport) -> Iterator[str]:
+    if partial := partial_text(report):
+        yield f"This is a {partial}."
+    if left := report.count("left"):
+        yield f"Not tested: {left} of {plural(len(report.runs), 'run')}."
+    if report.outcome == "passed" and not report.runs:
+        yield "This shard has no runs."
+
+
+def _finding(finding: Finding) -> list[Html]:
+    others = f"The symptom also occurred in {plural(len(finding.also), 'more run')}"
+    point = next(each for each in finding.excerpt if each.role == "point")
+    fault = " ".join(filter(None, (point.replica, point.verb, point.key, point.text)))
+    return [
+        element("h3", clipped(printable(finding.title)), class_="finding"),
+        element("p", "The fault: ", element("code", clipped(printable(fault)))),
+        _lines(finding.detail),
+        note(finding.cause),
+        element("p", evidence(finding), " To reproduce:"),
+        _pasted([finding.command]),
+        *(
+            [element("p", REGRESSION), _pasted([test])]
+            if (test := finding.regression_command)
+            else ()
+        ),
+        traces_html(finding),
+        details("Excerpt of the program's log", _lines(finding.log)),
+        details(others, _lines(finding.also)),
+    ]
+
+
+def _runs(rows: Iterable[RunRow]) -> Html:
+    ordered = sorted(rows, key=lambda row: [*RUN_TONES].index(row.outcome))
+    return table("Runs", ("run", "outcome", "#took", "note"), map(_run_cells, ordered))
+
+
+def _run_cells(row: RunRow) -> list[object]:
+    reason, _, command = row.note.partition("\n")
+    remarks = [join([printable(it)]) for it in (clipped(reason), command, origin_text(row)) if it]
+    if row.finding:
+        remarks.append(element("a", f"finding {row.finding}", href=f"#{_anchor(row.finding)}"))
+    took = format_measured(row.duration_ms) if row.duration_ms else ""
+    name = element("code", printable(row.name))
+    return [name, badge(RUN_TONES[row.outcome][0]), took, join(remarks, ": ")]
+
+
+def _lines(texts: Iterable[str]) -> Html:
+    return _pasted(clipped(line) for text in texts for line in text.splitlines())
+
+
+def _pasted(texts: Iterable[str]) -> Html:
+    """Lines that the user may copy stay whole."""
+    lines = list(map(printable, texts))
+    return element("pre", "\n".join(lines), tabindex=0) if lines else Html("")
+
+
+def _anchor(number: int) -> str:
+    return f"finding-{number}"

@@ -1,0 +1,200 @@
+"""Decides which runs of a search come next. Pure: `jobs/` performs them.
+
+    survey ──► verdict ◄──────────────────────────────────┐
+      └──► suspect ──► waits for its group ──► confirmation
+
+The *survey* performs each planned run once. Suspects with the same symptom are a *group*, and its
+first run in the plan is confirmed. The others then join its finding, or are confirmed themselves.
+
+A run that was flaky or not reached beside other runs begins again, alone. So jobs lose no finding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from statistics import median
+from typing import cast
+
+from conclave.tools.explore.model.result import Panic, RunResult
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, Suspect
+from conclave.tools.explore.verdict.idle import idle_place
+
+
+@dataclass(eq=False)
+class Task:
+    """One planned run on the way to its verdict."""
+
+    place: int
+    spec: RunSpec
+    rule: Rule[RunVerdict | Suspect] | None = None
+    """None = it waits for its group, or is decided."""
+    suspect: Suspect | None = None
+    verdict: RunVerdict | None = None
+    spent_s: float = 0.0
+    panics: Sequence[Panic] = ()
+    """Those of the first of its runs that has any."""
+    has_begun: bool = False
+    discarded: RunVerdict | None = None
+    """Its verdict beside other runs. It now runs alone."""
+
+    @property
+    def planned(self) -> PlannedRun:
+        """Its fault and its point."""
+        assert self.spec.planned is not None
+        return self.spec.planned
+
+
+@dataclass(eq=False)
+class Order:
+    """A run that a task needs."""
+
+    task: Task
+    spec: RunSpec
+    alone: bool = False
+    """No other run may be active."""
+    is_early: bool = False
+    """An idle run that begins before the confirmation asks for it."""
+
+    @property
+    def title(self) -> str:
+        """The run in a progress line."""
+        planned = self.task.spec.planned
+        text = f"confirming {planned}" if self.task.suspect else str(planned)
+        return text if self.spec.planned else f"{text}: a clean run"
+
+
+class Schedule:
+    """The tasks of one search.
+
+    Args:
+        on_change: is called when a task has become a suspect, or has its verdict.
+        least: this many tasks begin even if the time is up.
+    """
+
+    def __init__(
+        self,
+        rules: Rules,
+        specs: Sequence[RunSpec],
+        on_change: Callable[[Task], None],
+        *,
+        is_parallel: bool,
+        least: int = 1,
+    ) -> None:
+        self._least = least
+        self._rules = rules
+        self._on_change = on_change
+        self._is_parallel = is_parallel
+        self._orders: list[Order] = []
+        """Those that have no result yet."""
+        self._tried = set[tuple[str, str]]()
+        """The groups whose first suspect is decided. Jobs confirm the others side by side."""
+        self._survey_times_s: list[float] = []
+        self.tasks = [Task(place, spec) for place, spec in enumerate(specs)]
+        for task in self.tasks:
+            self._begin(task, rules.survey(task.spec))
+
+    def wanted(self, left_s: float) -> list[Order]:
+        """Return the runs that still lack a result, the most urgent first; [] = the search is over.
+
+        Args:
+            left_s: the time until the search should end.
+        """
+        run_s = median(self._survey_times_s or [0.0])
+        is_short = left_s < self._confirmations_s() + run_s
+        may_begin = left_s > run_s
+
+        def rank(order: Order) -> tuple[int, int]:
+            # Long waits overlap with the survey if there are jobs. A run alone stops all others.
+            is_urgent = self._is_parallel and not order.alone
+            if not order.task.has_begun:
+                return 2, order.task.place
+            if is_urgent or not (order.task.suspect or order.alone):
+                return 0, order.task.place
+            return 1 if is_short else 3, order.task.place
+
+        due = (
+            it
+            for it in self._orders
+            if may_begin or it.task.has_begun or it.task.place < self._least
+        )
+        return sorted(due, key=rank)
+
+    def start(self, order: Order) -> RunSpec:
+        """Return the run of an order, with what the search has learned since it was given."""
+        order.task.has_begun = True
+        return replace(order.spec, unrepeatable=self._rules.unrepeatable)
+
+    def take(self, order: Order, run: RunResult) -> None:
+        """Take the result of an order, unless it is no longer wanted."""
+        if order not in self._orders:
+            return
+        self._orders.remove(order)
+        order.task.spent_s += run.took_s
+        if order.is_early:
+            self._rules.take_idle(order.spec, run)
+            return
+        if run.injection and not order.spec.is_reference:
+            order.task.panics = order.task.panics or run.panics
+        if order.task.suspect is None:
+            self._survey_times_s.append(run.took_s)
+        self._advance(order.task, run)
+        while (task := next(self._confirmable(), None)) and task.suspect:
+            self._begin_confirmation(task, task.suspect)
+
+    def _confirmable(self) -> Iterator[Task]:
+        """No suspect overtakes an earlier task, so any number of jobs confirms the same runs."""
+        taken = {each.suspect.group for each in self.tasks if each.suspect and each.rule}
+        for task in self.tasks:
+            if task.suspect is None and task.verdict is None and task.discarded is None:
+                return
+            if task.suspect and task.rule is None:
+                group = task.suspect.group
+                if group not in taken or (self._is_parallel and group in self._tried):
+                    yield task
+
+    def _begin_confirmation(self, task: Task, suspect: Suspect) -> None:
+        self._begin(task, self._rules.confirm(suspect))
+        is_likely = task.suspect and suspect.group not in self._tried and not task.discarded
+        if self._is_parallel and is_likely and (idle := self._rules.early_idle(suspect)):
+            ordered = (idle_place(each.spec) for each in self._orders if each.is_early)
+            if idle_place(idle) not in ordered:
+                self._orders.append(Order(task, idle, is_early=True))
+
+    def _begin(self, task: Task, rule: Rule[RunVerdict | Suspect]) -> None:
+        task.rule = rule
+        self._advance(task, None)
+
+    def _advance(self, task: Task, run: RunResult | None) -> None:
+        assert task.rule is not None
+        try:
+            needed = next(task.rule) if run is None else task.rule.send(run)
+        except StopIteration as end:
+            task.rule = None
+            self._end(task, cast("RunVerdict | Suspect", end.value))
+        else:
+            self._orders.append(Order(task, needed.spec, needed.alone or bool(task.discarded)))
+
+    def _end(self, task: Task, decision: RunVerdict | Suspect) -> None:
+        self._orders = [each for each in self._orders if each.task is not task]
+        if isinstance(decision, Suspect):
+            task.suspect = decision
+            self._on_change(task)
+            return
+        if task.suspect:
+            self._tried.add(task.suspect.group)
+        task.suspect = None
+        is_unclear = decision.outcome in ("flaky", "not-reached")
+        if self._is_parallel and is_unclear and task.discarded is None:
+            task.discarded = decision
+            self._begin(task, self._rules.survey(task.spec))
+            return
+        task.verdict = decision
+        self._on_change(task)
+        task.verdict = decision._replace(evidence=None, passed=None)  # traces need much memory
+
+    def _confirmations_s(self) -> float:
+        """Each suspect may need a confirmation of its own."""
+        return sum(self._rules.confirmation_s(it.suspect) for it in self.tasks if it.suspect)
