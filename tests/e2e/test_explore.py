@@ -22,14 +22,15 @@ from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.result import RunResult, StepBegin
 from conclave.tools.explore.model.waits import FAULT_S, TTL_MAX_S
 from conclave.tools.explore.plan.choice import Choice
-from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
+from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.plan.scenario import from_drill, from_one_shot
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import Survey, Wait
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.search import CLEAN_RUNS, Search
 from tests.cluster.traffic.test_connection import wait_until
 from tests.support import explored_program
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
+from tests.tools.explore.recorded import target_of
 
 pytestmark = [
     pytest.mark.e2e,
@@ -96,8 +97,8 @@ def perform(workspace):
     def perform(name, app, *steps, final_checks=(), **keys):
         scenario = from_drill(read_drill(drill_text(app, *steps, **keys), "a.json", {}), {})
         clean = replace(SLOW_RUN, final_checks=final_checks)
-        spec = RunSpec(clean=clean, planned=PlannedRun(*read_name(name)), long_wait=True)
-        return perform_run(backend_for(scenario, workspace), spec)
+        kind = Survey(clean=clean, target=target_of(name), wait=Wait.LONG)
+        return perform_run(backend_for(scenario, workspace), kind)
 
     return perform
 
@@ -245,7 +246,7 @@ def test_recovery_limits_the_retries_of_a_step(workspace):
     text = drill_text(server(), once(ask("put:a")), {"exec": "false"}, recovery="500ms")
     backend = backend_for(from_drill(read_drill(text, "a.json", {}), {}), workspace)
 
-    run = perform_run(backend, RunSpec(planned=PlannedRun(*read_name("lost at app put a"))))
+    run = perform_run(backend, Survey(target=target_of("lost at app put a")))
 
     assert run.symptom.detail[-1] == "retried for 0.5 s without success"
 

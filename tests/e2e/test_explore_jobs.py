@@ -16,9 +16,6 @@ from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.report.view.text import summary_lines
-from conclave.tools.explore.run.control import RunControl
-from conclave.tools.explore.run.kinds import RunSpec
-from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.search import Search
 
 pytestmark = pytest.mark.e2e
@@ -105,13 +102,3 @@ def test_step_that_hangs_is_a_suspect_before_its_timeout_and_an_interrupt_lists_
     assert row.duration_ms < STEP_MS
     assert (listener.suspect.kind, search.report.count("flaky")) == ("hangs", 0)
     assert summary_lines(search.report)[0].startswith(f"SUSPECT  {row.name}: step 1 hangs")
-
-
-@pytest.mark.parametrize(("load", "passes"), [(1, False), (100, True)])
-def test_time_lost_to_an_overload_does_not_count_in_a_confirmation(backend_of, load, passes):
-    compute = "timeout 8 sh -c 'while :; do :; done'"
-    backend = backend_of({"run": f"{ETCDCTL} put a 1; {compute}; {CORRECT}; {WATCH}"}, [EXPECT_B])
-
-    run = perform_run(backend, RunSpec(confirms=True), RunControl(load=lambda _: load))
-
-    assert (run.symptom is None) == passes

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
+from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.report.document import (
     ExcerptLine,
     Finding,
-    RunOutcome,
     RunRow,
     SearchReport,
     Trace,

@@ -32,10 +32,11 @@ from conclave.tools.bench.explore_timing import Result, Timed, result_of, timed
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.scenario import Function
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.scenario import PROGRAM, from_program
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import CleanRun, FirstRun, RunKind, Survey, Target
 from conclave.tools.kube.control_plane.programs import NoProgram
 
 SCHEMA: Final = "conclave/bench-explore.v1"
@@ -69,10 +70,13 @@ def measure_runs(rounds: int) -> list[Result]:
     times: dict[str, list[Timed]] = {title: [] for title in RUNS}
     with open_workspace() as workspace:
         backend = backend_for(scenario, workspace)
-        clean, first_time = timed(backend, RunSpec())
+        clean, first_time = timed(backend, FirstRun())
         for _ in range(rounds):
             for title, planned in RUNS.items():
-                times[title].append(timed(backend, RunSpec(clean=clean, planned=planned))[1])
+                kind: RunKind = CleanRun(clean=clean)
+                if planned is not None:
+                    kind = Survey(clean=clean, target=Target(planned, FAULTS[planned.fault]))
+                times[title].append(timed(backend, kind)[1])
     first = result_of("first run of a search", [first_time], None)
     return [first, *(result_of(*each, RUN_MS_MAX) for each in times.items())]
 

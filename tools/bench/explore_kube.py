@@ -20,7 +20,7 @@ from conclave.tools.drill.plan.step import Exec, Step
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.plan.scenario import from_program
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import CleanRun, FirstRun
 from conclave.tools.kube.control_plane.programs import folders, require
 
 RUN_MS_MAX: Final = 1_500.0
@@ -44,8 +44,10 @@ def measure_kubernetes(rounds: int) -> list[Result]:
     plan = ServicePlan(run=shlex.join(python_command(CONTROLLER)))
     scenario = from_program(plan, steps, {}, kubernetes=KubernetesPlan())
     with open_workspace() as workspace, closing(backend_for(scenario, workspace)) as backend:
-        clean, first = timed(backend, RunSpec(), without_steps=True)
-        later = [timed(backend, RunSpec(clean=clean), without_steps=True)[1] for _ in range(rounds)]
+        clean, first = timed(backend, FirstRun(), without_steps=True)
+        later = [
+            timed(backend, CleanRun(clean=clean), without_steps=True)[1] for _ in range(rounds)
+        ]
     return [
         result_of("Kubernetes: first run", [first], None),
         result_of("Kubernetes: clean run", later, RUN_MS_MAX),

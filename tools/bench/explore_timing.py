@@ -12,7 +12,7 @@ from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.report import percentile_ms
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.model.result import RunResult
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import FaultRun, RunKind
 from conclave.tools.explore.run.run import perform_run
 
 
@@ -68,7 +68,7 @@ def others_s(run: RunResult) -> float:
 
 
 def timed(
-    backend: Backend, spec: RunSpec, *, without_steps: bool = False
+    backend: Backend, kind: RunKind, *, without_steps: bool = False
 ) -> tuple[RunResult, Timed]:
     """Perform a run, and return it with its times.
 
@@ -76,10 +76,10 @@ def timed(
         BenchFailed: it has failed, or its fault was not injected.
     """
     began_s = time.perf_counter()
-    run = perform_run(backend, spec)
+    run = perform_run(backend, kind)
     took_s = time.perf_counter() - began_s
     if run.symptom is not None:
         raise BenchFailed("\n".join([run.symptom.text, *run.symptom.detail]))
-    if spec.planned is not None and run.injection is None:
-        raise BenchFailed(f"the fault was not injected: {spec.planned}")
+    if isinstance(kind, FaultRun) and run.injection is None:
+        raise BenchFailed(f"the fault was not injected: {kind.target.planned}")
     return run, Timed(took_s, took_s - others_s(run) - (run.steps_s if without_steps else 0.0))

@@ -7,7 +7,7 @@ performs them.
 
 from __future__ import annotations
 
-import time
+import dataclasses
 from collections.abc import Callable
 from contextlib import closing
 from datetime import UTC, datetime
@@ -19,14 +19,15 @@ from msgspec.structs import replace
 from conclave.cluster.host.event import rfc3339
 from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.backend import Backend
-from conclave.tools.explore.denied import BLOCKED_HINT, blocking_rules, missing_rules
+from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.jobs.pool import Perform, Pool
 from conclave.tools.explore.jobs.trial import Trial
-from conclave.tools.explore.model.records import CHANGES
-from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.clock import Clock
+from conclave.tools.explore.model.records import CHANGES, missing_rules
+from conclave.tools.explore.model.result import Inconclusive, RunResult, Symptom
 from conclave.tools.explore.model.start import common_starts
 from conclave.tools.explore.model.waits import SHORT_WAIT_S
 from conclave.tools.explore.plan.catalog import Catalog
@@ -45,20 +46,17 @@ from conclave.tools.explore.report.resume.earlier import FRESH, Origin, hidden_r
 from conclave.tools.explore.report.tally import Listener, Tally
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.hidden import hidden_run
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import CleanRun, Reference, RunKind, Survey, Target
 from conclave.tools.explore.run.run import perform_run
-from conclave.tools.explore.verdict.baseline import first_runs
-from conclave.tools.explore.verdict.confirm import (
-    Inconclusive,
-    Rule,
-    Rules,
-    RunVerdict,
-    run_without_fault,
-)
+from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
+from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, run_without_fault
 from conclave.tools.explore.verdict.schedule import Order, Schedule, Task
 
 CLEAN_RUNS: Final = 3
 CLEAN_HINT: Final = "make the scenario pass without a fault"
+BLOCKED_HINT: Final = (
+    "add the rule to the manifests; if the denial is intended, add an `expect` for the result"
+)
 TWICE_HINT: Final = "the program runs twice, even without a fault, so it must be idempotent"
 READY_HINT: Final = (
     "check the service's 'ready'; for a slow start, raise its timeout: 'ready: {…, timeout: 2m}'"
@@ -97,7 +95,8 @@ class Search:
         self._listener = listener or Listener()
         self._secrets = secrets_of(scenario.drill)
         self._perform = perform
-        self._began_s = time.monotonic()
+        self._clock = Clock()
+        self._began_s = self._clock.now_s()
         self._clean = RunResult()
         self._command_for = command_for
         self._origin = origin or Origin()
@@ -153,14 +152,17 @@ class Search:
             self._end("listed" if only_list else outcome_of(tally, verdicts, self._notes))
         except Inconclusive as error:
             # The names of points have no values of variables, and must stay exact.
-            detail = tuple(map(str if error.hint == LIST else self._secrets.hide, error.detail))
+            detail = tuple(error.detail)
+            if error.hint != LIST:
+                detail = tuple(map(self._secrets.hide, detail))
             self._end("inconclusive", reason=error.reason, hint=error.hint, detail=detail)
         return self.report
 
-    def _perform_hidden(self, backend: Backend, spec: RunSpec, control: RunControl) -> RunResult:
+    def _perform_hidden(self, backend: Backend, kind: RunKind, control: RunControl) -> RunResult:
         """Each job has its own value of `${TMPDIR}`, so the job's scenario counts."""
-        run = self._perform(backend, spec, control)
-        return hidden_run(run, secrets_of(backend.scenario.drill), is_reference=spec.is_reference)
+        run = self._perform(backend, kind, control)
+        secrets = secrets_of(backend.scenario.drill)
+        return hidden_run(run, secrets, is_reference=isinstance(kind, Reference))
 
     def _end(self, outcome: SearchOutcome, **fields: Any) -> None:
         self._head = replace(self._head, outcome=outcome, exit_code=EXIT_CODES[outcome], **fields)
@@ -168,69 +170,78 @@ class Search:
     def _with_results(self, report: SearchReport) -> SearchReport:
         return replace(
             self._tally.fill(report) if self._tally else report,
-            duration_ms=round(1e3 * (time.monotonic() - self._began_s)),
+            duration_ms=round(1e3 * (self._clock.now_s() - self._began_s)),
             jobs=max(1, len(self._dispatcher.used)),
         )
 
-    def _accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str:
-        return self._tally.accept_reason(planned, symptom) if self._tally else ""
+    def _accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str | None:
+        return self._tally.accept_reason(planned, symptom) if self._tally else None
 
     # The plan.
 
-    def _plan(self) -> Tally:
+    def _clean_runs(self) -> list[RunResult]:
+        """Perform the clean runs. The first one gets only what all of them have in common."""
         runs, note = self._follow(first_runs(self._scenario), f"clean run 1 of {CLEAN_RUNS}")
         if note:
             self._notes.add(note)
-        self._clean = clean = self._count_clean(runs[0])
-        unseen = f"no request to {self._scenario.server.subject} was seen"
-        hint = self._backend.hint_for(clean.log) or self._scenario.server.hint
-        if not requests_of(clean):
-            raise Inconclusive(unseen, hint)
-        if rules := blocking_rules(self._scenario, clean.records):
+        self._count_clean(runs[0])
+        self._clean = first = runs[0]
+        if not requests_of(first):
+            raise self._unseen("")
+        if rules := blocking_rules(self._scenario, first.records):
             raise Inconclusive("a write is denied without a fault", BLOCKED_HINT, rules)
-        runs[1:] = map(self._count_clean, runs[1:])
-        while len(runs) < CLEAN_RUNS:
-            title = f"clean run {len(runs) + 1} of {CLEAN_RUNS}"
-            runs.append(
-                self._count_clean(self._follow(run_without_fault(RunSpec(clean=clean)), title))
-            )
-        clean.usual_starts = common_starts([run.usual_starts for run in runs])
-        clean.final_checks = tuple(
-            each for each in clean.final_checks if all(each in run.final_checks for run in runs)
+        for number in range(2, CLEAN_RUNS + 1):
+            if len(runs) < number:
+                rule = run_without_fault(CleanRun(clean=first))
+                runs.append(self._follow(rule, f"clean run {number} of {CLEAN_RUNS}"))
+            self._count_clean(runs[number - 1])
+        lasting = set(first.final_checks).intersection(*(each.final_checks for each in runs))
+        starts = common_starts([each.usual_starts for each in runs])
+        self._clean = dataclasses.replace(
+            first, usual_starts=starts, final_checks=tuple(sorted(lasting))
         )
+        return [self._clean, *runs[1:]]
+
+    def _unseen(self, where: str) -> Inconclusive:
+        server = self._scenario.server
+        hint = self._backend.hint_for(self._clean.log) or server.hint
+        return Inconclusive(f"no request to {server.subject} was seen{where}", hint)
+
+    def _plan(self) -> Tally:
+        runs = self._clean_runs()
         points = find_points(runs, self._scenario.owners, self._secrets.hide)
         self._head = replace(
             self._head,
-            requests=len(requests_of(clean)),
+            requests=len(requests_of(self._clean)),
             points=len(points.seen),
             left_out=tuple(points.left_out),
         )
         if not points.seen:
-            raise Inconclusive(f"{unseen} in all clean runs", hint)
+            raise self._unseen(" in all clean runs")
         catalog = Catalog(self._scenario, runs, points, self._choice)
         tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
         self._tally = tally
         self._head = replace(self._head, untried_faults=catalog.untried_faults())
+        self._notes.take_faults(catalog)
         require_selections(tally)
         self._notes.take_plan(points, list(tally.rows))
         if not tally.rows and self._choice.shard[1] == 1:
             raise Inconclusive(
-                "the selected faults do not apply to any point in the scenario",
-                LIST,
+                "the selected faults do not apply to any point in the scenario", LIST
             )
         return tally
 
-    def _count_clean(self, run: RunResult) -> RunResult:
+    def _count_clean(self, run: RunResult) -> None:
         """Count the next clean run, which must have passed."""
         number = self._head.clean_runs + 1
         self._rules.count_clean(run)
         if (symptom := run.symptom) is not None:
             detail = "\n".join(symptom.detail).splitlines()
-            detail += () if {*run.log} <= {*detail} else run.log
+            if not set(run.log) <= set(detail):
+                detail += run.log
             hint = self._hint_for(symptom, run)
             raise Inconclusive(f"clean run {number}: {symptom.text}", hint, detail)
         self._head = replace(self._head, clean_runs=number)
-        return run
 
     def _hint_for(self, symptom: Symptom, run: RunResult) -> str:
         """Return the likely cause of a clean run's failure."""
@@ -255,7 +266,7 @@ class Search:
         needed = next(rule)
         while True:
             self._listener.running(0, None, title)
-            run = self._dispatcher.perform_clean(needed.spec, prepares=not self._choice.only)
+            run = self._dispatcher.perform_clean(needed.kind, prepares=not self._choice.only)
             try:
                 needed = rule.send(run)
             except StopIteration as end:
@@ -265,19 +276,15 @@ class Search:
 
     def _try_all(self, tally: Tally, for_s: float) -> dict[str, RunVerdict]:
         """Return the verdicts of the runs that were performed, by name."""
-        clean, points, began_s = self._clean, tally.catalog.points, time.monotonic()
+        clean, points, began_s = self._clean, tally.catalog.points, self._clock.now_s()
         runs = tally.earlier.due(rfc3339(datetime.now(UTC) - FRESH) if for_s < inf else None)
         planned = self.report  # masks and notes cannot be read while jobs run
         self._listener.changed(planned)
-        specs = [
-            RunSpec(
-                clean=clean,
-                planned=it,
-                match=points.match(it.point),
-                record=tally.catalog.record_of(it),
-            )
-            for it in runs
-        ]
+        surveys = list[Survey]()
+        for run in runs:
+            record, match = tally.catalog.record_of(run), points.match(run.point)
+            target = Target(run, FAULTS[run.fault], record, match)
+            surveys.append(Survey(clean=clean, target=target))
         writes = [each.point for each in points.seen if each.point.verb in CHANGES]
         trial = Trial(self._pool, clean, writes)
         is_parallel = self._can_use_jobs(trial, len(runs))
@@ -287,7 +294,7 @@ class Search:
             self._listener.changed(self._with_results(planned))
 
         least = len(tally.earlier.urgent) + 1
-        schedule = Schedule(self._rules, specs, take, is_parallel=is_parallel, least=least)
+        schedule = Schedule(self._rules, surveys, take, is_parallel=is_parallel, least=least)
 
         def announce(order: Order) -> None:
             done = sum(each.verdict is not None for each in schedule.tasks)
@@ -296,9 +303,9 @@ class Search:
         self._dispatcher.perform_all(schedule, trial, self._began_s + for_s, announce)
         if runs and not (self._scenario.drill.jobs or self._backend.jobs_obstacle):
             longest_s = max(each.spent_s for each in schedule.tasks)
-            saving_s = self._capacity.saving_s(time.monotonic() - began_s, longest_s)
+            saving_s = self._capacity.saving_s(self._clock.now_s() - began_s, longest_s)
             self._head = replace(self._head, jobs_saving_ms=round(1e3 * saving_s))
-        return {str(each.spec.planned): each.verdict for each in schedule.tasks if each.verdict}
+        return {str(each.planned): each.verdict for each in schedule.tasks if each.verdict}
 
     def _can_use_jobs(self, trial: Trial, runs: int) -> bool:
         if min(runs, self._capacity.jobs_max) <= 1:

@@ -14,6 +14,7 @@ from conclave.tools.explore.plan.choice import read_choice
 from conclave.tools.explore.plan.scenario import with_entries
 from conclave.tools.explore.report.resume.earlier import Origin
 from conclave.tools.explore.report.tally import Listener
+from conclave.tools.explore.run.kinds import FaultRun
 from conclave.tools.explore.search import Search
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
@@ -44,9 +45,9 @@ class Scripted(Listener):
     def changed(self, report):
         self.saved.append(report)
 
-    def _perform(self, _backend, spec, _control):
-        name, run = str(spec.planned), run_of(self.records, (0, 10), secrets=self.secrets)
-        if spec.planned and name not in self.unreached:
+    def _perform(self, _backend, kind, _control):
+        run = run_of(self.records, (0, 10), secrets=self.secrets)
+        if isinstance(kind, FaultRun) and (name := str(kind.target.planned)) not in self.unreached:
             self.performed.append(name)
             run.secrets |= self.secrets_after_fault
             run.injection, run.symptom = Injection("app", 5), self.symptoms.get(name)

@@ -2,8 +2,11 @@
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.file import read_drill
+from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.result import RunResult, StepBegin, Symptom
+from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.scenario import from_drill
+from conclave.tools.explore.run.kinds import Target
 
 SECRET = "tok-12345-secret"
 APP = "services: {app: {run: ./app}}\n"
@@ -27,3 +30,8 @@ def run_of(records, steps_ms=(0.0,), running=("app",), **more):
 
 def fails(output="total is 90"):
     return Symptom("fails", "step 2 fails", output=output)
+
+
+def target_of(name, **more):
+    planned = PlannedRun(*read_name(name))
+    return Target(planned, FAULTS[planned.fault], **more)

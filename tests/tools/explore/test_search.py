@@ -8,6 +8,7 @@ from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.model.result import Injection, Retry, Symptom
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
+from conclave.tools.explore.run.kinds import FaultRun
 from conclave.tools.explore.search import Search
 from tests.tools.explore.recorded import APP, SECRET, record, run_of, scenario_of
 
@@ -23,12 +24,14 @@ def search_of(tmp_path):
     def create(choice=LOST, *, text=APP, clean=(), runs_max=100, **with_fault):
         left = [None] * runs_max
 
-        def perform(_backend, spec, _control):
+        def perform(_backend, kind, _control):
             if not left:
                 raise KeyboardInterrupt
             left.pop()
             fields = (
-                {"injection": Injection("app", 5, "a"), **with_fault} if spec.planned else clean
+                {"injection": Injection("app", 5, "a"), **with_fault}
+                if isinstance(kind, FaultRun)
+                else clean
             )
             return run_of(**{"records": [PUT], **dict(fields)})
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Final
 
-from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.contents import advance
 from conclave.tools.drill.run.cluster import own_cluster
 from conclave.tools.explore.backend.backend import Backend
+from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.scenario import Scenario, text_of
 
@@ -31,20 +30,18 @@ class EtcdBackend(Backend):
         """Nothing outlives a run."""
 
     @contextmanager
-    def open_run(self) -> Iterator[ClusterClient]:
+    def open_run(self) -> Iterator[RunCluster]:
         self._workspace.renew()
         with own_cluster(self._new_config(), lambda _: None) as client:
             for settings in self._services:
                 client.add_service(settings, start=False)
-            yield client
+            with closing(RunCluster(self.scenario, client, self.variables)) as cluster:
+                yield cluster
 
-    def expire_history(self, client: ClusterClient) -> None:
-        """A compaction keeps its own revision, so another write comes first."""
-        advance(client.status(), client.token())
-        client.compact()
-
-    def hint_for(self, output: Sequence[str]) -> str:
+    def hint_for(self, output: Sequence[str]) -> str | None:
         drill = self.scenario.drill
-        commands = [*map(text_of, drill.steps), *(plan.run for plan in drill.services.values())]
-        is_meant = drill.ignore or any(map(OF_KUBERNETES.search, (*commands, *output)))
-        return KUBE_HINT if is_meant else ""
+        steps = filter(None, map(text_of, drill.steps))
+        texts = [*steps, *(plan.run for plan in drill.services.values()), *output]
+        if drill.ignore or any(map(OF_KUBERNETES.search, texts)):
+            return KUBE_HINT
+        return None

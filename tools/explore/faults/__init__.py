@@ -1,1 +1,4 @@
-"""The faults of a search, one in each module. `fault` is their interface, `table` their list."""
+"""The faults of a search. Each has one module: its points, what it does in a run, and its words.
+
+`fault` is their base class, and `table` their list.
+"""

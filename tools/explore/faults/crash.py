@@ -5,10 +5,13 @@ A crash can also come before a write: the service may just have changed a file o
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT
-from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import CHANGES, STEP
+from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
+from conclave.tools.explore.model.records import (
+    CHANGES,
+    STEP,
+)
 from conclave.tools.explore.model.server import Server
 
 
@@ -20,24 +23,24 @@ class Crash(Fault):
         "A process can be killed between any two requests; the usual fix is a transaction, or"
         " work that a new process can safely repeat."
     )
+    never_at = (STEP,)
+    hides_response = True
     blocks = True
-    drops_event = True
+    lists_panics = False
     kills = True
+    drops_event = True
 
-    def fits(self, point: Point) -> bool:
-        return point.verb in CHANGES if point.before else point.verb != STEP
+    @classmethod
+    def fits(cls, point: Point) -> bool:
+        return point.verb in CHANGES if point.before else super().fits(point)
 
-    def is_planned(self, site: Site) -> bool:
+    @classmethod
+    def is_planned(cls, site: Site) -> bool:
         """A controller's crash at a read leaves what one before its next write does."""
-        return not site.server.has_controllers or site.point.verb in {*CHANGES, EVENT}
+        return not site.scenario.server.has_controllers or site.point.verb in {*CHANGES, EVENT}
 
-    def trap(self, point: Point) -> TrapFault | None:
-        return "reject" if point.before else "crash"  # the server never gets a rejected request
-
-    def inject(self, run: Actions, replica: str) -> Recover:
-        return run.kill(replica)
-
-    def wording(self, point: Point, server: Server) -> Wording:
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
         if point.before:
             return Wording(
                 "{service} crashes before {its} reaches {server}",
@@ -48,3 +51,10 @@ class Crash(Fault):
                 "{service} crashes before it receives {the}", "killed before the event arrived"
             )
         return Wording("{service} crashes after {its}", "applied, then killed before the response")
+
+    def set_trap(self, step: int) -> None:
+        """The server never gets a rejected request."""
+        self.run.arm(step, "reject" if self.run.point.before else "crash")
+
+    def inject(self, replica: str) -> Recover:
+        return self.run.kill(replica)

@@ -4,9 +4,9 @@ backlog.
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT, WATCH
-from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Wording
+from conclave.tools.explore.faults.fault import Fault, Recover, Wording
 from conclave.tools.explore.model.server import Server
 
 
@@ -18,20 +18,13 @@ class Cut(Fault):
         "A watch ends whenever a server or a load balancer restarts; the usual fix is to watch"
         " from the revision after the last read or event that was handled."
     )
+    trap = "cut"
+    only_at = (WATCH, EVENT)
     is_default = False
     drops_event = True
 
-    def fits(self, point: Point) -> bool:
-        return point.verb in (WATCH, EVENT) and not point.before
-
-    def trap(self, point: Point) -> TrapFault | None:
-        return "cut"
-
-    def inject(self, run: Actions, replica: str) -> Recover:
-        run.let_last()
-        return run.release
-
-    def wording(self, point: Point, server: Server) -> Wording:
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
         if point.verb == WATCH:
             return Wording(
                 "{owned} ends as soon as it is created", "delayed, created, then disconnected"
@@ -39,3 +32,7 @@ class Cut(Fault):
         return Wording(
             "a watch of {service} ends before {the}", "disconnected before the event arrived"
         )
+
+    def inject(self, replica: str) -> Recover:
+        self.let_last()
+        return self.run.cluster.release_trap

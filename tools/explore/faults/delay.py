@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT
-from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import STEP
+from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
+from conclave.tools.explore.model.records import (
+    STEP,
+)
 from conclave.tools.explore.model.server import Server
 
 
@@ -17,22 +19,20 @@ class Delay(Fault):
         "A busy server or network delays requests and events; the usual fix is a precondition"
         " on the version, or a watch from the revision of the last read."
     )
+    trap = "delay"
+    never_at = (STEP,)
 
-    def fits(self, point: Point) -> bool:
-        return point.verb != STEP and not point.before
-
-    def is_planned(self, site: Site) -> bool:
+    @classmethod
+    def is_planned(cls, site: Site) -> bool:
         """A delayed request only makes a controller slower, because the next step waits for it."""
-        return not site.server.has_controllers or site.point.verb == EVENT
+        return not site.scenario.server.has_controllers or site.point.verb == EVENT
 
-    def trap(self, point: Point) -> TrapFault | None:
-        return "delay"
-
-    def inject(self, run: Actions, replica: str) -> Recover:
-        run.let_last()
-        return run.release
-
-    def wording(self, point: Point, server: Server) -> Wording:
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
         if point.verb == EVENT:
             return Wording("{the} reaches {service} late", "delayed")
         return Wording("{owned} is delayed", "delayed")
+
+    def inject(self, replica: str) -> Recover:
+        self.let_last()
+        return self.run.cluster.release_trap

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point, TrapFault
-from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import STEP
+from conclave.cluster.model.point import Point
+from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
+from conclave.tools.explore.model.records import (
+    STEP,
+)
+from conclave.tools.explore.model.scenario import is_action
 from conclave.tools.explore.model.server import Server
 
 
@@ -16,22 +19,19 @@ class Down(Fault):
         "A service is down during each upgrade or eviction; the usual fix is to compare the"
         " whole state at its start."
     )
+    only_at = (STEP,)
     blocks = True
     kills = True
 
-    def fits(self, point: Point) -> bool:
-        return point.verb == STEP and not point.before
+    @classmethod
+    def is_planned(cls, site: Site) -> bool:
+        return is_action(site.scenario.drill.steps[site.step - 1])
 
-    def is_planned(self, site: Site) -> bool:
-        return site.is_action
-
-    def trap(self, point: Point) -> TrapFault | None:
-        return None
-
-    def inject(self, run: Actions, replica: str) -> Recover:
-        return run.kill(replica)
-
-    def wording(self, point: Point, server: Server) -> Wording:
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
         return Wording(
             "{service} is down during {the}", "killed before the step, and restarted after it"
         )
+
+    def inject(self, replica: str) -> Recover:
+        return self.run.kill(replica)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT, FROM_NOW, WATCH
-from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
+from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
 from conclave.tools.explore.model.server import Server
 
 
@@ -16,23 +16,17 @@ class Gap(Fault):
         "The server discards old history while a client is disconnected; the usual fix is to"
         " read the whole state again."
     )
+    trap = "gap"
+    only_at = (WATCH, EVENT)
     drops_event = True
 
-    def fits(self, point: Point) -> bool:
-        return point.verb in (WATCH, EVENT) and not point.before
-
-    def is_planned(self, site: Site) -> bool:
+    @classmethod
+    def is_planned(cls, site: Site) -> bool:
         """A watch without a start revision needs no history."""
         return site.record is not None and FROM_NOW not in site.record.request
 
-    def trap(self, point: Point) -> TrapFault | None:
-        return "gap"
-
-    def inject(self, run: Actions, replica: str) -> Recover:
-        run.expire_history()
-        return run.release
-
-    def wording(self, point: Point, server: Server) -> Wording:
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
         expired = "replaced by the error 410: the watch has expired"
         if point.verb == WATCH:
             effect = "held until its start revision was compacted" if server.compacts else expired
@@ -43,3 +37,7 @@ class Gap(Fault):
             "{service} is disconnected before {the}, which is then compacted",
             "disconnected before the event arrived, which was then compacted",
         )
+
+    def inject(self, replica: str) -> Recover:
+        self.run.cluster.expire_history()
+        return self.run.cluster.release_trap

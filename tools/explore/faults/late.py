@@ -1,11 +1,30 @@
-"""Responds to a write with a timeout, and applies it after later writes (`run.inject.late`)."""
+"""Lets a write time out, and applies it after later writes.
+
+The fault is over with the timeout, so that the program and the steps go on. The write arrives in
+the step in which the service next changes one of its keys, after all those changes. Without any, it
+arrives after its own retry. It never waits longer than the server would.
+"""
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point, TrapFault
+from collections.abc import Sequence
+from contextlib import suppress
+from itertools import takewhile
+from threading import Lock
+
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.point import Point
+from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import CHANGES, is_change
+from conclave.tools.explore.model.records import (
+    CHANGES,
+    is_change,
+)
+from conclave.tools.explore.model.result import Retry
 from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.model.waits import (
+    RETRY_S,
+)
 
 
 class Late(Fault):
@@ -16,21 +35,90 @@ class Late(Fault):
         "A write that has timed out can still wait in the network or in a slow server; the"
         " usual fix is a transaction on the revision, or a precondition on the version."
     )
+    trap = "late"
+    only_at = CHANGES
     is_default = False
+    outlives_program = True
 
-    def fits(self, point: Point) -> bool:
-        return point.verb in CHANGES and not point.before
-
-    def is_planned(self, site: Site) -> bool:
+    @classmethod
+    def is_planned(cls, site: Site) -> bool:
         return site.record is not None and is_change(site.record)
 
-    def trap(self, point: Point) -> TrapFault | None:
-        return "late"
-
-    def inject(self, run: Actions, replica: str) -> Recover:
-        return run.release
-
-    def wording(self, point: Point, server: Server) -> Wording:
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
         return Wording(
             "{owned} times out, and is applied late", "the response is a timeout; applied later"
         )
+
+    def __init__(self, run: Actions) -> None:
+        super().__init__(run)
+        self._limit_s = run.scenario.server.late_write_s
+        self._sending = Lock()
+        self._is_sent = False
+        self._is_early = False
+        """The server's limit ends before the next change."""
+        self._overtaking = self._overtaking_writes(run.record) if run.record else []
+
+    def _overtaking_writes(self, write: Record) -> list[Record]:
+        """Return the clean run's write, which stands for its retry, and the later ones."""
+        clean = self.run.clean
+        changes = self.changes_in(clean.records)
+        later = [each for each in changes if write.time_ms < each.time_ms < clean.ended_ms]
+        if self.run.scenario.server.has_controllers:
+            # No precondition keeps a late create from undoing a deletion.
+            later = list(takewhile(lambda it: it.verb != "delete", later))
+        timely = [it for it in later if it.time_ms < write.time_ms + 1e3 * self._limit_s]
+        self._is_early = bool(later) and not timely
+        # Overwriting an equal value does no damage, so the step with another one is preferred.
+        unlike = [it for it in timely if (it.key, it.content) != (write.key, write.content)]
+        step = min((clean.action_at(each.time_ms) for each in unlike or timely), default=0)
+        return [write, *(each for each in timely if clean.action_at(each.time_ms) <= step)]
+
+    def inject(self, replica: str) -> Recover:
+        self.run.timeline.clock.spawn(self._send_at_limit)
+        return self.run.cluster.release_trap
+
+    def after_step(self, step: int) -> None:
+        """Send the write, if this step causes the ones that overtake it."""
+        run, began_s = self.run, self.run.timeline.clock.now_s()
+        last_ms = self._overtaking[-1].time_ms if self._overtaking else 0.0
+        due_step = run.clean.action_at(last_ms)
+        if step < due_step or self._is_sent:
+            return
+        if step == due_step:
+            usual_s = run.clean.seconds_into_action(last_ms)
+            run.timeline.wait_until(self._is_overtaken, usual_s + RETRY_S)
+        if run.injection is not None:
+            run.await_end()
+            run.settle()
+            self._send()
+            run.settle()
+            run.injection.lasted_s += run.timeline.clock.now_s() - began_s
+
+    def review(self, retries: Sequence[Retry]) -> None:
+        with self._sending:
+            if not self._is_sent:
+                self.run.miss("the run ended before the write was applied")
+            self._is_sent = True  # the write must not reach the next run
+        if self._is_early and self.run.injection:
+            self.run.injection.shortfall = (
+                f"a late write had to arrive within {self._limit_s:g} s, before its key changed"
+                " again"
+            )
+
+    def _is_overtaken(self) -> bool:
+        has_exited = self.run.scenario.is_one_shot
+        return has_exited or self._is_sent or self.count_changes() >= len(self._overtaking)
+
+    def _send_at_limit(self) -> None:
+        with suppress(ClusterError):  # the run has ended, or `review` notes the failure
+            self.run.timeline.sleep(self._limit_s)
+            if len(self._overtaking) > 1 and not self._is_overtaken():
+                self._is_early = True
+            self._send()
+
+    def _send(self) -> None:
+        with self._sending:
+            if not self._is_sent:
+                self._is_sent = self.run.cluster.deliver_trap()
+                self.run.timeline.end_fault()  # the time to recover begins again

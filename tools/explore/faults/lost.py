@@ -5,9 +5,11 @@ A lost response to a read is the same as a rejection.
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point, TrapFault
-from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import WRITES
+from conclave.cluster.model.point import Point
+from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
+from conclave.tools.explore.model.records import (
+    WRITES,
+)
 from conclave.tools.explore.model.server import Server
 
 
@@ -19,21 +21,20 @@ class Lost(Fault):
         "A response can time out after the server has applied the write; the usual fix is a"
         " write that is safe to repeat, by a fixed name or a precondition."
     )
+    trap = "lost"
+    only_at = WRITES
+    hides_response = True
 
-    def fits(self, point: Point) -> bool:
-        return point.verb in WRITES and not point.before
-
-    def is_planned(self, site: Site) -> bool:
+    @classmethod
+    def is_planned(cls, site: Site) -> bool:
         return site.record is not None and site.record.outcome == "ok"
 
-    def trap(self, point: Point) -> TrapFault | None:
-        return "lost"
-
-    def inject(self, run: Actions, replica: str) -> Recover:
-        run.write_unrelated_key()  # as in a busy cluster: some bugs need the new revision
-        return run.release
-
-    def wording(self, point: Point, server: Server) -> Wording:
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
         return Wording(
             "{service} loses the response to {its}", "applied, but the response is a timeout"
         )
+
+    def inject(self, replica: str) -> Recover:
+        self.run.cluster.write_unrelated_key()  # as in a busy cluster: some bugs need the revision
+        return self.run.cluster.release_trap

@@ -1,12 +1,34 @@
 """Restarts a controller after a step, and lets its first list of one resource show the state after
-an earlier step (`run.inject.stale`). Only a list with `resourceVersion=0` allows that.
+an earlier step. Only a list with `resourceVersion=0` allows that.
+
+    compare ──► kill ──► restart ──► the old list ──► the watch replays ──► compare again
 """
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point, TrapFault
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from conclave.cluster.model.point import REPLAY_PAUSE_S, Point
+from conclave.cluster.model.trace import EVENT, WATCH, Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Wording
-from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.model.records import (
+    allows_stale,
+    resource_of,
+)
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.model.server import API_SERVER, Server
+from conclave.tools.explore.model.waits import (
+    REPLAY_MAX_S,
+    RETRY_S,
+)
+
+STEPS_BACK: Final = 2
+"""Deleting an object and creating it again takes two steps."""
 
 
 class Stale(Fault):
@@ -17,26 +39,99 @@ class Stale(Fault):
         "A restarted controller can reach an API server whose cache is behind; the usual fix is"
         " to check the owner's UID, or to read the current object before a deletion."
     )
+    only_on = API_SERVER
     is_default = False
-    has_own_findings = True
     blocks = True
+    has_own_findings = True
 
-    def is_supported(self, server: Server) -> bool:
-        return server.has_controllers
-
-    def fits(self, point: Point) -> bool:
+    @classmethod
+    def fits(cls, point: Point) -> bool:
         return point.as_of is not None and not point.before
 
-    def trap(self, point: Point) -> TrapFault | None:
-        return "stale"
+    @classmethod
+    def own_points(
+        cls, scenario: Scenario, clean: RunResult, requests: Sequence[Point]
+    ) -> Iterator[Point]:
+        """The service restarts after each step that changes a resource. Its list then lacks that
+        step, or the last two such steps."""
+        if scenario.is_one_shot:
+            return
+        first_lists = dict[tuple[str, str, str], Record]()
+        for record in filter(allows_stale, clean.records):
+            first_lists.setdefault((record.service, record.group, record.key), record)
+        for listed in first_lists.values():
+            if point := _point_of(listed, scenario.owners[listed.service], requests):
+                steps = _changing_steps(listed, clean)
+                for place, step in enumerate(steps, 1):
+                    for first_unseen in reversed(steps[:place][-STEPS_BACK:]):
+                        yield replace(point, step=step, as_of=clean.action_of(first_unseen - 1))
 
-    def inject(self, run: Actions, replica: str) -> Recover:
-        run.let_last()
-        return run.release
-
-    def wording(self, point: Point, server: Server) -> Wording:
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
         earlier = f"after step {point.as_of}" if point.as_of else "before step 1"
         return Wording(
             f"{{service}} restarts after step {point.step}, and {{its}} shows the state {earlier}",
             f"shows the state {earlier}, and the watch then replays the history",
         )
+
+    def __init__(self, run: Actions) -> None:
+        super().__init__(run)
+        self._version = 0
+        """The resourceVersion that the list shows."""
+
+    def before_step(self, step: int) -> None:
+        """Note the version at the end of the earlier step. The trap is set at the restart."""
+        if step > 0 and self.run.clean.action_of(step - 1) == self.run.point.as_of:
+            self._version = self.run.kube.revision()
+
+    def after_step(self, step: int) -> None:
+        """Inject the fault if this step is the point's, or the last one that waits for it."""
+        run = self.run
+        if run.scenario.compares_after(step) and run.clean.action_of(step) == run.point.step:
+            run.forbid_deletions(step)
+            if restart := self.kill_service(run.kill):
+                run.spawn(partial(self._restart_with_old_list, restart))
+
+    def _restart_with_old_list(self, restart: Recover) -> None:
+        run = self.run
+        run.cluster.set_trap(run.point, "stale", version=self._version)
+        restart()
+        for replica in run.scenario.owners:
+            run.await_start(replica)
+        if not run.timeline.wait_until(self._has_listed, RETRY_S):
+            run.miss(f"{run.point.service} did not send this list after its restart")
+        self.let_last()
+        run.cluster.release_trap()
+        released_ms = run.timeline.clock.now_ms()
+        run.timeline.wait_until(partial(self._has_replayed, released_ms), REPLAY_MAX_S)
+
+    def _has_listed(self) -> bool:
+        return any(each["type"] == "trap.held" for each in self.run.cluster.events())
+
+    def _has_replayed(self, released_ms: float) -> bool:
+        """The proxy pauses between the events, so only a longer silence is the end."""
+        resource, last_ms = self.run.point.key.partition("/")[0], released_ms
+        for record in self.run.cluster.records():
+            if record.verb == EVENT and resource_of(record) == resource:
+                last_ms = max(last_ms, record.time_ms)
+        return self.run.timeline.clock.now_s() - last_ms / 1e3 > 3 * REPLAY_PAUSE_S
+
+
+def _point_of(listed: Record, service: str, requests: Sequence[Point]) -> Point | None:
+    """The namespace may be random or hidden. Resources are never merged."""
+    for point in requests:
+        if point.service == service and point.fits(listed.verb, listed.key):
+            key = "/".join([resource_of(listed), *point.key.split("/")[1:]])
+            return Point(service, listed.verb, key)
+    return None
+
+
+def _changing_steps(listed: Record, clean: RunResult) -> list[int]:
+    """Without a watch, the trace does not show them, so all steps count."""
+    resource = listed.group, resource_of(listed)
+    own = [it for it in clean.records if (it.group, resource_of(it)) == resource]
+    if any(each.verb == WATCH for each in own):
+        times_ms = [each.time_ms for each in own if each.verb == EVENT]
+    else:
+        times_ms = [each.time_ms for each in clean.steps]
+    return sorted(set(map(clean.action_at, times_ms)) - {0})

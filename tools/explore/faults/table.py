@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, Literal, TypeAlias, cast
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
@@ -13,7 +13,7 @@ from conclave.tools.explore.faults.crash import Crash
 from conclave.tools.explore.faults.cut import Cut
 from conclave.tools.explore.faults.delay import Delay
 from conclave.tools.explore.faults.down import Down
-from conclave.tools.explore.faults.fault import Fault, FaultName
+from conclave.tools.explore.faults.fault import Fault
 from conclave.tools.explore.faults.gap import Gap
 from conclave.tools.explore.faults.late import Late
 from conclave.tools.explore.faults.lost import Lost
@@ -23,12 +23,13 @@ from conclave.tools.explore.faults.reject import Reject
 from conclave.tools.explore.faults.stale import Stale
 from conclave.tools.explore.model.server import Server
 
-FAULTS: Final[Mapping[FaultName, Fault]] = {
-    each.name: each
-    for each in (
-        *(Crash(), Lost(), Reject(), Delay(), Gap(), Pause(), Down()),
-        *(Race(), Stale(), Conflict(), Late(), Cut()),
-    )
+FaultName: TypeAlias = Literal[
+    "crash", "lost", "reject", "delay", "gap", "pause", "down",
+    "race", "stale", "conflict", "late", "cut",
+]  # fmt: skip
+FAULTS: Final[Mapping[FaultName, type[Fault]]] = {
+    cast(FaultName, each.name): each
+    for each in (Crash, Lost, Reject, Delay, Gap, Pause, Down, Race, Stale, Conflict, Late, Cut)
 }
 DEFAULT_FAULTS: Final = tuple(name for name, fault in FAULTS.items() if fault.is_default)
 ALL: Final = "all"
@@ -36,13 +37,12 @@ ALL: Final = "all"
 
 def faults_on(server: Server) -> list[FaultName]:
     """Return the faults that a server supports."""
-    return [name for name, fault in FAULTS.items() if fault.is_supported(server)]
+    return [name for name, fault in FAULTS.items() if fault.only_on in (None, server)]
 
 
 def faults_at(point: Point) -> list[FaultName]:
     """Return the faults that can be injected at a point."""
-    fitting = (name for name, fault in FAULTS.items() if fault.fits(point))
-    return [name for name in fitting if point.as_of is None or name == Stale.name]
+    return [name for name, fault in FAULTS.items() if fault.fits(point)]
 
 
 def read_faults(texts: Iterable[str]) -> tuple[list[FaultName], bool]:

@@ -5,12 +5,12 @@ It follows the measured load, and does not count runs. So a run that only waits 
 
 from __future__ import annotations
 
-import time
 from math import ceil
 from typing import Final
 
 from conclave.tools.drill.plan.jobs import AUTO, JOBS_MAX
 from conclave.tools.explore.jobs.machine import Machine
+from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.server import Server
 from conclave.tools.explore.model.waits import CALM_S, LOAD_S, STAGGER_S, TREND_S
 
@@ -38,8 +38,9 @@ class Capacity:
         self.jobs_max = self._auto_max if self.is_auto else int(jobs)
         self._free_bytes = machine.free_bytes()
         self._job_bytes = float(server.job_bytes)
+        self._clock = Clock()
         self._last_run_s = 0.0
-        self._own_s = time.monotonic(), time.process_time()
+        self._observed_s, self._own_cpu_s = self._clock.now_s(), self._clock.own_cpu_s()
         self._is_saturated = False
         self._overloaded_s: float | None = None
         """When the wait for a calm machine began."""
@@ -47,10 +48,10 @@ class Capacity:
     def observe(self, jobs: int) -> None:
         """Learn how much memory a job needs with the user's programs, and whether this process
         keeps up with its jobs. Its threads share one CPU."""
-        (since_s, used_s), now_s = self._own_s, time.monotonic()
-        if now_s - since_s > LOAD_S:
-            self._own_s = now_s, time.process_time()
-            self._is_saturated = self._own_s[1] - used_s > USABLE * (now_s - since_s)
+        now_s, own_cpu_s = self._clock.now_s(), self._clock.own_cpu_s()
+        if now_s - self._observed_s > LOAD_S:
+            self._is_saturated = own_cpu_s - self._own_cpu_s > USABLE * (now_s - self._observed_s)
+            self._observed_s, self._own_cpu_s = now_s, own_cpu_s
             used_bytes = self._free_bytes - self._machine.free_bytes()
             self._job_bytes = max(self._job_bytes, used_bytes / jobs)
 
@@ -69,21 +70,21 @@ class Capacity:
         """Whether a run may begin beside these. A number of jobs yields only to an overload."""
         if active < (1 if self.is_auto else 2):
             return True
-        is_due = time.monotonic() - self._last_run_s > STAGGER_S / self._machine.cpus
+        is_due = self._clock.now_s() - self._last_run_s > STAGGER_S / self._machine.cpus
         load_max = FULL_LOAD if self.is_auto else OVERLOAD
         return is_due and not self._is_saturated and self._machine.load(LOAD_S) < load_max
 
     def count_run(self) -> None:
         """A run begins."""
-        self._last_run_s = time.monotonic()
+        self._last_run_s = self._clock.now_s()
 
     def awaits_calm(self) -> bool:
         """Whether a run should still wait for a calm machine. Some machines never are."""
         if self._machine.load(LOAD_S) <= OVERLOAD:
             self._overloaded_s = None
             return False
-        self._overloaded_s = self._overloaded_s or time.monotonic()
-        return time.monotonic() - self._overloaded_s < CALM_S
+        self._overloaded_s = self._overloaded_s or self._clock.now_s()
+        return self._clock.now_s() - self._overloaded_s < CALM_S
 
     def saving_s(self, spent_s: float, longest_s: float) -> float:
         """Estimate the time that `auto` would have saved one job.

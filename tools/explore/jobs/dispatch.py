@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from math import inf
@@ -16,7 +15,7 @@ from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.report.notes import Notes
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import FaultRun, Repetition, RunKind, Wait
 from conclave.tools.explore.verdict.schedule import Order, Schedule
 
 
@@ -42,7 +41,7 @@ class Dispatcher:
         self.used = set[Job]()
         """The jobs that have performed a run of the schedule."""
 
-    def perform_clean(self, spec: RunSpec, *, prepares: bool) -> RunResult:
+    def perform_clean(self, kind: RunKind, *, prepares: bool) -> RunResult:
         """Perform one of the first clean runs.
 
         Args:
@@ -57,11 +56,11 @@ class Dispatcher:
                 self._grow(inf)
 
         self._files.begin()
-        run = pool.result(pool.submit(pool.jobs[0], spec), prepare)
+        run = pool.result(pool.submit(pool.jobs[0], kind), prepare)
         self._run_s = run.took_s
         if self._capacity.jobs_max > 1:
             self._files.look()
-        self._notes.take(spec, run)
+        self._notes.take(kind, run)
         return run
 
     def try_jobs(self, trial: Trial) -> bool:
@@ -83,7 +82,7 @@ class Dispatcher:
             self.use_one_job(obstacle)
         return not obstacle
 
-    def use_one_job(self, reason: str = "") -> None:
+    def use_one_job(self, reason: str | None = None) -> None:
         """Remove the other jobs, and add none."""
         if reason and self._capacity.jobs_max > 1:
             self._notes.add(f"the search uses one job: {reason}")
@@ -95,7 +94,7 @@ class Dispatcher:
         self, schedule: Schedule, trial: Trial, end_s: float, on_start: Callable[[Order], None]
     ) -> None:
         """Perform runs until the schedule wants no more."""
-        while wanted := schedule.wanted(end_s - time.monotonic()):
+        while wanted := schedule.wanted(end_s - self._pool.clock.now_s()):
             self._capacity.observe(len(self._pool.jobs))
             for obsolete in self._active.keys() - wanted:
                 self._active[obsolete].job.control.end()
@@ -114,23 +113,35 @@ class Dispatcher:
 
     def _job_for(self, waiting: Sequence[Order]) -> Job | None:
         """Return the job for the first of these orders; None = it has to wait."""
-        pool, order = self._pool, waiting[0]
-        if order.alone:
-            for job in [each for each in pool.jobs if not each.is_admitted]:
-                pool.remove(job)
-            is_blocked = self._active or pool.is_busy or self._capacity.awaits_calm()
-            return None if is_blocked else pool.jobs[0]
+        if waiting[0].alone:
+            return self._job_alone()
         if any(it.alone for it in self._active) or not self._capacity.fits_run(len(self._active)):
             return None
         taken = {each.job for each in self._active.values()}
-        free = [it for it in pool.jobs if it.is_admitted and not it.is_busy and it not in taken]
+        free = [it for it in self._pool.jobs if it.is_admitted and not (it.is_busy or it in taken)]
         if not free:
-            is_long = any(each.spec.long_wait for each in self._active)
-            self._grow(inf if is_long else self._run_s * sum(not it.alone for it in waiting))
-        # A clean run would learn a job's own values as masks. So the first job stays free longest.
-        if order.spec.planned is None:
-            free = [it for it in free if it is pool.jobs[0] or not it.backend.has_own_values]
-        return free[-1] if free else None
+            self._grow(self._backlog_s(waiting))
+        # The first job stays free longest, because only it can perform each clean run.
+        for job in reversed(free):
+            would_learn_masks = job is not self._pool.jobs[0] and job.backend.has_own_values
+            if isinstance(waiting[0].kind, FaultRun) or not would_learn_masks:
+                return job
+        return None
+
+    def _job_alone(self) -> Job | None:
+        """Return the first job once all others are idle, and the machine is calm."""
+        for job in [each for each in self._pool.jobs if not each.is_admitted]:
+            self._pool.remove(job)  # its start would delay this run
+        if self._active or self._pool.is_busy or self._capacity.awaits_calm():
+            return None
+        return self._pool.jobs[0]
+
+    def _backlog_s(self, waiting: Sequence[Order]) -> float:
+        """Estimate the work for one more job. It is always worth one to get past a long wait."""
+        for order in self._active:
+            if isinstance(order.kind, FaultRun) and order.kind.wait is Wait.LONG:
+                return inf
+        return self._run_s * sum(not each.alone for each in waiting)
 
     def _grow(self, backlog_s: float) -> None:
         jobs, capacity = self._pool.jobs, self._capacity
@@ -147,7 +158,7 @@ class Dispatcher:
                 self._give_up(job, error.message)
                 continue
             if run is None:
-                self._pool.submit(job, trial.spec)
+                self._pool.submit(job, trial.kind)
             elif failure := trial.failure_of(run):
                 self._give_up(job, f"{failure.text} in its clean run")
             else:
@@ -162,11 +173,11 @@ class Dispatcher:
                 raise
             self._give_up(job, error.message)  # the order is still wanted
             return
-        self._notes.take(order.spec, run)
-        is_evidence = order.alone and order.spec.confirms and run.symptom
+        self._notes.take(order.kind, run)
+        is_evidence = order.alone and isinstance(order.kind, Repetition) and run.symptom
         if is_evidence and self._pool.machine.load(run.took_s) > OVERLOAD:
             self._notes.add(
-                f"the machine was still overloaded when '{order.spec.planned}' was repeated"
+                f"the machine was still overloaded when '{order.task.planned}' was repeated"
                 " alone; if the program has short timeouts, repeat that run on a calm machine"
             )
         schedule.take(order, run)

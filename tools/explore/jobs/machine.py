@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import os
 import threading
-import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
+
+from conclave.tools.explore.model.clock import Clock
 
 SAMPLES_MAX: Final = 6_000
 """Ten minutes, at ten samples a second."""
@@ -51,9 +52,9 @@ class Machine:
         self,
         root: Path = Path("/"),
         affinity: Collection[int] | None = None,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] | None = None,
     ) -> None:
-        self._proc, self._clock = root / "proc", clock
+        self._proc, self._clock = root / "proc", clock or Clock().now_s
         self._affinity = frozenset(affinity or os.sched_getaffinity(0))
         self._memory_groups = list(_cgroups(root, "memory").values())
         self.cpus = float(len(self._affinity))

@@ -10,18 +10,19 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from threading import Barrier, Event, Thread
+from threading import Barrier, Event
 from typing import Any, TypeAlias, TypeVar
 
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.jobs.machine import Machine
+from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.waits import JOBS_POLL_S
 from conclave.tools.explore.run.control import RunControl
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import RunKind
 
-Perform: TypeAlias = Callable[[Backend, RunSpec, RunControl], RunResult]
+Perform: TypeAlias = Callable[[Backend, RunKind, RunControl], RunResult]
 Some = TypeVar("Some")
 
 
@@ -51,6 +52,7 @@ class Pool:
         self._perform = perform
         self._removals: list[Future[None]] = []
         self._news = Event()
+        self.clock = Clock()
 
     @property
     def is_busy(self) -> bool:
@@ -66,10 +68,10 @@ class Pool:
         job.work = self._spawn(backend.start)
         return job
 
-    def submit(self, job: Job, spec: RunSpec, lockstep: Barrier | None = None) -> Future[RunResult]:
+    def submit(self, job: Job, kind: RunKind, lockstep: Barrier | None = None) -> Future[RunResult]:
         """Begin a run in a job that is not busy."""
         job.control = control = RunControl(load=self.machine.load, lockstep=lockstep)
-        job.work = work = self._spawn(lambda: self._perform(job.backend, spec, control))
+        job.work = work = self._spawn(lambda: self._perform(job.backend, kind, control))
         work.add_done_callback(lambda _: control.end())
         return work
 
@@ -110,14 +112,6 @@ class Pool:
             removal.result()
 
     def _spawn(self, act: Callable[[], Some]) -> Future[Some]:
-        work = Future[Some]()
-
-        def run() -> None:
-            try:
-                work.set_result(act())
-            except BaseException as error:  # `result` raises it
-                work.set_exception(error)
-            self._news.set()
-
-        Thread(target=run, daemon=True).start()  # a second Ctrl-C does not wait for it
+        work = self.clock.spawn(act)
+        work.add_done_callback(lambda _: self._news.set())
         return work

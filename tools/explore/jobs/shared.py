@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 import re
 import stat
-import time
 from contextlib import suppress
 from itertools import pairwise
 from math import inf
 from typing import Final
 
 from conclave.tools.explore.backend.files import command_texts, nearest_entries
+from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.scenario import Scenario
 
 PATH: Final = re.compile(r"[\w./-]*[./][\w./-]*\w")
@@ -36,7 +36,7 @@ class SharedFiles:
 
     def begin(self) -> None:
         """A clean run begins."""
-        self._began_s = min(self._began_s, time.time())
+        self._began_s = min(self._began_s, Clock().now_s())
 
     def look(self) -> None:
         """A clean run has ended."""

@@ -12,12 +12,11 @@ from threading import Barrier
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.point import Point
 from conclave.tools.explore.jobs.pool import Job, Pool
-from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.result import Inconclusive, RunResult, Symptom
 from conclave.tools.explore.model.waits import LOCKSTEP_S
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.plan.points import occurrences
-from conclave.tools.explore.run.kinds import RunSpec
-from conclave.tools.explore.verdict.confirm import Inconclusive
+from conclave.tools.explore.run.kinds import JobCheck
 
 
 class Trial:
@@ -28,7 +27,7 @@ class Trial:
     """
 
     def __init__(self, pool: Pool, clean: RunResult, writes: Sequence[Point]) -> None:
-        self.spec = RunSpec(clean=clean, objects="compare")
+        self.kind = JobCheck(clean=clean)
         self._pool = pool
         self._clean = clean
         self._writes = writes
@@ -42,13 +41,14 @@ class Trial:
             return run.symptom
         if run.exits and not self._clean.exits:
             return Symptom("exits", f"{run.exits[0].replica} exits")
-        owners = self._scenario.owners
-        lacking = (it for it in self._writes if not occurrences(it, run.records, owners))
-        return next((Symptom("fails", f"'{it}' is not sent") for it in lacking), None)
+        for point in self._writes:
+            if not occurrences(point, run.records, self._scenario.owners):
+                return Symptom("fails", f"'{point}' is not sent")
+        return None
 
-    def obstacle(self) -> str:
-        """Try the first two jobs. Returns why the search has to use only the first; "" = it need
-        not. The first job has passed its last clean run.
+    def obstacle(self) -> str | None:
+        """Try the first two jobs. Returns why the search has to use only the first, if it has to.
+        The first job has passed its last clean run.
 
         Raises:
             Inconclusive: clean runs no longer pass in either job.
@@ -61,14 +61,15 @@ class Trial:
         except ClusterError as error:
             return f"a second job did not start ({error.message.splitlines()[0]})"
 
-    def _obstacle(self, first: Job, second: Job) -> str:
+    def _obstacle(self, first: Job, second: Job) -> str | None:
         if (failure := self._together(first, second)) is None:
-            return ""
-        of_second = self._alone(second, replace(self.spec, objects="adopt"))
+            return None
+        # The second job may only have other values than the first, such as its port.
+        of_second = self._alone(second, replace(self.kind, adopts_values=True))
         is_explained = of_second is None and second.backend.has_own_values
         if is_explained and (failure := self._together(first, second)) is None:
-            return ""
-        if of_first := self._alone(first, self.spec):
+            return None
+        if of_first := self._alone(first, self.kind):
             if of_second:
                 reason = f"{of_first.text} in a clean run, after two ran side by side"
                 raise Inconclusive(reason, f"{self._hint()}, or use one job", of_first.detail)
@@ -80,14 +81,14 @@ class Trial:
 
     def _together(self, first: Job, second: Job) -> Symptom | None:
         lockstep = Barrier(2, timeout=LOCKSTEP_S)
-        works = [self._pool.submit(job, self.spec, lockstep) for job in (first, second)]
+        works = [self._pool.submit(job, self.kind, lockstep) for job in (first, second)]
         runs = [self._pool.result(each) for each in works]
         for run in runs:
             self._held.update(run.held)
         return next(filter(None, map(self.failure_of, runs)), None)
 
-    def _alone(self, job: Job, spec: RunSpec) -> Symptom | None:
-        return self.failure_of(self._pool.result(self._pool.submit(job, spec)))
+    def _alone(self, job: Job, kind: JobCheck) -> Symptom | None:
+        return self.failure_of(self._pool.result(self._pool.submit(job, kind)))
 
     def _hint(self) -> str:
         shared = ", ".join(first_few(sorted(self._held))) or "a port or a file"

@@ -13,13 +13,16 @@ from conclave.cluster.model.trace import (
     DROPPED,
     END,
     EVENT,
+    FORBIDDEN,
     HTTP,
     KEEP_ALIVE,
     KUBERNETES,
     KUBERNETES_WRITES,
+    LACKS_RULE,
     PROGRESS,
     Record,
 )
+from conclave.tools.explore.model.waits import TTL_MAX_S
 
 STEP: Final = "step"
 """The verb of a point that is a step. Its key is the step's number."""
@@ -33,6 +36,7 @@ ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
 """Verbs of records that come with time, and say little about what a program does."""
 NOT_REQUESTS: Final = frozenset({CONNECT, DISCONNECT, END, DROPPED})
 DISCOVERY: Final = frozenset({HTTP, "health", "status", "alarm", "member-list"})
+RULES_MAX: Final = 5
 Key = TypeVar("Key")
 
 
@@ -131,3 +135,16 @@ def words_of(record: Record) -> str:
 def without_numbers(text: str) -> str:
     """Return a text without what differs between runs: IDs, revisions, ports and times."""
     return re.sub(r"[\w.:-]+", lambda word: "0" if re.search(r"\d", word[0]) else word[0], text)
+
+
+def longest_ttl_s(records: Iterable[Record]) -> int:
+    """Return the longest TTL in a trace, up to `TTL_MAX_S`; 0 = it has no lease."""
+    return max((each.ttl_s for each in records if each.ttl_s <= TTL_MAX_S), default=0)
+
+
+def missing_rules(records: Iterable[Record], clean: Iterable[Record] = ()) -> list[str]:
+    """Return a sentence for each rule that a service lacks, unless `clean` shows that too."""
+    known = {each.response for each in clean}
+    responses = dict.fromkeys(it.response for it in records if it.response not in known)
+    denied = (it for it in responses if it.startswith(FORBIDDEN) and LACKS_RULE in it)
+    return [each.removeprefix(FORBIDDEN) for each in denied][:RULES_MAX]

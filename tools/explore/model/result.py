@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
-from conclave.cluster.model.trace import (
-    Record,
-)
+from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.records import count_requests, without_numbers
 from conclave.tools.explore.model.start import Start
@@ -39,6 +37,12 @@ clean runs. `deletes`: a controller with a stale list has deleted an object that
 `unknown`: conclave could not perform or check the run. That is never a finding."""
 
 
+RunOutcome: TypeAlias = Literal[
+    "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted"
+]
+Identity: TypeAlias = tuple[str | None, str, str]
+
+
 class Symptom(NamedTuple):
     """How a run has failed."""
 
@@ -49,22 +53,22 @@ class Symptom(NamedTuple):
     """What was seen, such as the command and the end of its output."""
     output: str = ""
     """The last line that the step has printed, or a line for each difference of objects."""
-    hint: str = ""
+    hint: str | None = None
     """Of the kind `unknown`: how the user can make the run a test."""
-    facts: str = ""
-    """The whole error, or the differences with their values, for `accept`; "" = `output`."""
-    fault: str = ""
+    facts: str | None = None
+    """The whole error, or the differences with their values, for `accept`; None = `output`."""
+    fault: str | None = None
     """The run's fault, if it has findings of its own."""
-    short_facts: str = ""
+    short_facts: str | None = None
     """The differences with shortened values, as entries of version 0.6.0 have them."""
     secrets: Secrets = Secrets()
     """The values that were hidden in it. An entry of version 0.6.0 may still have them."""
 
     @property
-    def identity(self) -> tuple[str, str]:
+    def identity(self) -> Identity:
         """Failures with the same identity are one finding. Objects may differ after any step."""
         title = self.kind if self.kind == "objects" else self.text
-        return self.fault + title, without_numbers(self.output)
+        return self.fault, title, without_numbers(self.output)
 
     def repeats(self, other: Symptom) -> bool:
         """Whether another run of the same name has failed in this way."""
@@ -76,20 +80,19 @@ class Symptom(NamedTuple):
 
 
 class Failed(Exception):
-    """Ends a run."""
+    """Ends a run. The arguments are the fields of its `Symptom`."""
 
-    def __init__(
-        self,
-        kind: SymptomKind,
-        text: str,
-        *detail: str,
-        output: str = "",
-        hint: str = "",
-        facts: str = "",
-        short_facts: str = "",
-    ) -> None:
+    def __init__(self, kind: SymptomKind, text: str, *detail: str, **fields: Any) -> None:
         super().__init__(text)
-        self.symptom = Symptom(kind, text, detail, output, hint, facts, short_facts=short_facts)
+        self.symptom = Symptom(kind, text, detail, **fields)
+
+
+class Inconclusive(Exception):
+    """The search shows nothing about the program."""
+
+    def __init__(self, reason: str, hint: str, detail: Sequence[str] = ()) -> None:
+        super().__init__(reason)
+        self.reason, self.hint, self.detail = reason, hint, detail
 
 
 @dataclass(slots=True)
@@ -101,9 +104,9 @@ class Injection:
     """In milliseconds since 1970, as in a trace."""
     key: str = ""
     lasted_s: float = 0.0
-    missed: str = ""
-    """How the request differs from the planned one; "" = it is the planned one."""
-    shortfall: str = ""
+    missed: str | None = None
+    """Why the run has not tested the planned fault."""
+    shortfall: str | None = None
     """The fault was weaker than usual in this way."""
 
 
@@ -189,37 +192,40 @@ class LongLeases:
 
 @dataclass(slots=True, kw_only=True)
 class RunResult:
-    """One run. `run.hidden` removes the secrets from its texts."""
+    """One run. Only `run.run` writes it, and `run.hidden` removes the secrets from its texts."""
 
     symptom: Symptom | None = None
     """None = it has passed, or its fault was not injected."""
     injection: Injection | None = None
     took_s: float = 0.0
-    was_hurried: bool = False
-    """A step was given up before its timeout (`RunSpec.hurries`)."""
-    held: set[str] = field(default_factory=set)
-    """Of a run in lockstep: the services' ports and files that another run could use too."""
-    steps: list[StepBegin] = field(default_factory=list)
-    steps_s: float = 0.0
-    """The duration of the steps, without the waits between them."""
+    recovery_s: float = 0.0
+    """The longest time that a step, a service or the objects took to recover after the fault."""
+
+    # The trace.
+    records: list[Record] = field(default_factory=list)
+    other_records: list[Record] = field(default_factory=list)
+    """Requests to a server that the search does not explore."""
+    marks: list[Mark] = field(default_factory=list)
     ended_ms: float = 0.0
     """Later requests are not points."""
-    records: list[Record] = field(default_factory=list)
-    marks: list[Mark] = field(default_factory=list)
-    holds_after_first_run: bool = False
-    """The expectation of a program that exits by itself does not need its second run."""
-    final_checks: tuple[int, ...] = ()
-    """Of a clean run: the numbers of the last `expect` steps that still hold at its end."""
-    recovery_s: float = 0.0
-    """The longest time that a step or a service took to recover after the fault."""
-    renewal_s: float = 0.0
-    """The wait after the last step for a lease whose keep-alive the fault has failed."""
-    leases: LongLeases = field(default_factory=LongLeases)
+    secrets: Secrets = field(default_factory=Secrets)
+    """The values that `records` and `mismatch` may contain, and that a report must not."""
+
+    # The steps.
+    steps: list[StepBegin] = field(default_factory=list)
+    steps_s: float = 0.0
+    """Their duration, without the waits between them."""
     retries: list[Retry] = field(default_factory=list)
     """The first failure of each step that was retried, and later ones with another output."""
     failed_retries: list[FailedRetry] = field(default_factory=list)
-    two_leaders_ms: dict[str, float] = field(default_factory=dict)
-    """By service: the longest time with two leaders, which its budget has allowed."""
+    gave_up_early: bool = False
+    """A step was given up before its timeout (`Wait.SHORTEST`)."""
+    final_checks: tuple[int, ...] = ()
+    """Of a clean run: the numbers of the last `expect` steps that still hold at its end."""
+    holds_after_first_run: bool = False
+    """The expectation of a program that exits by itself does not need its second run."""
+
+    # The services.
     starts: list[tuple[float, str]] = field(default_factory=list)
     """When each process of a replica was started."""
     ready_s: dict[str, float] = field(default_factory=dict)
@@ -227,13 +233,22 @@ class RunResult:
     usual_starts: dict[str, Start] = field(default_factory=dict)
     """Of a clean run: the start of each replica that sends requests before the first step."""
     longer_starts: dict[str, Start] = field(default_factory=dict)
-    """Of a run with doubts: the starts that are longer than was known."""
+    """Of a `StartTest`: the starts that are longer than was known."""
     silent: list[str] = field(default_factory=list)
     """The replicas that have sent no request after their restart."""
     exits: list[OwnExit] = field(default_factory=list)
     panics: list[Panic] = field(default_factory=list)
     log: tuple[str, ...] = ()
     """After a failure: the end of the log of the replica that it concerns."""
+    held: set[str] = field(default_factory=set)
+    """Of a run in lockstep: the services' ports and files that another run could use too."""
+    two_leaders_ms: dict[str, float] = field(default_factory=dict)
+    """By service: the longest time with two leaders, which its budget has allowed."""
+    leases: LongLeases = field(default_factory=LongLeases)
+    renewal_s: float = 0.0
+    """The wait after the last step for a lease whose keep-alive the fault has failed."""
+
+    # The objects of Kubernetes.
     mismatch: Mismatch | None = None
     creations: list[tuple[str, int, int]] = field(default_factory=list)
     """Objects that were created more or less often than in the clean runs, with both numbers."""
@@ -241,10 +256,6 @@ class RunResult:
     """Masked values that a step has changed or kept unlike in the clean runs, without damage."""
     live_updates: set[int] = field(default_factory=set)
     """Of a clean run: the revisions at which an object that is not being deleted has changed."""
-    other_records: list[Record] = field(default_factory=list)
-    """Requests to a server that the search does not explore. They are not among `records`."""
-    secrets: Secrets = field(default_factory=Secrets)
-    """The values that `records` and `mismatch` may contain, and that a report must not."""
 
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""

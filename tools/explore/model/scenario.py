@@ -119,14 +119,15 @@ class Scenario:
     def compares_after(self, number: int) -> bool:
         """Whether objects are compared after a step; 0 = the start. A step that only waits belongs
         to the one before."""
-        return not any(map(is_wait, self.drill.steps[number : number + 1]))
+        steps = self.drill.steps
+        return number == len(steps) or not is_wait(steps[number])
 
-    def next_action(self, number: int) -> int:
-        """Return the next step that does not only wait, if it is an action; else 0."""
+    def next_action(self, number: int) -> int | None:
+        """Return the next step that does not only wait, if it is an action."""
         for later, step in enumerate(self.drill.steps[number:], number + 1):
             if not is_wait(step):
-                return later if is_action(step) else 0
-        return 0
+                return later if is_action(step) else None
+        return None
 
     @property
     def owners(self) -> dict[str, str]:
@@ -168,13 +169,13 @@ def is_action(step: Step) -> bool:
     return isinstance(step, Exec | Function) and not is_check(step)
 
 
-def text_of(step: Step) -> str:
-    """Return a step as the user has written it; "" = it has no text."""
+def text_of(step: Step) -> str | None:
+    """Return a step as the user has written it, if it has a text."""
     match step:
         case Shell():
             return f"{step_name(step)}: {as_written(step.command)}"
         case Function() | OneShot():
-            return ""
+            return None
         case _:
             return describe_step(step)
 

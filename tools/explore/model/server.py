@@ -1,7 +1,5 @@
-"""The two servers whose requests a search explores, as plans and reports need them. Pure.
-
-Other modules read these properties, and do not ask which server it is. `backend/` runs the servers.
-"""
+"""The two servers whose requests a search explores, as plans and reports need them.
+`backend/` runs them."""
 
 from __future__ import annotations
 
@@ -32,8 +30,6 @@ class Server:
     """How a program has to find it."""
     repeat_hint: str
     """How to write a step that can be repeated."""
-    has_leases: bool
-    """Whether the server ends the lease of a paused client."""
     compacts: bool
     """Whether a watch loses its history by a compaction. Otherwise the watch just expires."""
     has_controllers: bool
@@ -52,7 +48,6 @@ ETCD: Final = Server(
     hint="the program must connect to $ETCDCTL_ENDPOINTS, and the scenario must wait for its"
     f" requests; {SLOW_HINT}",
     repeat_hint="let it succeed if its work is already done",
-    has_leases=True,
     compacts=True,
     has_controllers=False,
     long_wait_s=LONG_WAIT_S,
@@ -66,7 +61,6 @@ API_SERVER: Final = Server(
     subject="the API server",
     hint=f"the program must read $KUBECONFIG, as it does outside a cluster; {SLOW_HINT}",
     repeat_hint="let it skip finished work, as 'kubectl apply' and 'delete --ignore-not-found' do",
-    has_leases=False,
     compacts=False,
     has_controllers=True,
     long_wait_s=CONTROLLER_LONG_WAIT_S,

@@ -9,13 +9,14 @@ keys exist or another replica leads. So a silence longer than the usual pause al
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from math import inf
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, PROGRESS, WATCH, Record
 from conclave.tools.explore.model.records import (
+    CHANGES,
     DISCOVERY,
     NOT_REQUESTS,
     WRITES,
@@ -23,8 +24,16 @@ from conclave.tools.explore.model.records import (
     is_routine,
     without_numbers,
 )
-from conclave.tools.explore.model.waits import LATE_READ_S, QUIET_S, REACTION_S, START_SLOWDOWN
+from conclave.tools.explore.model.waits import (
+    LATE_READ_S,
+    PAUSE_MARGIN_S,
+    PAUSE_SLOWDOWN,
+    QUIET_S,
+    REACTION_S,
+    START_SLOWDOWN,
+)
 
+RELEASES: Final = ("unlock", "resign", "revoke")
 LATE_POLL_INTERVALS: Final = 3
 """A poll has begun late if its first interval is this many times as long as its second."""
 
@@ -65,6 +74,23 @@ class Start(NamedTuple):
         return self.only(list(self.pauses_s)[:1])
 
 
+class SuspectedPause(NamedTuple):
+    """A silence that a run took for the end of a start, although the start may go on after it.
+
+    One run cannot tell whether a step has caused a request, or whether the program was only slow.
+    So the next one delays its first step. A request that comes nevertheless belongs to the start.
+    """
+
+    wait_s: float
+    """How long the first step waits after the last request of the known start."""
+    requests: Collection[Request] = ()
+    """One of these shows that the start is longer; () = any new request does."""
+
+    def is_confirmed_by(self, late: Collection[Request]) -> bool:
+        """Whether the start is longer, given the requests that have come without a step."""
+        return any(each in self.requests for each in late) if self.requests else bool(late)
+
+
 class Process(NamedTuple):
     """One process of a replica. Times are those of a trace."""
 
@@ -88,8 +114,11 @@ class Process(NamedTuple):
 
     def start_among(self, own: Start, others: Iterable[Start]) -> Start:
         """Return its replica's start, or that of another replica whose role it has taken."""
-        roles = (it for it in others if not it.pauses_s.keys() <= own.pauses_s.keys())
-        return next((it for it in roles if it.pauses_s.keys() <= self.new_requests(it).keys()), own)
+        for role in others:
+            requests = role.pauses_s.keys()
+            if not requests <= own.pauses_s.keys() and requests <= self.new_requests(role).keys():
+                return role
+        return own
 
     def new_requests(self, usual: Start | None = None) -> dict[Request, Record]:
         """Return the first of all equal requests, in their order. The second one counts too if a
@@ -102,6 +131,14 @@ class Process(NamedTuple):
             if len(equal) > 1 and (_is_late_poll(equal) or (usual and second in usual.pauses_s)):
                 found[second] = equal[1]
         return dict(sorted(found.items(), key=lambda it: it[1].time_ms))
+
+    def started_ms(self, usual: Start | None) -> float:
+        """Return when it has sent the last request of its known start."""
+        if usual is None or not self.requests:
+            return self.began_ms
+        new = self.new_requests(usual)
+        known = [new[each] for each in usual.pauses_s if each in new]
+        return max(each.time_ms for each in (self.requests[0], *known))
 
     def starting_spans(
         self, usual: Start, first_max_s: float, now_ms: float
@@ -116,10 +153,11 @@ class Process(NamedTuple):
         for place, record in enumerate(self.requests):
             request = _request_of(record)
             numbered = request._replace(occurrence=counts[request] + 1)
-            if place and numbered not in missing:
+            if place > 0 and numbered not in missing:  # any first request shows that it runs
                 continue
             yield since_ms, min(record.time_ms, due_ms)
-            if not (record.injected or (record.verb == WATCH and record.outcome == "pending")):
+            is_held_watch = record.verb == WATCH and record.outcome == "pending"
+            if not (record.injected or is_held_watch):  # otherwise it may have to be sent again
                 counts[request] += 1
                 missing.pop(numbered, None)
             if not missing:
@@ -165,6 +203,36 @@ def common_starts(runs: Sequence[Mapping[str, Start]]) -> dict[str, Start]:
         pauses_s = {it: max(each.pauses_s[it] for each in starts) for it in starts[0].pauses_s}
         found[replica] = Start(max(each.first_s for each in starts), pauses_s)
     return found
+
+
+def late_requests(
+    processes: Mapping[str, Process], usual: Mapping[str, Start]
+) -> dict[str, dict[Request, Record]]:
+    """Return each replica's new requests after its known start, until work under a lease begins.
+    That work is not a start, because steps and other replicas have to race with it."""
+    late, work_ms = dict[str, dict[Request, Record]](), inf
+    for replica, process in processes.items():
+        known = usual[replica].pauses_s if replica in usual else {}
+        late[replica] = {it: rec for it, rec in process.new_requests().items() if it not in known}
+        work_ms = min(work_ms, _first_work_ms(process, late[replica].values()))
+    for replica, own in late.items():
+        late[replica] = {it: record for it, record in own.items() if record.time_ms < work_ms}
+    return late
+
+
+def with_margin_s(pause_s: float) -> float:
+    """Return how long to wait for the end of a pause that another run had."""
+    return PAUSE_SLOWDOWN * pause_s + PAUSE_MARGIN_S
+
+
+def _first_work_ms(process: Process, late: Iterable[Record]) -> float:
+    granted_ms = next((it.time_ms for it in process.records if it.verb == "grant"), inf)
+    for each in late:
+        # A write with a lease is the lock or the campaign itself.
+        is_own_change = each.verb in CHANGES and not each.lease
+        if each.time_ms > granted_ms and (is_own_change or each.verb in RELEASES):
+            return each.time_ms
+    return inf
 
 
 def _request_of(record: Record) -> Request:

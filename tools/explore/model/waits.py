@@ -95,15 +95,15 @@ LATE_READ_S: Final = 1.0
 """A read or a watch may be this much later still. Unlike a write, a restart rarely skips it."""
 REACTION_S: Final = 0.5
 """A request that follows an event or an equal request within this time is not a pause's end."""
-DOUBT_SLOWDOWN: Final = 1.5
-DOUBT_MARGIN_S: Final = 0.3
+PAUSE_SLOWDOWN: Final = 1.5
+PAUSE_MARGIN_S: Final = 0.3
 """One clean run waits this much longer for a request that may belong to the start. The margins
 are small, because programs without a pause wait too."""
 SHORT_PAUSE_S: Final = 3.0
 """It waits this long for a service that has sent nothing during the steps."""
 LONG_PAUSE_S: Final = 15.0
 """Replaces that if a step has failed, if the service is a controller, or if it has only read."""
-DOUBT_MAX_S: Final = 60.0
+START_TEST_MAX_S: Final = 60.0
 """Some programs never stop sending new requests."""
 
 # Services and steps.
@@ -144,16 +144,17 @@ CLEAN_S: Final = 30.0
 
 # Intervals of polls. Shorter ones would take the CPU from the program.
 
-POLL_S: Final = 0.05
-"""For leaders and leases, which each cost a request."""
+LEADER_POLL_S: Final = 0.05
+"""Each look at the leaders costs several requests."""
 JOBS_POLL_S: Final = 0.1
 """For the load of the machine."""
 FUNCTION_POLL_S: Final = 0.1
 SERVICE_POLL_MS: Final = 100
 """Both only check a time limit. Success ends these waits at once."""
-TRACE_POLL_S: Final = 0.02
-TRACE_POLL_MAX_S: Final = 0.1
-OBJECTS_POLL_S: Final = (0.025, 0.2)
+POLL_MIN_S: Final = 0.02
+POLL_MAX_S: Final = 0.1
+OBJECTS_POLL_MIN_S: Final = 0.025
+OBJECTS_POLL_MAX_S: Final = 0.2
 """These intervals grow with the wait, because most waits are short."""
 CPU_POLL_S: Final = 0.4
 """The kernel counts CPU time in steps of 10 ms, which a shorter interval cannot tell from noise."""

@@ -4,6 +4,7 @@ kinds       a kind with its API group, and its name in titles
 helm        the objects that store the revisions of a Helm release
 stored      one object as etcd has it, and whether it is compared
 fields      an object as paths and values, without the fields that always differ
+store       all objects during one run, and the writes of its current step
 snapshot    all objects at one moment, with names for what is generated
 compare     the differences between two snapshots
 whole       all places at which a long value differs, for `accept`

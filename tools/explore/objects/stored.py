@@ -64,6 +64,11 @@ class Stored(NamedTuple):
         return self.kind in NEVER_COMPARED
 
     @property
+    def finalizers(self) -> list[str]:
+        """Its `metadata.finalizers`."""
+        return list(msgspec.json.decode(self.text)["metadata"].get("finalizers") or ())
+
+    @property
     def is_definition(self) -> bool:
         """Whether it is a CustomResourceDefinition."""
         return self.kind == DEFINITION

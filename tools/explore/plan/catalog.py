@@ -5,16 +5,15 @@ from __future__ import annotations
 import dataclasses
 from collections import Counter
 from collections.abc import Hashable, Sequence
+from itertools import chain
 
 from msgspec.structs import replace
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.faults.fault import FaultName
-from conclave.tools.explore.faults.table import FAULTS, faults_on
+from conclave.tools.explore.faults.table import FAULTS, FaultName, faults_on
 from conclave.tools.explore.model.records import allows_stale
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Scenario
-from conclave.tools.explore.model.waits import PAUSE_TTL_S
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -32,7 +31,7 @@ class Catalog:
         self._clean_runs = clean_runs
         self._offered = [*points.seen, *points.similar]
         self._records = dict(self._offered)
-        self._every_fault = Choice(usual=list(FAULTS), pauses_long=choice.pause_ttl_s > PAUSE_TTL_S)
+        self._every_fault = Choice(usual=list(FAULTS), named_usual=choice.all_named)
         self.clean, self.points, self.choice = clean_runs[0], points, choice
         self._possible = choose_runs(scenario, self.clean, points.seen, self._every_fault)
         self.whole = [run for run in self._possible if run.fault in choice.whole_faults]
@@ -46,10 +45,10 @@ class Catalog:
 
     def chosen(self) -> list[PlannedRun]:
         """Return the runs that the user wants, in their order."""
-        choice = self.choice
-        selected = (run for each in choice.selections for run in self.select(each))
-        runs = dict.fromkeys(selected) if choice.selections else self.whole
-        return list(filter(choice.allows, runs))
+        if not self.choice.selections:
+            return list(filter(self.choice.allows, self.whole))
+        selected = chain.from_iterable(map(self.select, self.choice.selections))
+        return list(filter(self.choice.allows, dict.fromkeys(selected)))
 
     def select(self, selection: Selector | Name) -> list[PlannedRun]:
         """Return the runs of a selector or a name. The point of a name need not exist."""
@@ -58,16 +57,15 @@ class Catalog:
             if fault:
                 return [PlannedRun(fault, point)]
             return self._with_similar(dataclasses.replace(self._every_fault, only=[selection]))
-        found = [run for run in self._possible if self._fits(selection, run)]
-        found = found or [
-            it for it in self._with_similar(self._every_fault) if self._fits(selection, it)
-        ]
+        found = self._fitting(selection, self._possible)
+        if not found:  # its keys may be among those that similar keys stand for
+            found = self._fitting(selection, self._with_similar(self._every_fault))
+        if not found:
+            return []
         # A large transaction may have a selected key. Alone, it is no match.
-        any_key = dataclasses.replace(selection, key="")
-        large = (it for it in self._possible if has_unknown_keys(self.record_of(it)))
-        return found and list(
-            dict.fromkeys([*found, *(it for it in large if self._fits(any_key, it))])
-        )
+        large = [it for it in self._possible if has_unknown_keys(self.record_of(it))]
+        found += self._fitting(dataclasses.replace(selection, key=""), large)
+        return list(dict.fromkeys(found))
 
     def has(self, planned: PlannedRun) -> bool:
         """Whether a clean run has the point of a run."""
@@ -107,17 +105,19 @@ class Catalog:
         if found := self._records.get(point) or self.points.write_at(point):
             return found
         equal = occurrences(point, self.clean.records, self.scenario.owners)
-        fitting = [it for it in equal if point.as_of is None or allows_stale(it)]
-        return next(iter(fitting[point.occurrence - 1 :]), None)
+        if point.as_of is not None:
+            equal = list(filter(allows_stale, equal))
+        return equal[point.occurrence - 1] if point.occurrence <= len(equal) else None
 
     def _with_similar(self, choice: Choice) -> list[PlannedRun]:
         return choose_runs(self.scenario, self.clean, self._offered, choice)
 
-    def _fits(self, selector: Selector, planned: PlannedRun) -> bool:
-        if planned.fault != selector.fault:
-            return False
-        record = self.record_of(planned)
-        is_at_record = planned.point.as_of is None
-        running = self.clean.step_at(record.time_ms) if record and is_at_record else None
-        is_in_step = selector.step in (None, running, self.step_of(planned))
-        return is_in_step and selector.fits_key(record)
+    def _fitting(self, selector: Selector, runs: Sequence[PlannedRun]) -> list[PlannedRun]:
+        found = list[PlannedRun]()
+        for planned in (each for each in runs if each.fault == selector.fault):
+            record, steps = self.record_of(planned), [self.step_of(planned)]
+            if record and planned.point.as_of is None:  # a step that only waits selects it too
+                steps.append(self.clean.step_at(record.time_ms))
+            if selector.step in (None, *steps) and selector.fits_key(record):
+                found.append(planned)
+        return found

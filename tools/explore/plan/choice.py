@@ -11,24 +11,23 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
-from conclave.tools.drill.plan.step import Command
-from conclave.tools.explore.faults.fault import FaultName, Site
+from conclave.cluster.model.trace import Record
+from conclave.tools.explore.faults.fault import Site
 from conclave.tools.explore.faults.table import (
     DEFAULT_FAULTS,
     FAULTS,
+    FaultName,
     faults_at,
     faults_on,
     read_faults,
 )
 from conclave.tools.explore.model.records import CHANGES, STEP
 from conclave.tools.explore.model.result import RunResult
-from conclave.tools.explore.model.scenario import Scenario, is_action
-from conclave.tools.explore.model.waits import PAUSE_TTL_MAX_S, PAUSE_TTL_S
+from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.plan.order import most_promising_first
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import SeenPoint
 from conclave.tools.explore.plan.selector import Name, Selector, read_selection
-from conclave.tools.explore.plan.stale import stale_points
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,8 +38,8 @@ class Choice:
     """Only these; () = all of `whole_faults`."""
     usual: Collection[FaultName] = ()
     """Those of `all`, or of the scenario's `faults`; () = the default ones."""
-    pauses_long: bool = False
-    """The user has named `pause` among `usual`."""
+    named_usual: Collection[FaultName] = ()
+    """Those of `usual` that the user has named. A named fault may take longer."""
     only: Sequence[Name] = ()
     """Runs, and points with all their faults."""
     selectors: Sequence[Selector] = ()
@@ -55,7 +54,8 @@ class Choice:
     @property
     def named_faults(self) -> list[FaultName]:
         """The faults in any option."""
-        return [*self.faults, *filter(None, dict(self.only)), *(it.fault for it in self.selectors)]
+        of_runs = [fault for fault, _ in self.only if fault is not None]
+        return [*self.faults, *of_runs, *(each.fault for each in self.selectors)]
 
     @property
     def whole_faults(self) -> set[FaultName]:
@@ -63,9 +63,9 @@ class Choice:
         return {*(self.usual or DEFAULT_FAULTS), *self.named_faults}
 
     @property
-    def pause_ttl_s(self) -> int:
-        """The longest TTL that a pause waits for."""
-        return PAUSE_TTL_MAX_S if self.pauses_long or "pause" in self.named_faults else PAUSE_TTL_S
+    def all_named(self) -> set[FaultName]:
+        """The faults in any option, or in the scenario."""
+        return {*self.named_faults, *self.named_usual}
 
     def allows(self, planned: PlannedRun) -> bool:
         """Whether a run has one of the faults, and is in the shard."""
@@ -78,7 +78,8 @@ class Choice:
         Raises:
             BadRequest: the user has named such a fault.
         """
-        server, (named, is_all) = scenario.server, read_faults(scenario.drill.faults or ())
+        server = scenario.server
+        named, is_all = read_faults(scenario.drill.faults or ())
         supported = faults_on(server)
         for name in (*self.named_faults, *named):
             if name not in supported:
@@ -90,7 +91,7 @@ class Choice:
         return dataclasses.replace(
             self,
             usual=[name for name in usual if name in supported],
-            pauses_long=self.pauses_long or "pause" in named,
+            named_usual=[*self.named_usual, *named],
         )
 
 
@@ -107,7 +108,7 @@ def read_choice(
     return Choice(
         faults=() if is_all else named,
         usual=list(FAULTS) if is_all else (),
-        pauses_long=is_all and "pause" in named,
+        named_usual=named if is_all else (),
         only=[each for each in selections if not isinstance(each, Selector)],
         selectors=[each for each in selections if isinstance(each, Selector)],
         shard=shard,
@@ -118,74 +119,43 @@ def choose_runs(
     scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], choice: Choice
 ) -> list[PlannedRun]:
     """Return the runs in their order. `catalog` resolves the selectors."""
-    sites = [
-        *_step_sites(scenario, clean, choice.pause_ttl_s),
-        *_request_sites(scenario, clean, points, choice.pause_ttl_s),
-        *(Site(point, scenario.server) for point in stale_points(scenario, clean, points)),
-    ]
-    found = {
-        PlannedRun(name, site.point): site.record
-        for site in sites
-        for name in faults_at(site.point)
-        if FAULTS[name].is_supported(scenario.server) and FAULTS[name].is_planned(site)
-    }
-    named = [
-        planned
-        for fault, point in choice.only
-        for planned in ([PlannedRun(fault, point)] if fault else _at(point, found))
-    ]
+    supported = faults_on(scenario.server)
+    found = dict[PlannedRun, Record | None]()
+    for point, record, step in _places(scenario, clean, points):
+        site = Site(point, record, step, scenario, clean, choice.all_named)
+        for name in faults_at(point):
+            if name in supported and FAULTS[name].is_planned(site):
+                found[PlannedRun(name, point)] = record
+    named = list[PlannedRun]()
+    for fault, point in choice.only:
+        named += [PlannedRun(fault, point)] if fault else _runs_at(point, found)
     ordered = named or most_promising_first(found, clean)
     return list(filter(choice.allows, dict.fromkeys(ordered)))
 
 
-def lease_ttls(run: RunResult, replica: str, time_ms: float) -> list[int]:
-    """Return the TTLs of the leases that a replica was granted, and has not revoked, at a time."""
-    ttls = dict[str, int]()
-    for record in (each for each in run.records if each.service == replica and each.lease):
-        if record.ttl_s and record.ended_ms <= time_ms:
-            ttls[record.lease] = record.ttl_s
-        elif record.verb == "revoke" and record.time_ms <= time_ms:
-            ttls.pop(record.lease, None)
-    return list(ttls.values())
-
-
-def _at(point: Point, planned: Collection[PlannedRun]) -> list[PlannedRun]:
-    """The runs of one point. It may be one that a whole search leaves out."""
-    own = [each for each in planned if replace(each.point, before=False) == point]
-    places = point, replace(point, before=True)
-    return own or [
-        PlannedRun(fault, it) for it in places for fault in faults_at(it) if fault != "pause"
-    ]
-
-
-def _request_sites(
-    scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], ttl_max_s: int
-) -> Iterator[Site]:
-    for seen in points:
-        record, number = seen.record, clean.step_at(seen.record.time_ms)
-        ttls = lease_ttls(clean, record.service, record.time_ms)
-        for before in (False, True):
-            yield Site(
-                replace(seen.point, before=before),
-                scenario.server,
-                record,
-                holds_lease=any(ttl <= ttl_max_s for ttl in ttls),
-                is_running=number > 0 and not isinstance(scenario.drill.steps[number - 1], Command),
-                has_next_action=bool(scenario.next_action(number)),
-                updates_live_object=record.revision in clean.live_updates,
-            )
-
-
-def _step_sites(scenario: Scenario, clean: RunResult, ttl_max_s: int) -> Iterator[Site]:
-    for number, (step, begin) in enumerate(zip(scenario.drill.steps, clean.steps, strict=True), 1):
+def _places(
+    scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint]
+) -> Iterator[tuple[Point, Record | None, int]]:
+    """Yield each point with its record and its step."""
+    for step, begin in enumerate(clean.steps, 1):
         for replica in sorted(begin.running):
-            ttls = lease_ttls(clean, replica, begin.time_ms)
-            yield Site(
-                Point(replica, STEP, str(number)),
-                scenario.server,
-                is_action=is_action(step),
-                holds_lease=any(ttl <= ttl_max_s for ttl in ttls),
-            )
+            yield Point(replica, STEP, str(step)), None, step
+    for point, record in points:
+        for before in (False, True):
+            yield replace(point, before=before), record, clean.step_at(record.time_ms)
+    requests = [each.point for each in points]
+    for fault in FAULTS.values():
+        for point in fault.own_points(scenario, clean, requests):
+            yield point, None, point.step or 0
+
+
+def _runs_at(point: Point, planned: Collection[PlannedRun]) -> list[PlannedRun]:
+    """Return the runs of one point. It may be one that a whole search leaves out."""
+    if own := [each for each in planned if replace(each.point, before=False) == point]:
+        return own
+    for place in (point, replace(point, before=True)):
+        own += (PlannedRun(it, place) for it in faults_at(place) if not FAULTS[it].needs_lease)
+    return own
 
 
 def _in_shard(planned: PlannedRun, number: int, count: int) -> bool:

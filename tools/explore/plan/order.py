@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from enum import IntEnum, auto
 
 from conclave.cluster.model.trace import EVENT, Record
+from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.records import (
     WRITES,
     is_change,
@@ -70,7 +71,7 @@ def _cause(record: Record, clean: RunResult) -> Cause:
 
 
 def _stage(planned: PlannedRun, record: Record) -> Stage:
-    if is_change(record) and planned.fault in ("crash", "lost") and not planned.point.before:
+    if is_change(record) and FAULTS[planned.fault].hides_response and not planned.point.before:
         return Stage.UNCONFIRMED_CHANGE
     if record.verb in WRITES:
         return Stage.STEP_OR_WRITE

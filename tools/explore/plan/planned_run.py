@@ -16,9 +16,8 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point, pastable
-from conclave.cluster.model.trace import KEEP_ALIVE
-from conclave.tools.explore.faults.fault import FaultName, Wording
-from conclave.tools.explore.faults.table import FAULTS, faults_at, read_fault
+from conclave.tools.explore.faults.fault import Wording
+from conclave.tools.explore.faults.table import FAULTS, FaultName, faults_at, read_fault
 from conclave.tools.explore.model.records import CHANGES, STEP
 from conclave.tools.explore.model.server import Server
 
@@ -62,11 +61,6 @@ class PlannedRun(NamedTuple):
             "the": step_title if self.step else f"the {noun}",
         }
         return Wording(*(it.format(**words) for it in FAULTS[self.fault].wording(point, server)))
-
-
-def is_heartbeat(point: Point) -> bool:
-    """Whether a long fault at this point would let a lease expire."""
-    return point.verb == KEEP_ALIVE
 
 
 def read_name(text: str) -> tuple[FaultName | None, Point]:

@@ -15,8 +15,7 @@ from typing import Final, TypeAlias
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.faults.fault import FaultName
-from conclave.tools.explore.faults.table import read_fault
+from conclave.tools.explore.faults.table import FaultName, read_fault
 from conclave.tools.explore.plan.planned_run import read_name
 
 SELECTOR: Final = re.compile(

@@ -12,8 +12,8 @@ import msgspec
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.drill import AcceptEntry
-from conclave.tools.explore.faults.fault import FaultName
-from conclave.tools.explore.model.result import Panic, Retry, SymptomKind
+from conclave.tools.explore.faults.table import FaultName
+from conclave.tools.explore.model.result import Panic, Retry, RunOutcome, SymptomKind
 from conclave.tools.explore.model.scenario import Source
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Mask
@@ -21,9 +21,6 @@ from conclave.tools.explore.plan.coverage import LeftOut
 from conclave.tools.explore.plan.planned_run import PlannedRun
 
 SCHEMA: Final = "conclave/explore.v1"
-RunOutcome: TypeAlias = Literal[
-    "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted"
-]
 AcceptState: TypeAlias = Literal["matched", "obsolete", "untested"]
 SearchOutcome: TypeAlias = Literal["passed", "found", "inconclusive", "listed", "interrupted"]
 EXIT_CODES: Final[dict[SearchOutcome, int]] = {

@@ -14,9 +14,8 @@ from conclave.cluster.model.trace import (
 )
 from conclave.tools.drill.plan.hiding import hidden_texts
 from conclave.tools.drill.run.service_trace import hidden
-from conclave.tools.explore.denied import missing_rules
 from conclave.tools.explore.faults.table import FAULTS
-from conclave.tools.explore.model.records import CHANGES, is_routine, without_numbers
+from conclave.tools.explore.model.records import CHANGES, is_routine, missing_rules, without_numbers
 from conclave.tools.explore.model.result import Injection, RunResult, Symptom
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.plan.planned_run import PlannedRun

@@ -12,18 +12,19 @@ from msgspec.structs import replace
 from conclave.cluster.model.trace import DROPPED, Record
 from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.backend import Backend
-from conclave.tools.explore.denied import missing_rules
-from conclave.tools.explore.model.records import unreadable_connections
+from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.model.records import missing_rules, unreadable_connections
 from conclave.tools.explore.model.result import FailedRetry, Retry, RunResult
 from conclave.tools.explore.model.waits import SETTLE_S
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points
 from conclave.tools.explore.report.document import RunRow
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind
 from conclave.tools.kube.errors import NOT_READY
 from conclave.tools.settings.quantity import format_measured
 
@@ -39,7 +40,7 @@ class Notes:
         self._scenario = backend.scenario
         self._choice = choice
         self._backend = backend
-        self._taken = set[PlannedRun | None]()
+        self._taken = set[PlannedRun]()
         self._added: list[str] = []
         self._unread: dict[tuple[str, str], Record] = {}
         """An example of undecoded traffic for each replica and verb."""
@@ -67,11 +68,23 @@ class Notes:
         """Add a note."""
         self._added.append(text)
 
+    def take_faults(self, catalog: Catalog) -> None:
+        """Note why a fault that the user has selected lacks runs."""
+        choice = self._choice
+        selected = (
+            choice.named_faults if choice.selections else choice.faults or choice.whole_faults
+        )
+        for name, fault in FAULTS.items():
+            text = fault.note(catalog.clean, is_named=name in choice.all_named)
+            if text and name in selected:
+                self.add(text)
+
     def take_plan(self, points: Points, chosen: Sequence[PlannedRun]) -> None:
         """Note the changes that get no fault, and the options that select nothing."""
         choice = self._choice
-        for each in () if choice.only else points.left_out:
-            if each.changes and each.reason in ("similar-key", "too-many", "not-in-all-runs"):
+        for each in points.left_out:
+            is_avoidable = each.reason in ("similar-key", "too-many", "not-in-all-runs")
+            if each.changes and is_avoidable and not choice.only:
                 count, writes = counted(each.changes, "write"), ", ".join(first_few(each.writes))
                 self.add(f"no fault is injected at {count} ({each.text}): {writes}")
         used = {each.fault for each in chosen}
@@ -79,15 +92,12 @@ class Notes:
             if name not in used:
                 runs = "run" if choice.shard[1] == 1 else "run of this shard"
                 self.add(f"no {runs} has the fault '{name}'")
-        selected = {
-            (it, replace(run.point, before=False)) for run in chosen for it in (run.fault, None)
-        }
         for fault, point in choice.only:
-            if (fault, replace(point, before=False)) not in selected:
-                self.add(
-                    f"'{PlannedRun(fault, point) if fault else point}' is left out"
-                    " by the selected faults or the shard"
-                )
+            place = replace(point, before=False)
+            there = {run.fault for run in chosen if replace(run.point, before=False) == place}
+            if not there or (fault and fault not in there):
+                named = PlannedRun(fault, point) if fault else point
+                self.add(f"'{named}' is left out by the selected faults or the shard")
             elif point.step is None and not points.write_at(point) and points.has_writes(point):
                 self.add(
                     f"'{point}' is not the same change in all clean runs;"
@@ -122,23 +132,33 @@ class Notes:
         """Take a run that has failed beside other runs, and has passed alone."""
         self._disturbed.append((planned, failure))
 
-    def take(self, spec: RunSpec, run: RunResult) -> None:
-        """Take any run. Of those with the same fault, the first one counts."""
-        planned = spec.planned
+    def take(self, kind: RunKind, run: RunResult) -> None:
+        """Take any run."""
+        for record in run.records:
+            if record.undecoded or record.verb == DROPPED:
+                self._unread.setdefault((record.service, record.verb), record)
+        if not isinstance(kind, FaultRun):
+            self._take_clean(kind, run)
+        elif run.injection and not isinstance(kind, Reference):
+            self._take_fault_run(kind.target.planned, run)
+
+    def _take_clean(self, kind: RunKind, run: RunResult) -> None:
         self._slow.update(run.longer_starts)
-        if spec.repeats and not run.symptom:
+        if isinstance(kind, RetryTest) and not run.symptom:
             self._unrepeatable |= {each.step: each for each in run.failed_retries}
-        unread = [each for each in run.records if each.undecoded or each.verb == DROPPED]
-        for record in unread if planned else (*unread, *unreadable_connections(run.records)):
+        # A fault may end a connection before its first request, so only clean runs count.
+        for record in unreadable_connections(run.records):
             self._unread.setdefault((record.service, record.verb), record)
-        for name, length_ms in () if planned else run.two_leaders_ms.items():
+        for name, length_ms in run.two_leaders_ms.items():
             self._clean_two_leaders_ms[name] = max(self._clean_two_leaders_ms[name], length_ms)
-        if run.injection is None or spec.is_reference or planned in self._taken:
+
+    def _take_fault_run(self, planned: PlannedRun, run: RunResult) -> None:
+        """Of the runs with the same fault, the first one counts."""
+        if planned in self._taken:
             return
         self._taken.add(planned)
-        scenario = self._scenario
-        for name in {scenario.owners[each.replica] for each in run.exits}:
-            if scenario.drill.services[name].restart is None:
+        for name in {self._scenario.owners[each.replica] for each in run.exits}:
+            if self._scenario.drill.services[name].restart is None:
                 self._exits[name].append(str(planned))
         for title, found, usual in run.creations:
             self._creations[title].append((str(planned), found, usual))
@@ -166,15 +186,9 @@ class Notes:
         if unused := self._scenario.unused:
             yield f"explore does not use {', '.join(unused)}"
         seen = {self._scenario.owners[each.service] for each in requests_of(clean)}
-        for name in dict.fromkeys(self._scenario.owners.values() if seen else ()):
-            if name not in seen:
+        for name in dict.fromkeys(self._scenario.owners.values()):
+            if seen and name not in seen:  # without any request, the search is inconclusive
                 yield f"no requests from {name} were seen"
-        ttl_s = max((each.ttl_s for each in clean.records), default=0)
-        faults = self._choice.faults or self._choice.whole_faults
-        whole = not self._choice.selections and "pause" in faults
-        if whole and ttl_s > self._choice.pause_ttl_s:
-            named = "" if self._choice.faults else ", or pass --faults pause"
-            yield f"pause is skipped for a lease of {ttl_s} s: use a shorter TTL{named}"
 
     def _of_starts(self, clean: RunResult) -> Iterator[str]:
         for replica, start in sorted(clean.usual_starts.items()):
@@ -182,10 +196,8 @@ class Notes:
                 took = format_measured(1e3 * start.took_s)
                 yield f"{replica} needs {took} for the requests of its start, and each run waits"
         for replica, runs in self._silent.items():
-            yield (
-                f"{replica} sent no request after its restart in {counted(len(runs), 'run')}, such"
-                f" as '{runs[0]}'; add a step that needs it, or a 'ready' check"
-            )
+            advice = "add a step that needs it, or a 'ready' check"
+            yield f"{replica} sent no request after its restart in {_some(runs)}; {advice}"
 
     def _of_unrepeatable(self) -> Iterator[str]:
         for step, retry in self._unrepeatable.items():
@@ -223,20 +235,20 @@ class Notes:
         texts = list[str]()
         refused = set[str]()
         for rows in sorted(self._retries.values(), key=len):
-            run, retry = rows[0]
+            _, retry = rows[0]
             if "failed calling webhook" in retry.output and NOT_READY in retry.output:
                 refused.update(name for name, _ in rows)
                 continue
             first, *others = retry.output.splitlines() or [""]
             texts.append(
                 f"{self._scenario.title_of(retry.step)} passed only when retried in"
-                f" {counted(len(rows), 'run')}, such as '{run}', after:"
+                f" {_some([name for name, _ in rows])}, after:"
                 f" {' | '.join([first, *others[-OUTPUT_LINES:]])}"
             )
         if refused:
             yield (
-                f"in {counted(len(refused), 'run')}, such as '{min(refused)}', the API server"
-                " refused a step until its webhook was back; such a run tests no missed change"
+                f"in {_some(sorted(refused))}, the API server refused a step until its webhook was"
+                " back; such a run tests no missed change"
             )
         yield from first_few(texts, RETRIES_MAX)
         if texts:
@@ -259,15 +271,15 @@ class Notes:
         )
         for text, runs in self._explained.items():
             yield (
-                f"{text} in {counted(len(runs), 'run')}, such as '{runs[0]}', but also if the"
-                " controller is down during both steps; this is not a finding"
+                f"{text} in {_some(runs)}, but also if the controller is down during both steps;"
+                " this is not a finding"
             )
         for text, runs in self._shortfalls.items():
-            yield f"in {counted(len(runs), 'run')}, such as '{runs[0]}', {text}"
+            yield f"in {_some(runs)}, {text}"
         for name, runs in self._exits.items():
             yield (
-                f"{name} exited on its own and was restarted in {counted(len(runs), 'run')},"
-                f" such as '{runs[0]}'; set 'restart: never' to report such exits"
+                f"{name} exited on its own and was restarted in {_some(runs)};"
+                " set 'restart: never' to report such exits"
             )
         for title, rows in list(self._creations.items())[:LISTED_MAX]:
             (planned, found, usual), count = rows[0], counted(len(rows), "run")
@@ -277,8 +289,11 @@ class Notes:
             )
         yield from first_few(
             [
-                f"{deviation}; this is not a finding, and occurred in {counted(len(runs), 'run')},"
-                f" such as '{runs[0]}'"
+                f"{deviation}; this is not a finding, and occurred in {_some(runs)}"
                 for deviation, runs in self._deviations.items()
             ]
         )
+
+
+def _some(runs: Sequence[str]) -> str:
+    return f"{counted(len(set(runs)), 'run')}, such as '{runs[0]}'"

@@ -3,21 +3,23 @@ failures of earlier searches."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
 from typing import Final
 
 from msgspec.structs import replace
 
+from conclave.tools.explore.model.result import Inconclusive
 from conclave.tools.explore.model.words import first_few
-from conclave.tools.explore.report.document import SearchOutcome
+from conclave.tools.explore.report.document import RunRow, SearchOutcome
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.tally import Tally
 from conclave.tools.explore.report.view.extent import change_text
-from conclave.tools.explore.verdict.confirm import Inconclusive, RunVerdict, search_outcome
+from conclave.tools.explore.verdict.confirm import RunVerdict
 
 LIST: Final = "conclave explore --list"
 """A hint. The command line completes it with the scenario."""
+INDEPENDENT: Final = "make the runs independent: keep files in $TMPDIR, or reset them in 'always'"
 
 
 def require_selections(tally: Tally) -> None:
@@ -58,22 +60,20 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
     catalog, earlier = tally.catalog, tally.earlier
     kept = [row for row in tally.rows.values() if row.taken_over and row.is_decided]
     notes.take_earlier(kept)
-    gone = [(it, "passes now") for it in earlier.failed if verdicts[it.name].outcome == "passed"]
-    gone += ((row, "no longer exists") for row in earlier.vanished)
-    for text in first_few(
-        [
-            f"'{row.name}' failed on {row.performed[:10]}, but {now}; {change_text(row)}"
-            for row, now in gone
-        ]
-    ):
+    gone = [
+        _gone(it, "passes now") for it in earlier.failed if verdicts[it.name].outcome == "passed"
+    ]
+    gone += (_gone(row, "no longer exists") for row in earlier.vanished)
+    for text in first_few(gone):
         notes.add(text)
     if failed := [row.name for row in earlier.others if row.outcome == "suspect"]:
         notes.add(f"the options leave out runs that failed earlier: {', '.join(first_few(failed))}")
-    selections = [
-        *([str(run)] for name in catalog.choice.only for run in catalog.select(name)),
-        *(list(map(str, catalog.select(each))) for each in catalog.choice.selectors),
-        *([row.name] for row in earlier.failed),
-    ]
+    selections = list[list[str]]()
+    for name in catalog.choice.only:  # the name of a point asks for each of its faults
+        selections += ([str(run)] for run in catalog.select(name))
+    for selector in catalog.choice.selectors:  # one tested run is enough
+        selections.append(list(map(str, catalog.select(selector))))
+    selections += ([row.name] for row in earlier.failed)
     kept_verdicts = {row.name: RunVerdict(row.outcome) for row in kept}
     outcome = search_outcome({**kept_verdicts, **verdicts}, selections)
     for row in earlier.vanished:
@@ -83,3 +83,31 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
                 "if the bug is fixed, start a new search without --resume",
             )
     return outcome
+
+
+def _gone(row: RunRow, now: str) -> str:
+    return f"'{row.name}' failed on {row.performed[:10]}, but {now}; {change_text(row)}"
+
+
+def search_outcome(
+    verdicts: Mapping[str, RunVerdict], selections: Iterable[Iterable[str]]
+) -> SearchOutcome:
+    """Return the outcome of a search from those of its performed runs, by name.
+
+    Args:
+        selections: groups of runs that the user wants to see tested, such as those of a selector.
+
+    Raises:
+        Inconclusive: no run of the search, or of a group, has tested its fault.
+    """
+    if any(each.finding for each in verdicts.values()):
+        return "found"
+    for names in (verdicts, *selections):
+        performed = [each for each in names if each in verdicts]
+        if performed and not any(verdicts[each].is_tested for each in performed):
+            name, verdict = performed[0], verdicts[performed[0]]
+            if verdict.outcome == "not-reached":
+                raise Inconclusive(f"the fault was not injected: {name}", LIST)
+            hint = verdict.hint or INDEPENDENT
+            raise Inconclusive(f"the fault was not tested: {name}", hint, [verdict.note])
+    return "passed"

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
-from conclave.tools.explore.model.result import Symptom
+from conclave.tools.explore.model.result import Identity, Symptom
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.report.accept import Acceptance, proposed_entries, symptom_text
@@ -68,7 +68,7 @@ class Tally:
         self._patterns: dict[int, str] = {}
         """The symptom of each finding, by its number."""
         self._directory = os.getcwd()
-        self._shown = set[tuple[str, str]]()
+        self._shown = set[Identity]()
         """The groups of suspects that the listener knows."""
         self.earlier = EarlierResults(origin, catalog, self._acceptance)
         self.rows = {row.planned: row for row in self.earlier.rows}
@@ -90,13 +90,13 @@ class Tally:
             covered=tuple(CoveredRuns(*cell, count, done[cell]) for cell, count in whole),
         )
 
-    def accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str:
-        """Return why the scenario accepts a failure; "" = it does not."""
+    def accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str | None:
+        """Return why the scenario accepts a failure, if it does."""
         self._acceptance.learn(symptom.secrets)
         entries = self._acceptance.entries_for(
             planned, self._text_of(symptom), self._short_text_of(symptom)
         )
-        return entries[0].reason if entries else ""
+        return entries[0].reason if entries else None
 
     def take(self, task: Task) -> None:
         """Take a task that has become a suspect, or has its verdict."""

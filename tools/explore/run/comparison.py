@@ -1,279 +1,295 @@
-"""After each step of a run on Kubernetes, waits until the objects are those of the clean runs.
+"""After each step of a run on Kubernetes, waits until `rules.objects` accepts the objects.
 
-Equal objects are not enough, because a controller may still spoil them. So the services have to
-watch what they watch in a clean run, and to be *quiet* for a time: no new kind of request, and no
-change of an object. A clean run whose objects stay different teaches masks instead of failing.
+A clean run whose objects stay different teaches masks instead of failing.
 """
 
 from __future__ import annotations
 
-import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
-from threading import RLock
-from typing import Any, Final
+from typing import Final
 
-from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.plan.hiding import Hide, Secrets, hidden_texts
-from conclave.tools.drill.run.cluster_secrets import credentials_of
 from conclave.tools.drill.run.secret import secrets_of
-from conclave.tools.explore.backend.backend import RunParts, StateCheck
-from conclave.tools.explore.backend.kube.activity import Activity, Watch, Watches
-from conclave.tools.explore.backend.kube.wait import Wait
-from conclave.tools.explore.backend.kube.webhooks import ignored_failures
+from conclave.tools.explore.backend.kube.clean_runs import Watch
+from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.backend.kube.writes import (
     deleted_by_services,
     live_updates,
     written_by_step,
 )
-from conclave.tools.explore.model.result import Failed, Mismatch
-from conclave.tools.explore.model.scenario import Scenario
-from conclave.tools.explore.model.waits import (
-    CLEAN_S,
-    FAULT_QUIET_S,
-    LEARN_QUIET_S,
-    POLLING_QUIET_S,
-    QUIET_S,
-    SHORT_WAIT_S,
-)
+from conclave.tools.explore.model.result import Failed, Mismatch, RunResult
+from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
-from conclave.tools.explore.objects.expected import Expected, OwnValues
 from conclave.tools.explore.objects.history import has_template_with
 from conclave.tools.explore.objects.snapshot import Snapshot
-from conclave.tools.explore.objects.store import Store
 from conclave.tools.explore.objects.whole import whole_text
-from conclave.tools.explore.run.rules.step import unrepeatable
+from conclave.tools.explore.run.activity import Activity
+from conclave.tools.explore.run.kinds import FaultRun, FirstRun, JobCheck, RunKind
+from conclave.tools.explore.run.rules.objects import Look, Next, decide, decide_clean
+from conclave.tools.explore.run.rules.step import untested
+from conclave.tools.explore.run.services import Services
+from conclave.tools.explore.run.starts import Starts
+from conclave.tools.explore.run.steps import Steps
 
 DETAIL_LINES: Final = 8
 SHORT_FACTS_MAX: Final = 100
 """An entry of `accept` from version 0.6.0 has at most this many differences."""
 
 
-@dataclass(slots=True)
-class CleanRuns:
-    """What the clean runs of a search have shown. Numbers are those of steps; 0 = the start."""
+class Comparison:
+    """The comparisons of one run. Methods raise `Failed`. Step 0 is the start of the services.
 
-    objects: Expected
-    watches: dict[int, Watches] = field(default_factory=dict)
-    """Those that were open in all of them."""
-    took_s: dict[int, float] = field(default_factory=dict)
-    """Until the last activity, in the slowest one."""
-    restless: set[int] = field(default_factory=set)
-    """The objects still changed after `CLEAN_S`."""
-    written: dict[int, list[Counter[str]]] = field(default_factory=dict)
-    """The objects that the step itself has written in each of them, by kind."""
-    job_fields: set[tuple[int, str, str]] = field(default_factory=set)
-    """The fields that have another value in each job, as in `OwnValues`."""
-    failing_webhooks: Counter[str] = field(default_factory=Counter)
-    """The ignored failures during the steps of the first one."""
-    lock: RLock = field(default_factory=RLock)
-    """Guards `objects`, which all jobs use."""
-
-    def count_masked(self, step: int, differences: Sequence[Difference]) -> int:
-        """Return how many differences the learned masks cover."""
-        with self.lock:
-            return sum(self.objects.is_learned(step, each) for each in differences)
-
-
-class Comparison(StateCheck):
-    """The comparisons of one run."""
+    Args:
+        await_recovery: waits for the end of the fault, and for the services.
+    """
 
     def __init__(
         self,
-        scenario: Scenario,
-        clean: CleanRuns,
-        own: OwnValues,
-        kube: KubeControlPlane[Any],
-        run: RunParts,
+        kind: RunKind,
+        cluster: KubeCluster,
+        services: Services,
+        starts: Starts,
+        steps: Steps,
+        await_recovery: Callable[[], None],
     ) -> None:
-        super().__init__(run.trace)
-        self._scenario = scenario
-        self._clean = clean
-        self._own = own
-        self._masked = 0
-        """As in `Mismatch`, for the last comparison."""
-        self._kube = kube
-        self._given_secrets = secrets_of(scenario.drill) | credentials_of(run.client)
-        self._store = store = Store(run.client)
-        self._new_activity = partial(Activity, run.services, run.trace, scenario.owners)
-        self._spec = run.spec
-        self._await_recovery = run.await_recovery
-        self._limits = run.limits
-        self._starts = run.starts
-        self._result = run.result
+        self._kind = kind
+        self._cluster = cluster
+        self._scenario = cluster.scenario
+        self._clean = cluster.clean_runs
+        self._services = services
+        self._timeline = services.timeline
+        self._starts = starts
+        self._steps = steps
+        self._await_recovery = await_recovery
         self._compared = -1
         """The last step after which the objects were accepted, if the run went on."""
-        self._seen_over_s = 0.0
-        """`TimeLimits.over_s` at the beginning of the last comparison."""
-        self._is_joined = False
-        """The next comparison follows two steps, whose history no clean run has."""
+        self._checked_over_s: float | None = None
+        """The end of the fault that the last comparison has followed."""
+        self._masked = 0
+        """As in `Mismatch`, for the last look."""
         self._kept: tuple[float, Snapshot] | None = None
-        """The time and the objects of `keep_objects`."""
-        self._definitions = _definitions_in(store.snapshot())
-        self._ignored_failures = partial(ignored_failures, run.client)
+        """The time and the objects of `forbid_deletions`."""
+        self._definitions = set[str]()
         self._failures_at_start = Counter[str]()
+        self.is_joined = False
+        """The next comparison follows two steps, whose history no clean run has."""
+        self._mismatch: Mismatch | None = None
+        self._creations: list[tuple[str, int, int]] = []
+        self._deviations: list[Difference] = []
+        self._live_updates = set[int]()
+        self._secrets = Secrets()
 
-    def before_idle(self, step: int) -> None:
-        """Let the services look at their objects again, as they would in time."""
-        if self._spec.resync:
-            self._learn(step)
-            self._store.resync()
-        elif self._spec.keeps:
-            self.keep_objects(step)
+    def with_share(self, result: RunResult) -> RunResult:
+        """Return a result with what the comparisons have shown."""
+        return replace(
+            result,
+            mismatch=self._mismatch,
+            creations=self._creations,
+            deviations=self._deviations,
+            live_updates=self._live_updates,
+            secrets=result.secrets | self._secrets,
+        )
 
-    def keep_objects(self, step: int) -> None:
-        snapshot = self._check(step) if self._spec.planned else self._await_rest(step).snapshot
-        self._kept = time.time() * 1e3, snapshot
+    def begin(self) -> None:
+        """The run's set-up is complete."""
+        self._definitions = _definitions_in(self._cluster.store.snapshot())
+        if isinstance(self._kind, FirstRun):
+            self._clean.forget()
 
-    def join_next_step(self) -> None:
-        self._is_joined = True
+    def resync(self, step: int) -> None:
+        """Learn the objects, and then let the services look at them again."""
+        self._learn(step)
+        self._cluster.resync()
+
+    def forbid_deletions(self, step: int) -> None:
+        """Wait for the objects of a step. Until `after_step`, the services must delete none."""
+        if isinstance(self._kind, FaultRun):
+            snapshot = self._check(step)
+        else:
+            snapshot = self._await_rest(step).snapshot
+        self._kept = self._timeline.clock.now_ms(), snapshot
 
     def after_step(self, step: int) -> None:
         """Compare the objects. A clean run learns them."""
-        if self._spec.clean is None and not step:
-            self._failures_at_start = self._ignored_failures()
+        if isinstance(self._kind, FirstRun) and step == 0:
+            self._failures_at_start = self._cluster.ignored_webhook_failures()
         if not self._scenario.compares_after(step):
             return
-        without_fault = self._learn if self._spec.objects == "learn" else self._check_job
-        accepted = (self._check if self._spec.planned else without_fault)(step)
+        match self._kind:
+            case FaultRun():
+                accepted = self._check(step)
+            case JobCheck():
+                accepted = self._check_job(step, self._kind)
+            case _:
+                accepted = self._learn(step)
         self._require_kept()
-        self._kept, self._is_joined = None, False
+        self._kept, self.is_joined = None, False
         if step < len(self._scenario.drill.steps):
             self._compared = step
-            self._store.begin_step(accepted)
+            self._cluster.store.begin_step(accepted)
             self._await_new_second(accepted)
 
     def at_end(self) -> None:
         """Check again after a late fault, and compare how often the objects were created."""
-        if self._spec.planned and self._seen_over_s != self._limits.over_s:
+        if self._checked_over_s != self._timeline.over_s:
             self._check(len(self._scenario.drill.steps))
-        if self._spec.clean is None:
-            self._clean.failing_webhooks = self._ignored_failures() - self._failures_at_start
-        expected, snapshot = self._clean.objects, self._store.snapshot()
+        if isinstance(self._kind, FirstRun):
+            failures = self._cluster.ignored_webhook_failures()
+            self._clean.failing_webhooks = failures - self._failures_at_start
+        snapshot = self._cluster.store.snapshot()
         with self._clean.lock:
-            if self._spec.planned:
-                self._result.creations = list(expected.other_creations(snapshot))
-            elif self._spec.objects == "learn":
-                expected.learn_creations(snapshot)
+            if isinstance(self._kind, FaultRun):
+                self._creations = list(self._clean.objects.other_creations(snapshot))
+            elif not isinstance(self._kind, JobCheck):
+                self._clean.objects.learn_creations(snapshot)
 
-    def secrets(self) -> Secrets:
-        return self._given_secrets | self._store.secrets()
-
-    def close(self) -> None:
-        """Stop following the objects."""
-        self._store.close()
+    # Runs without a fault.
 
     def _learn(self, step: int) -> Snapshot:
-        """In a clean run: wait for rest, and take the objects as right."""
-        clean, began_s = self._clean, time.monotonic()
-        wait = self._await_rest(step)
+        clean, seen, secrets = self._clean, self._await_rest(step), self._own_secrets()
         with clean.lock:
-            clean.objects.learn(step, wait.snapshot)
-            clean.objects.secrets |= self.secrets()
-        clean.watches[step] = clean.watches.get(step, wait.activity.watches) & wait.activity.watches
-        clean.took_s[step] = max(clean.took_s.get(step, 0.0), wait.active_s - began_s)
+            clean.objects.learn(step, seen.snapshot)
+            clean.objects.secrets |= secrets
+        clean.watches[step] = clean.watches.get(step, seen.watches) & seen.watches
+        clean.took_s[step] = max(clean.took_s.get(step, 0.0), seen.active_s - seen.began_s)
         clean.written.setdefault(step, []).append(self._written())
-        self._result.live_updates |= live_updates(self._store.writes())
-        return wait.snapshot
+        self._live_updates |= live_updates(self._cluster.store.writes())
+        return seen.snapshot
 
-    def _check_job(self, step: int) -> Snapshot:
-        """In a clean run that checks its job: wait for rest, and learn no mask.
-
-        Raises:
-            Failed: the objects differ in more than the job's own values.
-        """
-        clean, began_s = self._clean, time.monotonic()
-        wait = self._await_rest(step)
-        for each in wait.differences or ():
+    def _check_job(self, step: int, kind: JobCheck) -> Snapshot:
+        """The objects may differ only in the job's own values."""
+        seen = self._await_rest(step)
+        for each in seen.differences or ():
             place = step, each.object, each.field
-            is_own = self._spec.objects == "adopt" or place in clean.job_fields
+            is_own = kind.adopts_values or place in self._clean.job_fields
             if is_own and each.field and each.found and each.clean:
-                clean.job_fields.add(place)
-                self._own.setdefault(place, each.found)
-        if found := wait.differences and self._differences(step, wait.snapshot):
-            raise self._failure(step, found, time.monotonic() - began_s)
-        return wait.snapshot
+                self._clean.job_fields.add(place)
+                self._cluster.own_values.setdefault(place, each.found)
+        if seen.differences and (others := self._differences(step, seen.snapshot)):
+            raise self._failure(step, others, seen.waited_s)
+        return seen.snapshot
 
-    def _await_rest(self, step: int) -> Wait:
-        clean, began_s = self._clean, time.monotonic()
-        is_first = not clean.objects.knows(step)
-        wait = Wait(self._store, self._new_activity(), partial(self._differences, step))
+    def _await_rest(self, step: int) -> Activity:
+        seen = Activity(self._cluster, self._services, partial(self._differences, step))
         while True:
-            self._look(wait)
-            waited_s = time.monotonic() - began_s
-            is_blind = clean.watches.get(step, frozenset()) - wait.activity.watches
-            if is_blind and waited_s < CLEAN_S:
-                wait.disturb()
-            quiet_s = LEARN_QUIET_S if wait.activity.watches else POLLING_QUIET_S
-            if not (is_first or wait.differences):
-                if wait.is_quiet(QUIET_S):
-                    break
-            elif waited_s > CLEAN_S:
-                clean.restless.add(step)
-                break
-            elif waited_s > clean.took_s.get(step, 0.0) and self._is_at_rest(wait, quiet_s):
-                break
-        return wait
+            match decide_clean(self._look(step, seen), self._clean.took_s.get(step, 0.0)):
+                case Next.AWAIT_WATCH:
+                    seen.disturb()
+                case Next.RESTLESS:
+                    self._clean.restless.add(step)
+                    return seen
+                case Next.ACCEPT:
+                    return seen
+
+    # Runs with a fault.
 
     def _check(self, step: int) -> Snapshot:
-        """In a run with a fault: wait for the right objects.
-
-        Raises:
-            Failed: they did not come in time.
-        """
-        while (accepted := self._check_once(step)) is None:
+        while (accepted := self._await_right_objects(step)) is None:
             self._await_recovery()
             self._require_kept()
-        if self._is_joined:
-            return accepted
-        with self._clean.lock:
-            found = self._clean.objects.harmless_deviations(step, accepted)
-        self._result.deviations += [it for it in found if it not in self._result.deviations]
+        if not self.is_joined:
+            with self._clean.lock:
+                found = self._clean.objects.harmless_deviations(step, accepted)
+            self._deviations += [each for each in found if each not in self._deviations]
         return accepted
 
-    def _check_once(self, step: int) -> Snapshot | None:
-        """Return None if the fault was injected meanwhile, or a process is starting."""
-        limits, clean, began_s = self._limits, self._clean, time.monotonic()
-        is_over = limits.over.is_set()
-        is_first = is_over and self._seen_over_s != limits.over_s
-        self._seen_over_s = limits.over_s if is_over else 0.0
-        limit_s = (self._scenario.recovery_s or limits.usual_s) if is_over else 2 * CLEAN_S
-        wait = Wait(self._store, self._new_activity(), partial(self._differences, step))
-        is_late = partial(self._starts.is_late, began_s)
-        while is_over or not limits.injected.is_set():
-            self._look(wait)
-            waited_s = time.monotonic() - began_s
-            is_blind = clean.watches[step] - wait.activity.watches
-            if wait.differences:
-                if is_late(limit_s + clean.took_s[step]):
+    def _await_right_objects(self, step: int) -> Snapshot | None:
+        """Return None if the fault or the start of a process interrupts the wait."""
+        phase, over_s = self._timeline.phase, self._timeline.over_s
+        is_first = phase is Phase.OVER and over_s != self._checked_over_s
+        usual_s, limit_s = self._clean.took_s[step], self._services.limits.objects_s(phase)
+        seen = Activity(self._cluster, self._services, partial(self._differences, step))
+        while True:
+            look = self._look(step, seen)
+            if phase is not Phase.OVER and self._timeline.injected.is_set():
+                return None
+            match decide(look, usual_s, limit_s, phase, is_first=is_first):
+                case Next.AWAIT_WATCH:
+                    seen.disturb()
+                case Next.WRONG:
                     self._require_usual_writes(step)
-                    raise self._failure(step, wait.differences, waited_s)
-            elif is_blind and not is_late(min(limit_s, SHORT_WAIT_S) if is_over else limit_s):
-                wait.disturb()
-            elif is_blind and is_over and (given_up := self._given_up(step, wait)):
-                if is_late(limit_s):
-                    raise _no_watch(*given_up[0][:2], waited_s)
-                wait.disturb()
-            elif self._is_at_rest(wait, FAULT_QUIET_S) if is_first else wait.is_quiet(QUIET_S):
-                if is_over and self._starts.is_starting():
-                    self._seen_over_s = 0.0
-                    return None
-                recovery_s = wait.disturbed_s - began_s if is_over else 0.0
-                self._result.recovery_s = max(self._result.recovery_s, recovery_s)
-                return wait.snapshot if is_over or not limits.injected.is_set() else None
-        return None
+                    raise self._failure(step, seen.differences or (), look.waited_s)
+                case Next.NO_WATCH:
+                    for watch in self._lost_watches(step, seen):  # the service may just have exited
+                        raise _no_watch(watch, look.waited_s)
+                case Next.ACCEPT:
+                    break
+        if phase is Phase.OVER:
+            if self._starts.is_starting():  # the new process may still spoil the objects
+                self._checked_over_s = None
+                return None
+            self._checked_over_s = over_s
+            self._timeline.note_recovery(seen.changed_s - seen.began_s)
+        return seen.snapshot
+
+    def _lost_watches(self, step: int, seen: Activity) -> list[Watch]:
+        """Only watches that a clean run has all the time count. They count only at the end, because
+        a wrong object says more."""
+        if step < len(self._scenario.drill.steps):
+            return []
+        return seen.lost(frozenset.intersection(*self._clean.watches.values()))
+
+    def _require_usual_writes(self, step: int) -> None:
+        """The retry of `kubectl create a && kubectl create b` never reaches `b`, and that of helm
+        stores a second release. The objects then say nothing about the controller."""
+        assert isinstance(self._kind, FaultRun)
+        retried = [each.step for each in self._steps.retries if each.step > self._compared]
+        failed = [each for each in self._steps.failed_retries if each.step in retried]
+        if not (retried and all(each.is_among(self._kind.unrepeatable) for each in failed)):
+            return
+        written, clean = self._written(), self._clean.written[step]
+        for kind in sorted({*written, *clean[0]}):
+            usual = [each[kind] for each in clean]
+            if written[kind] > max(usual) or (failed and written[kind] < min(usual)):
+                count = counted(written[kind], f"{kind} object")
+                raise untested(
+                    self._scenario, retried[0], f"it wrote {count} instead of {usual[0]}"
+                )
+
+    # All runs.
+
+    def _look(self, step: int, seen: Activity) -> Look:
+        seen.look()
+        definitions = _definitions_in(seen.snapshot)
+        if definitions - self._definitions:
+            self._cluster.discover_kinds()
+            seen.disturb()
+        self._definitions = definitions
+        now_s = self._timeline.clock.now_s()
+        return Look(
+            waited_s=now_s - seen.began_s,
+            silent_s=now_s - seen.active_s,
+            unchanged_s=now_s - seen.changed_s,
+            is_right=seen.differences == [],
+            has_watch=bool(seen.watches),
+            lacks_watch=not seen.watches.issuperset(self._clean.watches.get(step, ())),
+            is_late=partial(self._starts.is_late, seen.began_s),
+            is_idle=seen.is_idle,
+            has_lost_watch=lambda: bool(self._lost_watches(step, seen)),
+        )
+
+    def _differences(self, step: int, snapshot: Snapshot) -> list[Difference] | None:
+        with self._clean.lock:
+            if not self._clean.objects.knows(step):
+                return None
+            found = self._clean.objects.differences(step, snapshot, self._cluster.own_values)
+            if self.is_joined:
+                found = [each for each in found if not each.is_of_history]
+            self._masked = self._clean.count_masked(step, found)
+            return found
 
     def _require_kept(self) -> None:
         if self._kept is None:
             return
         since_ms, kept = self._kept
         uids = {each.uid for each in kept.present if each.is_compared}
-        records = [each for each in self._trace.records() if each.time_ms > since_ms]
+        records = [each for each in self._cluster.records() if each.time_ms > since_ms]
         found = dict[str, str]()
-        for stored, record in deleted_by_services(self._store.writes(), records):
+        for stored, record in deleted_by_services(self._cluster.store.writes(), records):
             with self._clean.lock:
                 if stored.uid in uids and (title := self._clean.objects.kept_title(kept, stored)):
                     found[title] = f"{self._scenario.owners[record.service]} deletes {title}"
@@ -281,69 +297,28 @@ class Comparison(StateCheck):
             lines = first_few([f"{it}, which the clean runs keep" for it in texts], DETAIL_LINES)
             raise Failed("deletes", texts[0], *lines, facts="; ".join(sorted(found)))
 
-    def _require_usual_writes(self, step: int) -> None:
-        """The retry of `kubectl create a && kubectl create b` never reaches `b`, and that of helm
-        stores a second release. The objects then say nothing about the controller."""
-        retried = [each.step for each in self._result.retries if each.step > self._compared]
-        failed = [each for each in self._result.failed_retries if each.step in retried]
-        if not (retried and all(each.is_among(self._spec.unrepeatable) for each in failed)):
-            return
-        written, clean = self._written(), self._clean.written[step]
-        for kind in sorted({*written, *clean[0]}):
-            usual = [each[kind] for each in clean]
-            if written[kind] > max(usual) or (failed and written[kind] < min(usual)):
-                reason = (
-                    f"it wrote {counted(written[kind], f'{kind} object')} instead of {usual[0]}"
-                )
-                raise unrepeatable(self._scenario, retried[0], reason)
-
     def _written(self) -> Counter[str]:
-        return written_by_step(self._store.writes(), self._trace.records())
+        return written_by_step(self._cluster.store.writes(), self._cluster.records())
 
     def _await_new_second(self, snapshot: Snapshot) -> None:
         """A timestamp has whole seconds. A second rollout within one would change no template."""
-        now_s = time.time()
-        stamps = str(int(now_s)), time.strftime(":%S", time.gmtime(now_s))
+        now_s = self._timeline.clock.now_s()
+        stamps = str(int(now_s)), f":{int(now_s) % 60:02}"
         if any(has_template_with(each, stamps) for each in snapshot.present if each.is_compared):
-            self._limits.sleep(1 - now_s % 1)
+            self._timeline.sleep(1 - now_s % 1)
 
-    def _given_up(self, step: int, wait: Wait) -> list[Watch]:
-        """Return the lost watches among those that a clean run has all the time. They count only
-        at the end, because a wrong object says more."""
-        is_last = step == len(self._scenario.drill.steps)
-        lasting = frozenset.intersection(*self._clean.watches.values())
-        return wait.activity.given_up(lasting) if is_last else []
-
-    def _differences(self, step: int, snapshot: Snapshot) -> Sequence[Difference] | None:
-        with self._clean.lock:
-            if not self._clean.objects.knows(step):
-                return None
-            found = self._clean.objects.differences(step, snapshot, self._own)
-            found = [it for it in found if not (self._is_joined and it.is_of_history)]
-            self._masked = self._clean.count_masked(step, found)
-            return found
-
-    def _look(self, wait: Wait) -> None:
-        """The garbage collector needs 30 s to notice a kind that a run has added."""
-        self._limits.sleep(wait.pause_s)
-        wait.look()
-        if (definitions := _definitions_in(wait.snapshot)) - self._definitions:
-            self._kube.discover_kinds()
-            wait.disturb()
-        self._definitions = definitions
-
-    def _is_at_rest(self, wait: Wait, quiet_s: float) -> bool:
-        if not wait.is_quiet(quiet_s):
-            return False
-        return wait.is_overdue(quiet_s) or (not wait.is_computing and self._kube.is_at_rest())
+    def _own_secrets(self) -> Secrets:
+        return secrets_of(self._scenario.drill) | self._cluster.secrets()
 
     def _failure(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
-        self._result.mismatch = Mismatch(step, tuple(found), waited_s, self._masked)
+        self._mismatch = Mismatch(step, tuple(found), waited_s, self._masked)
+        own = self._own_secrets()
         with self._clean.lock:
             # A difference has a value of a clean run, which had other random passwords.
-            self._result.secrets = secrets = self._clean.objects.secrets | self.secrets()
+            self._secrets = self._clean.objects.secrets | own
             varying = {each: self._clean.objects.varying_values(step, each) for each in found}
-        return wrong_objects(varying, secrets.hide, self._scenario.comparison_title(step), waited_s)
+        when = self._scenario.comparison_title(step)
+        return wrong_objects(varying, self._secrets.hide, when, waited_s)
 
 
 def wrong_objects(
@@ -371,11 +346,11 @@ def wrong_objects(
     )
 
 
-def _no_watch(service: str, resource: str, waited_s: float) -> Failed:
+def _no_watch(watch: Watch, waited_s: float) -> Failed:
     return Failed(
         "no-watch",
-        f"{service} stops watching {resource}",
-        f"the objects are correct, but {service} would miss their next change",
+        f"{watch.service} stops watching {watch.resource}",
+        f"the objects are correct, but {watch.service} would miss their next change",
         f"waited {waited_s:.0f} s for the watch that it always keeps open in the clean runs",
     )
 

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any, Final
 
 from conclave.tools.drill.plan.hiding import Secrets, hidden_texts
 from conclave.tools.explore.model.result import RunResult, Symptom
+
+TEXTS: Final = ("text", "output", "hint", "facts", "short_facts")
 
 
 def hidden_run(run: RunResult, known: Secrets, *, is_reference: bool) -> RunResult:
@@ -33,13 +36,6 @@ def hidden_run(run: RunResult, known: Secrets, *, is_reference: bool) -> RunResu
 
 
 def _hidden_symptom(symptom: Symptom, secrets: Secrets) -> Symptom:
-    hide = secrets.hide
-    return symptom._replace(
-        text=hide(symptom.text),
-        detail=tuple(map(hide, symptom.detail)),
-        output=hide(symptom.output),
-        hint=hide(symptom.hint),
-        facts=hide(symptom.facts),
-        short_facts=hide(symptom.short_facts),
-        secrets=secrets,
-    )
+    texts = {name: it for name, it in symptom._asdict().items() if name in TEXTS and it is not None}
+    hidden: dict[str, Any] = {name: secrets.hide(text) for name, text in texts.items()}
+    return symptom._replace(**hidden, detail=(*map(secrets.hide, symptom.detail),), secrets=secrets)

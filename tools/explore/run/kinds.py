@@ -1,64 +1,134 @@
-"""The input of one run. `result` has its output."""
+"""The kinds of runs. A kind is the input of one run, and a `RunResult` is its output.
+
+without a fault    FirstRun, CleanRun, StartTest, JobCheck, RetryTest, and three kinds of Idle
+with a fault       Survey, Repetition, Reference
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from math import inf
-from typing import Literal
+from enum import Enum, auto
+from typing import NamedTuple
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.doubt import Doubt
+from conclave.tools.explore.faults.fault import Fault
 from conclave.tools.explore.model.result import FailedRetry, RunResult
-from conclave.tools.explore.model.start import Start
+from conclave.tools.explore.model.start import Start, SuspectedPause
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.writes import WriteMatch
 
 
-@dataclass(frozen=True, kw_only=True)
-class RunSpec:
-    """How one run differs from the first clean one."""
+class Wait(Enum):
+    """How long a run waits for the program after the fault. `model.waits` has the times."""
 
-    clean: RunResult | None = None
-    """The first clean run; None = this is it."""
-    planned: PlannedRun | None = None
-    """None = a clean run."""
-    match: WriteMatch | None = None
-    """How to find the planned write; None = the number of the point decides."""
-    record: Record | None = None
-    """The planned point in `clean`."""
-    is_reference: bool = False
-    """Instead of the planned race, its service is down during both steps (`reference`)."""
-    long_wait: bool = False
-    hurries: bool = True
-    """Without the long wait, a step hangs if it takes much longer than in a clean run."""
-    confirms: bool = False
-    """The time that the services lose on an overloaded machine counts toward no limit."""
-    objects: Literal["learn", "compare", "adopt"] = "learn"
-    """What a clean run does if its objects differ: it learns masks, it fails, or it takes the
-    fields' values as those of its job, such as a port or a certificate."""
+    SHORTEST = auto()
+    """The short wait. Also, a step hangs if it takes much longer than in a clean run."""
+    SHORT = auto()
+    LONG = auto()
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunKind:
+    """What all kinds have."""
+
+    clean: RunResult = field(default_factory=RunResult)
+    """The first clean run. It is empty for that run itself."""
     revokes: bool = True
     """Whether the run may revoke the long lease of a dead process."""
-    idle: tuple[int, float] = (0, 0.0)
-    """After the step with this number, wait for these seconds; 0 = before the first step."""
-    idle_at_end_s: float = 0.0
-    """Before the last checks, wait for these seconds."""
-    resync: bool = False
-    """On Kubernetes: before that wait, controllers get an event for each new object."""
-    keeps: bool = False
-    """On Kubernetes: the run fails if a service deletes an object during that wait."""
-    starts: Mapping[str, Start] = field(default_factory=dict)
-    """Of the first clean run: what discarded runs have shown of the replicas' starts."""
-    doubts: Mapping[str, Doubt] = field(default_factory=dict)
-    """Test these before the first step. The run ends there if a start is longer."""
-    last_step: float = inf
-    """End after the step with this number, without any check."""
-    repeats: bool = False
-    """Perform the last step a second time, as a retry would."""
-    unrepeatable: Sequence[FailedRetry] = ()
-    """How steps fail when they are repeated without a fault."""
 
-    @property
-    def usual_starts(self) -> Mapping[str, Start]:
-        """The starts for which the run waits, by replica."""
-        return self.clean.usual_starts if self.clean else self.starts
+
+@dataclass(frozen=True, kw_only=True)
+class FirstRun(RunKind):
+    """Shows the requests, the times and the objects with which all other runs are compared."""
+
+    starts: Mapping[str, Start] = field(default_factory=dict)
+    """What discarded runs have shown of the replicas' starts."""
+
+
+class CleanRun(RunKind):
+    """Shows what varies without a fault. Objects that differ teach masks."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class StartTest(CleanRun):
+    """Delays the first step. It ends there if a start turns out longer than was known."""
+
+    pauses: Mapping[str, SuspectedPause]
+    """By replica."""
+    performs_steps: bool = True
+
+
+@dataclass(frozen=True, kw_only=True)
+class RetryTest(CleanRun):
+    """Performs a step twice, as a retry would, and ends without any check."""
+
+    step: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class Idle(CleanRun):
+    """Waits for as long as a fault has lasted, to show what time alone does."""
+
+    step: int
+    """It waits after this step; 0 = before the first one."""
+    idle_s: float
+    at_end_s: float = 0.0
+    """It waits again before its last checks."""
+
+
+class IdleAfterResync(Idle):
+    """Controllers get an event for each new object before the wait, as they would in time."""
+
+
+class IdleWithoutDeletion(Idle):
+    """It fails if a service deletes an object during the wait."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class JobCheck(RunKind):
+    """Shows whether a job can take part. It fails if its objects differ, and teaches no mask."""
+
+    adopts_values: bool = False
+    """Fields that differ, such as a port or a certificate, become the job's own values."""
+
+
+class Target(NamedTuple):
+    """The fault of a run, and its place."""
+
+    planned: PlannedRun
+    fault: type[Fault]
+    record: Record | None = None
+    """The point in the first clean run."""
+    match: WriteMatch | None = None
+    """How to find the planned write; None = the number of the point decides."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class FaultRun(RunKind):
+    """What all runs with a fault have."""
+
+    target: Target
+    wait: Wait = Wait.SHORTEST
+    unrepeatable: Sequence[FailedRetry] = ()
+    """How steps fail in a `RetryTest`."""
+
+
+class Survey(FaultRun):
+    """The first try of a fault."""
+
+
+class Repetition(FaultRun):
+    """Confirms a failure."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Reference(FaultRun):
+    """Has the `Fault.reference` of a failed run."""
+
+    of_repetition: bool = False
+
+
+def confirms(kind: RunKind) -> bool:
+    """Whether a run can make a finding. An overloaded machine then extends its time limits."""
+    return isinstance(kind, Repetition) or (isinstance(kind, Reference) and kind.of_repetition)

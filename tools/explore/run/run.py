@@ -6,23 +6,29 @@ held. After a fault at a keep-alive, that check waits until the lease is renewed
 
 from __future__ import annotations
 
-import time
-from contextlib import closing, suppress
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from itertools import dropwhile
 
-from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.host.trace_file import settled
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.drill.plan.step import Expect, Restart, Sleep, Stop
-from conclave.tools.drill.run.cluster_secrets import credentials_of, read_secrets
-from conclave.tools.explore.backend.attempt import Attempts
-from conclave.tools.explore.backend.backend import Backend, RunParts, StateCheck
-from conclave.tools.explore.backend.processes import CpuUse
-from conclave.tools.explore.backend.trace import RunTrace
-from conclave.tools.explore.faults.table import FAULTS
-from conclave.tools.explore.model.result import Failed, RunResult, StepBegin, Symptom
+from conclave.cluster.model.trace import KEEP_ALIVE
+from conclave.tools.drill.plan.step import Expect, Restart, Sleep, Step, Stop
+from conclave.tools.explore.backend.backend import Backend
+from conclave.tools.explore.backend.cluster import RunCluster
+from conclave.tools.explore.backend.kube.cluster import KubeCluster
+from conclave.tools.explore.model.clock import Clock
+from conclave.tools.explore.model.records import longest_ttl_s
+from conclave.tools.explore.model.result import (
+    Failed,
+    Injection,
+    OwnExit,
+    Panic,
+    RunResult,
+    StepBegin,
+    Symptom,
+)
 from conclave.tools.explore.model.scenario import (
     ExpectFunction,
     OneShot,
@@ -30,128 +36,90 @@ from conclave.tools.explore.model.scenario import (
     is_wait,
     text_of,
 )
-from conclave.tools.explore.model.waits import LINGER_S, NOTICE_S, STARVED_MAX_S
-from conclave.tools.explore.plan.planned_run import is_heartbeat
+from conclave.tools.explore.model.timeline import Timeline
+from conclave.tools.explore.model.waits import LINGER_S, NOTICE_S
+from conclave.tools.explore.run.comparison import Comparison
 from conclave.tools.explore.run.control import RunControl
-from conclave.tools.explore.run.held import held_by_services
-from conclave.tools.explore.run.inject.choose import injector_for
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.injector import Injector
+from conclave.tools.explore.run.kinds import (
+    FaultRun,
+    FirstRun,
+    Idle,
+    IdleAfterResync,
+    IdleWithoutDeletion,
+    RetryTest,
+    RunKind,
+    StartTest,
+    Wait,
+    confirms,
+)
 from conclave.tools.explore.run.leaders import Leaders
 from conclave.tools.explore.run.leases import Leases
-from conclave.tools.explore.run.panics import panics_of
+from conclave.tools.explore.run.rules.limits import Limits
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
-from conclave.tools.explore.run.timeline import TimeLimits, longest_ttl_s
 from conclave.tools.kube.errors import BadManifest
 from conclave.tools.terminal.view.trace_marks import Mark, marks_of
 
 
-def perform_run(backend: Backend, spec: RunSpec, control: RunControl | None = None) -> RunResult:
+def perform_run(backend: Backend, kind: RunKind, control: RunControl | None = None) -> RunResult:
     """Perform one run.
 
     Raises:
         ClusterError: the cluster or the control plane did not start, or cannot be restored.
     """
-    began_s = time.monotonic()
-    with (
-        backend.open_run() as client,
-        closing(RunTrace(client, backend.scenario, backend.explores)) as trace,
-    ):
-        result = Run(backend, spec, client, trace, control or RunControl()).perform()
-    result.took_s = time.monotonic() - began_s
-    return result
+    clock = Clock()
+    began_s = clock.now_s()
+    with backend.open_run() as cluster:
+        result = Run(kind, cluster, control or RunControl()).perform()
+    return replace(result, took_s=clock.now_s() - began_s)
 
 
 class Run:
-    """One run, on a cluster whose services are declared."""
+    """One run, on a cluster whose services are declared. Each part has its share of the result."""
 
-    def __init__(
-        self,
-        backend: Backend,
-        spec: RunSpec,
-        client: ClusterClient,
-        trace: RunTrace,
-        control: RunControl,
-    ) -> None:
+    def __init__(self, kind: RunKind, cluster: RunCluster, control: RunControl) -> None:
+        self._kind = kind
+        self._cluster = cluster
+        self._scenario = cluster.scenario
+        self._clock = cluster.clock
         self._control = control
-        self._backend = backend
-        self._state = StateCheck(trace)
-        self._scenario = scenario = backend.scenario
-        self._spec = spec
-        self._client = client
-        self._trace = trace
-        clean = spec.clean or RunResult()
-        limits = TimeLimits(
-            scenario,
-            long_wait=spec.long_wait,
-            ttl_s=longest_ttl_s(clean.records),
-            ended=control.ended,
-            starved_s=self._starved_s,
-        )
-        self._limits = limits
-        self._services = Services(scenario, client, limits, clean.ready_s)
-        self._starts = Starts(scenario, spec, self._services, trace, limits)
-        self._leases = Leases(
-            client, trace, limits, data_keys=clean.leases.kept_keys, revokes=spec.revokes
-        )
-        self._leaders = Leaders(scenario, client, limits)
-        program = next(iter(scenario.owners)) if scenario.titles else ""  # it has no file
-        self._attempts = Attempts(client, self._services, backend.variables, program)
-        self._fault = spec.planned and injector_for(
-            spec.planned.fault, is_reference=spec.is_reference
-        )(
-            spec,
-            client,
-            self._services,
-            self._starts,
-            self._leases,
-            limits,
-            backend,
-            trace,
-        )
-        self._result = RunResult(
-            leases=self._leases.long,
-            two_leaders_ms=self._leaders.longest_ms,
-            ready_s=self._services.ready_s,
-        )
-        self._steps = Steps(
-            scenario,
-            spec,
-            self._attempts,
-            self._services,
-            self._starts,
-            trace,
-            self._fault,
-            limits,
-            self._result,
-        )
+        self._timeline = Timeline(cluster.clock, control.ended)
+        wait = kind.wait if isinstance(kind, FaultRun) else Wait.SHORT
+        load = control.load if confirms(kind) else lambda _: 0.0
+        limits = Limits(self._scenario, kind.clean, wait)
+        self._services = services = Services(cluster, self._timeline, limits, load)
+        self._starts = starts = Starts(kind, services)
+        self._leases = Leases(kind, services)
+        self._leaders = Leaders(services)
+        self._steps = Steps(kind, services, starts, self._await_recovery)
+        self._objects: Comparison | None = None
+        # For a program that exits by itself, its second run decides instead.
+        if isinstance(cluster, KubeCluster) and not self._scenario.is_one_shot:
+            self._objects = Comparison(
+                kind, cluster, services, starts, self._steps, self._await_recovery
+            )
+        self._injector: Injector | None = None
+        if isinstance(kind, FaultRun):
+            self._injector = Injector(kind, services, starts, self._leases, self._objects)
+        self._own = RunResult()
+        """This class's share of the result."""
 
     def perform(self) -> RunResult:
         """Return what the run has shown."""
-        result = self._result
         try:
-            result.symptom = self._symptom()
-            if self._fault:
-                self._fault.disarm()
-                result.injection = self._fault.injection
-                self._fault.verify(result)
-            if result.injection and result.symptom:  # the idle clean run has to last as long
-                result.injection.lasted_s += self._starts.starting_s(self._limits.waited_s(0.0))
-            self._collect()
+            return self._result(self._symptom())
         finally:
-            self._limits.ended.set()
-            with closing(self._state):
-                self._clean_up()
-        return result
+            self._timeline.ended.set()
+            self._clean_up()
 
     def _symptom(self) -> Symptom | None:
         try:
             try:
                 self._set_up()
-                self._keep_step()
-                if self._start_services():
-                    self._perform_steps()
+                if self._start_services() and self._perform_steps():
+                    self._check_end()
             except Failed:
                 # Two leaders, or an exit, are the cause of what fails after them.
                 self._leaders.check_two()
@@ -165,127 +133,180 @@ class Run:
             return Symptom("unknown", "conclave could not perform the run", (error.message,))
         return None
 
+    # From the set-up to the last step. A method that returns False ends the run without a check.
+
     def _set_up(self) -> None:
-        self._backend.set_up(lambda step: self._steps.perform(step, 0))
-        await_recovery = partial(self._steps.await_recovery, of_any_fault=True)
-        self._state = self._backend.state_check(
-            RunParts(
-                self._spec,
-                self._client,
-                self._trace,
-                self._limits,
-                self._services,
-                self._starts,
-                self._result,
-                await_recovery,
-            )
-        )
+        self._cluster.set_up(lambda step: self._steps.perform(step, 0))
+        if self._objects:
+            self._objects.begin()
+        self._keep_step()
 
     def _start_services(self) -> bool:
-        """Returns whether the run goes on."""
-        spec, result = self._spec, self._result
-        if self._fault:
-            self._fault.arm(0)
+        if self._injector:
+            self._injector.fault.before_step(0)
         self._starts.start_all()
-        result.longer_starts = self._starts.test(spec.doubts) if spec.doubts else {}
-        if result.longer_starts or spec.last_step == 0:
-            return False
+        if isinstance(self._kind, StartTest):
+            self._own.longer_starts = self._starts.test(self._kind.pauses)
+            if self._own.longer_starts or not self._kind.performs_steps:
+                return False
         try:
-            self._steps.await_recovery(of_any_fault=False)
+            self._await_blocking_fault()
             self._await_leaders()
             self._end_step(0)
-        finally:
-            result.usual_starts = {} if self._fault else self._starts.learn()
+        finally:  # a failure may be the result of a slow start
+            if not self._injector:
+                self._own.usual_starts = self._starts.learn()
         return True
 
-    def _perform_steps(self) -> None:
-        result, fault = self._result, self._fault
+    def _perform_steps(self) -> bool:
         for number, step in enumerate(self._scenario.drill.steps, 1):
-            self._steps.await_recovery(of_any_fault=False)
+            self._await_blocking_fault()
             if isinstance(step, OneShot) and step.is_second and not self._before_second_run(step):
-                return
-            result.steps.append(
-                StepBegin(time.time() * 1e3, self._services.running(), is_wait(step))
-            )
-            if fault and fault.spans_steps and is_wait(step):
+                return False
+            begin = StepBegin(self._clock.now_ms(), self._services.running(), is_wait(step))
+            self._own.steps.append(begin)
+            if self._spans_steps and is_wait(step):  # it would wait for the held call
                 continue
-            if fault:
-                fault.arm(number)
-                fault.before_step(number)
-                if not is_action(step):
-                    self._steps.await_recovery(of_any_fault=False)
-            if self._limits.injected.is_set() and isinstance(step, Stop | Restart):
-                self._leaders.await_no_rivals()  # the step could end one of two leaders
+            self._before_step(step, number)
             self._steps.perform(step, number)
-            result.steps_s += time.time() - result.steps[-1].time_ms / 1e3
-            if number == self._spec.last_step:
-                return
+            self._own.steps_s += self._clock.now_s() - begin.time_ms / 1e3
+            if isinstance(self._kind, RetryTest) and number == self._kind.step:
+                return False
             self._end_step(number)
-        if fault is None or self._is_injected(LINGER_S):
-            self._check_end()
+        return self._has_fault_if_due(LINGER_S)
+
+    def _before_step(self, step: Step, number: int) -> None:
+        if self._injector is None:
+            return
+        self._injector.fault.before_step(number)
+        if not is_action(step):  # only an action is meant to meet a fault at its step
+            self._await_blocking_fault()
+        if self._timeline.injected.is_set() and isinstance(step, Stop | Restart):
+            self._leaders.await_one(may_be_none=True)  # the step could end one of two leaders
+
+    def _end_step(self, number: int) -> None:
+        self._starts.wait()
+        if self._injector:
+            self._injector.fault.after_step(number)
+        if self._spans_steps:
+            return
+        if isinstance(self._kind, Idle) and number == self._kind.step:
+            self._idle(self._kind)
+        if self._objects:
+            self._objects.after_step(number)
+        self._keep_step()
+
+    def _idle(self, kind: Idle) -> None:
+        if self._objects and isinstance(kind, IdleAfterResync):
+            self._objects.resync(kind.step)
+        elif self._objects and isinstance(kind, IdleWithoutDeletion):
+            self._objects.forbid_deletions(kind.step)
+        self._timeline.sleep(kind.idle_s)
+
+    def _keep_step(self) -> None:
+        if self._control.lockstep is not None:
+            self._own.held.update(self._cluster.held())
+        self._control.keep_step()
 
     def _before_second_run(self, step: OneShot) -> bool:
-        """Wait for what the first run of a program has left. Returns whether the run goes on."""
-        self._result.ended_ms = ended_ms = time.time() * 1e3
-        if self._fault and not self._is_injected(NOTICE_S):
+        """Wait for what the first run of a program has left."""
+        self._own.ended_ms = ended_ms = self._clock.now_ms()
+        if not self._has_fault_if_due(NOTICE_S):
             return False
-        self._steps.await_recovery(of_any_fault=True)
-        began_s = time.monotonic()
+        self._await_recovery()
+        began_s = self._clock.now_s()
         self._leases.outlast(self._leases.left_by(step.service, all_are_sessions=True), ended_ms)
-        if self._fault and (injection := self._fault.injection):  # this wait is a part of the fault
-            injection.lasted_s += time.monotonic() - began_s
+        if self._injector and self._injector.injection:  # this wait is a part of the fault
+            self._injector.injection.lasted_s += self._clock.now_s() - began_s
         self._check_first_run(step)
         return True
 
     def _check_first_run(self, step: OneShot) -> None:
         """A late write may spoil a run that has succeeded, and the second run would hide that."""
-        spec, steps = self._spec, self._scenario.drill.steps
+        steps = self._scenario.drill.steps
         if not is_wait(steps[-1]):
             return
-        if spec.clean is None:
-            self._result.holds_after_first_run = self._steps.holds(steps[-1])
-        elif spec.clean.holds_after_first_run and spec.planned and spec.planned.fault == "late":
-            ended = self._services.row(step.service)["exit"]
-            if ended and ended["code"] == 0:
+        if isinstance(self._kind, FirstRun):
+            self._own.holds_after_first_run = self._steps.holds(steps[-1])
+        elif self._injector and self._injector.fault.outlives_program:
+            ended = self._cluster.rows()[step.service]["exit"]
+            if self._kind.clean.holds_after_first_run and ended and ended["code"] == 0:
                 self._steps.perform(steps[-1], len(steps))
 
-    def _is_injected(self, wait_s: float) -> bool:
-        """Wait for the fault a last time."""
-        self._limits.injected.wait(wait_s)
-        if self._fault:
-            self._fault.disarm()
-            self._fault.await_end()
-        return self._limits.injected.is_set()
+    # Waits for the fault.
+
+    @property
+    def _spans_steps(self) -> bool:
+        return self._injector is not None and self._injector.fault.spans_steps
+
+    def _await_recovery(self) -> None:
+        """Wait for the end of a fault that was injected, and for the services."""
+        if self._injector and self._timeline.injected.is_set():
+            self._injector.await_end()
+            self._await_services()
+
+    def _await_blocking_fault(self) -> None:
+        """As `_await_recovery`, but the next step races with a fault that does not block."""
+        if self._injector and self._timeline.injected.is_set() and not self._spans_steps:
+            if self._injector.fault.blocks:
+                self._injector.await_end()
+            self._await_services()
+
+    def _await_services(self) -> None:
+        began_s = self._clock.now_s()
+        self._services.await_ready()
+        self._timeline.note_recovery(self._timeline.waited_s(began_s))
+        self._starts.wait()
+
+    def _await_leaders(self) -> None:
+        limits, began_s = self._services.limits, self._clock.now_s()
+        limits.ttl_s = max(limits.ttl_s, longest_ttl_s(self._cluster.records()))
+        self._leaders.await_one()
+        self._timeline.note_recovery(self._timeline.waited_s(began_s))
+
+    def _has_fault_if_due(self, most_s: float) -> bool:
+        """Wait for the fault a last time. A run that lacks its fault has nothing to check."""
+        if self._injector is None:
+            return True
+        self._clock.wait(self._timeline.injected, most_s)
+        self._injector.disarm()
+        self._injector.await_end()
+        return self._timeline.injected.is_set()
+
+    # The end.
 
     def _check_end(self) -> None:
-        result, steps = self._result, self._scenario.drill.steps
-        self._steps.await_recovery(of_any_fault=True)
+        self._await_recovery()
         self._await_renewal()
-        self._limits.sleep(self._spec.idle_at_end_s)
-        self._state.at_end()
-        result.ended_ms = result.ended_ms or time.time() * 1e3
-        if self._spec.clean and (self._fault or self._spec.idle[1]):
-            for number in self._spec.clean.final_checks:
-                self._steps.perform(steps[number - 1], number)
+        if isinstance(self._kind, Idle):
+            self._timeline.sleep(self._kind.at_end_s)
+        if self._objects:
+            self._objects.at_end()
         else:
-            result.final_checks = self._lasting_checks()
+            self._services.settle()
+        self._own.ended_ms = self._own.ended_ms or self._clock.now_ms()
+        if isinstance(self._kind, FaultRun | Idle):
+            for number in self._kind.clean.final_checks:
+                self._steps.perform(self._scenario.drill.steps[number - 1], number)
+        else:
+            self._own.final_checks = self._lasting_checks()
         self._await_leaders()
         self._leaders.check_silence()
         self._services.check_exits()
-        result.silent = self._starts.silent()
-        if any(each["type"] == "proxy.exited" for each in self._client.events()):
+        self._own.silent = self._starts.silent()
+        if any(each["type"] == "proxy.exited" for each in self._cluster.events()):
             raise Failed("unknown", "the proxy exited")
 
     def _await_renewal(self) -> None:
         """A program that has stopped renewing its lease loses its keys only one TTL later."""
-        planned, injection = self._spec.planned, self._fault.injection if self._fault else None
-        if not (planned and injection and is_heartbeat(planned.point)):
+        injector = self._injector
+        if injector is None or injector.point.verb != KEEP_ALIVE or injector.fault.blocks:
             return
-        if not FAULTS[planned.fault].blocks and injection.replica in self._services.running():
-            began_s = time.monotonic()
+        if (injection := injector.injection) and injection.replica in self._services.running():
+            began_s = self._clock.now_s()
             self._leases.await_renewal(injection.replica, injection.time_ms)
-            self._result.renewal_s = time.monotonic() - began_s
-            self._steps.await_recovery(of_any_fault=True)  # it may exit when its lease expires
+            self._own.renewal_s = self._clock.now_s() - began_s
+            self._await_recovery()  # it may exit when its lease expires
 
     def _lasting_checks(self) -> tuple[int, ...]:
         """Return the last `expect` steps that describe the end, and not a state on the way."""
@@ -299,85 +320,89 @@ class Run:
                 found.insert(0, number)
         return tuple(found)
 
-    def _end_step(self, number: int) -> None:
-        """Idle if this run has to, and check the server's state."""
-        self._starts.wait()
-        if self._fault:
-            self._fault.after_step(number, self._state)
-            if self._fault.spans_steps:
-                return
-        if number == self._spec.idle[0]:
-            self._state.before_idle(number)
-            self._limits.sleep(self._spec.idle[1])
-        self._state.after_step(number)
-        self._keep_step()
-
-    def _keep_step(self) -> None:
-        if self._control.lockstep is not None:
-            self._result.held.update(held_by_services(self._client, self._backend))
-        self._control.keep_step()
-
-    def _starved_s(self, waited_s: float, limit_s: float) -> float:
-        """Load slows a program down only while it computes."""
-        load = self._control.load(waited_s) if self._spec.confirms else 0.0
-        if load <= 1:
-            return 0.0
-        used_s = CpuUse(lambda: self._services.pids(self._scenario.owners)).used_s()
-        return min(STARVED_MAX_S, (load - 1) * min(used_s, limit_s))
-
-    def _await_leaders(self) -> None:
-        self._limits.ttl_s = max(self._limits.ttl_s, longest_ttl_s(self._trace.records()))
-        self._steps.timed(self._leaders.await_one)
-
-    def _collect(self) -> None:
-        """Add the trace. A failure gets the affected replica's log, and that of one that exited."""
-        result, owners = self._result, self._scenario.owners
-        result.records, result.other_records = self._trace.records(), settled(self._trace.others)
-        result.secrets |= self._secrets()
-        result.starts, result.exits = self._services.starts(), self._services.exits()
-        result.panics = list(panics_of(self._scenario, self._spec, result, self._services))
-        events = dropwhile(lambda it: it["type"] != "service.starting", self._client.events())
-        result.marks = marks_of(events, owners)
-        result.marks += (
-            Mark(begin.time_ms, ": ".join(filter(None, (self._scenario.title_of(number), text))))
-            for (number, begin), text in zip(
-                enumerate(result.steps, 1), map(text_of, self._scenario.drill.steps), strict=False
-            )
-        )
-        if result.injection is not None:
-            result.marks.append(Mark(result.injection.time_ms, f"fault: {self._spec.planned}"))
-        result.marks.sort()
-        if result.symptom is not None and not self._scenario.is_one_shot:
-            replica = result.injection.replica if result.injection else next(iter(owners))
-            result.log = tuple(self._services.log_of(replica))
-            other = next((it.replica for it in result.exits if it.replica != replica), None)
-            if other and result.symptom.kind not in ("exits", "not-ready"):  # those have its log
-                lines = (f"{other} | {line}" for line in self._services.log_of(other))
-                result.symptom = result.symptom._replace(detail=(*result.symptom.detail, *lines))
-
-    def _secrets(self) -> Secrets:
-        stored = self._state.secrets()
-        if stored is None:
-            stored = read_secrets(self._client) if self._scenario.drill.kubernetes else Secrets()
-        return stored | credentials_of(self._client)
-
     def _clean_up(self) -> None:
         """Run the commands of `always`, whether or not they fail, and stop the services."""
-        if (
-            self._backend.reuses_cluster and self._fault
-        ):  # nothing of the fault may reach the next run
-            self._fault.disarm()
+        if self._injector and isinstance(self._cluster, KubeCluster):
+            # The next run has the same control plane, and nothing of this fault may reach it.
+            self._injector.disarm()
             with suppress(Failed):
-                self._fault.await_end()
+                self._injector.await_end()
             with suppress(ClusterError):
-                self._client.release_trap()
+                self._cluster.release_trap()
         for step in self._scenario.drill.always:
-            end_s = time.monotonic() + step.longest_ms() / 1e3
+            end_s = self._clock.now_s() + step.longest_ms() / 1e3
             with suppress(ClusterError):
-                self._attempts.run(step, partial(_has_passed, end_s))
+                self._cluster.attempt(step, partial(self._has_passed, end_s))
         with suppress(ClusterError):  # the end of the cluster kills them
-            self._services.stop_all()
+            self._cluster.stop_all()
 
+    def _has_passed(self, moment_s: float) -> bool:
+        return self._clock.now_s() > moment_s
 
-def _has_passed(moment_s: float) -> bool:
-    return time.monotonic() > moment_s
+    # The result.
+
+    def _result(self, symptom: Symptom | None) -> RunResult:
+        """Put the shares of all parts together."""
+        injection = None
+        if self._injector:
+            injection = self._injector.finish(self._own, self._steps.retries)
+            if symptom and self._injector.fault.has_own_findings:
+                symptom = symptom._replace(fault=self._injector.fault.name)
+        if injection and symptom:  # the idle run has to last as long
+            injection.lasted_s += self._starts.starting_s(self._timeline.waited_s(0.0))
+        exits = self._services.exits()
+        result = replace(
+            self._own,
+            symptom=symptom,
+            injection=injection,
+            records=self._cluster.records(),
+            other_records=self._cluster.other_records(),
+            secrets=self._cluster.secrets(),
+            marks=self._marks(injection),
+            recovery_s=self._timeline.recovery_s,
+            starts=self._services.starts(),
+            ready_s=self._services.ready_s,
+            exits=exits,
+            panics=self._panics(exits),
+            retries=self._steps.retries,
+            failed_retries=self._steps.failed_retries,
+            gave_up_early=self._steps.gave_up_early,
+            leases=self._leases.long,
+            two_leaders_ms=self._leaders.longest_ms,
+        )
+        if self._objects:
+            result = self._objects.with_share(result)
+        return self._with_logs(result)
+
+    def _marks(self, injection: Injection | None) -> list[Mark]:
+        scenario = self._scenario
+        events = dropwhile(lambda it: it["type"] != "service.starting", self._cluster.events())
+        marks = marks_of(events, scenario.owners)
+        for number, begin in enumerate(self._own.steps, 1):
+            title, text = scenario.title_of(number), text_of(scenario.drill.steps[number - 1])
+            marks.append(Mark(begin.time_ms, f"{title}: {text}" if text else title))
+        if injection and isinstance(self._kind, FaultRun):
+            marks.append(Mark(injection.time_ms, f"fault: {self._kind.target.planned}"))
+        return sorted(marks)
+
+    def _panics(self, exits: Sequence[OwnExit]) -> list[Panic]:
+        """Return at most one for each controller, and none that the first clean run has too."""
+        if self._objects is None or (self._injector and not self._injector.fault.lists_panics):
+            return []
+        usual = {(each.replica, each.text) for each in self._kind.clean.panics}
+        found = (self._services.panic_of(each, exits) for each in self._scenario.owners)
+        return [each for each in found if each and (each.replica, each.text) not in usual]
+
+    def _with_logs(self, result: RunResult) -> RunResult:
+        """A failure gets the log of the affected replica, and that of another one that exited."""
+        symptom = result.symptom
+        if symptom is None or self._scenario.is_one_shot:
+            return result
+        replica = (
+            result.injection.replica if result.injection else next(iter(self._scenario.owners))
+        )
+        others = [each.replica for each in result.exits if each.replica != replica]
+        if others and symptom.kind not in ("exits", "not-ready"):  # those have its log
+            lines = (f"{others[0]} | {line}" for line in self._cluster.log_of(others[0]))
+            symptom = symptom._replace(detail=(*symptom.detail, *lines))
+        return replace(result, symptom=symptom, log=tuple(self._cluster.log_of(replica)))

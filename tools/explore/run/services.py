@@ -1,259 +1,214 @@
-"""Starts, kills and watches the services of a run.
-
-A service that exits after the fault is restarted, as an init system would do, unless its plan says
-otherwise.
-"""
+"""Starts and watches the services of a run."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Container, Mapping
-from contextlib import suppress
+import re
+from collections.abc import Callable, Container, Sequence
 from math import inf
-from pathlib import Path
-from typing import Final, NamedTuple, NoReturn, cast
+from typing import Final, cast
 
-from msgspec.structs import replace
-
-from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.host.log_file import failure_lines, lines_before
-from conclave.cluster.management.params import MILLISECONDS_MAX
-from conclave.cluster.model.document import Event, Exit, ServiceDocument, exit_reason, service_rows
-from conclave.cluster.model.errors import WaitTimeout
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.host.stack_trace import GO, RUST
+from conclave.cluster.model.document import Event, Exit, exit_reason
+from conclave.cluster.model.trace import Record
 from conclave.tools.drill.judge.service import is_death
-from conclave.tools.drill.plan.service import ReadyPlan, replicas_of, service_order, settings_of
-from conclave.tools.explore.model.result import Failed, OwnExit
-from conclave.tools.explore.model.scenario import Scenario, given_timeout_ms
-from conclave.tools.explore.model.waits import (
-    SERVICE_POLL_MS,
-    START_S,
-    START_SLOWDOWN,
-)
-from conclave.tools.explore.run.timeline import TimeLimits
-from conclave.tools.kube.stand_in.report import read_report
-from conclave.tools.settings.stand_in import READY_MS
+from conclave.tools.drill.plan.service import replicas_of
+from conclave.tools.explore.backend.cluster import RunCluster
+from conclave.tools.explore.model.result import Failed, OwnExit, Panic
+from conclave.tools.explore.model.start import Process, processes_of
+from conclave.tools.explore.model.timeline import Phase, Timeline
+from conclave.tools.explore.model.waits import CPU_POLL_S, QUIET_S, SERVICE_POLL_MS, SETTLE_S
+from conclave.tools.explore.run.rules.limits import Limits, starved_s
+from conclave.tools.explore.run.rules.service import Next, decide, may_exit
+from conclave.tools.explore.run.rules.start import End
 from conclave.tools.terminal.view.trace_marks import time_ms_of
 
-LOG_LINES: Final = 8
-RESTARTABLE: Final = frozenset({"exited", "backoff", "failed"})
-
-
-class End(NamedTuple):
-    """A process has ended."""
-
-    time_ms: float
-    replica: str
-    is_own: bool
-    """Neither the fault nor a step has ordered it."""
-
-
-def service_settings(scenario: Scenario, variables: Mapping[str, str]) -> list[ServiceSettings]:
-    """Return the settings of the services in the order of their start.
-
-    Raises:
-        BadRequest: one cannot work.
-    """
-    plans = scenario.drill.services
-    return [
-        settings_of(
-            name,
-            plan
-            if (plan := plans[name]).group
-            else replace(
-                plan,
-                env={**variables, **plan.env},
-                restart=plan.restart or "always",
-                trace=plan.trace is not False,
-            ),
-        )
-        for name in service_order(plans)
-    ]
+BUSY_FRACTION: Final = 0.03
+"""Processes that use more than this fraction of one CPU are computing."""
+LOST_ELECTION: Final = re.compile(
+    r"(?i)(?:leader ?election|leadership|lease) lost|stopped leading"
+    r"|lost (?:the |its )?(?:leader|lease|election)"
+)
+"""A controller exits on purpose when it loses its Lease. This only shortens the list of panics."""
 
 
 class Services:
-    """The services of one run. Methods raise `Failed` for the program's failures.
+    """The services of one run, and what all its other parts share. Methods raise `Failed`.
 
     Args:
-        usual_ready_s: `ready_s` of a clean run.
+        load: returns the machine's load in the last seconds, as far as it extends a limit.
     """
 
     def __init__(
         self,
-        scenario: Scenario,
-        client: ClusterClient,
-        limits: TimeLimits,
-        usual_ready_s: Mapping[str, float],
+        cluster: RunCluster,
+        timeline: Timeline,
+        limits: Limits,
+        load: Callable[[float], float],
     ) -> None:
-        self._plans = scenario.drill.services
-        self._owners = scenario.owners
-        self._is_one_shot = scenario.is_one_shot
-        self._stop_ms = scenario.server.stop_ms
-        self._client = client
-        self._usual_ready_s = usual_ready_s
-        self._limits = limits
-        self._elected = {
-            each
-            for name, plan in self._plans.items()
-            if plan.leads
-            for each in plan.group or replicas_of(name, plan)
-        }
-        """Replicas whose roles depend on the order of their first requests."""
+        self.cluster = cluster
+        self.timeline = timeline
+        self.limits = limits
+        self._scenario = cluster.scenario
+        self._owners = cluster.scenario.owners
+        self._load = load
         self._launched_s: dict[str, float] = {}
         self.ready_s: dict[str, float] = {}
         """How long each replica took to become ready for the first time."""
 
     def launch(self, replica: str, most_s: float) -> None:
         """Start a replica for the first time, and wait up to `most_s` until it is ready."""
-        self._launched_s[replica] = time.monotonic()
-        self.start(replica)
+        self._launched_s[replica] = self.timeline.clock.now_s()
+        self.cluster.start(replica)
         self._await_ready(replica, most_s)
+
+    def restart(self, replica: str) -> None:
+        """Start a replica that was killed, unless a step was stopping it."""
+        state = self.cluster.rows()[replica]["state"]
+        if state in ("exited", "backoff", "failed") and not self._scenario.is_one_shot:
+            self.cluster.start(replica)
 
     def await_ready(self) -> None:
         """Wait until all services are ready, but those that a step has stopped."""
         for replica, launched_s in self._launched_s.items():
             self._await_ready(replica, inf)
-            self.ready_s.setdefault(replica, time.monotonic() - launched_s)
+            self.ready_s.setdefault(replica, self.timeline.clock.now_s() - launched_s)
 
-    def running(self) -> frozenset[str]:
-        """Return the replicas that are running."""
-        rows = self._client.status()["services"]
-        return frozenset(row["name"] for row in rows if row["state"] == "running") & {*self._owners}
+    def settle(self, is_done: Callable[[Sequence[Record]], bool] = lambda _: False) -> None:
+        """Wait until the services only repeat earlier requests, as polls and keep-alives do."""
+        known, since_s = -1, 0.0
 
-    def pids(self, replicas: Container[str]) -> list[int]:
-        """Return the processes of these replicas."""
-        rows = self._client.status()["services"]
-        return [row["pid"] for row in rows if row["name"] in replicas and row["pid"]]
+        def is_settled() -> bool:
+            nonlocal known, since_s
+            now_s, records = self.timeline.clock.now_s(), self.cluster.records()
+            kinds = len({(each.service, each.verb, each.key, each.request) for each in records})
+            if kinds != known:
+                known, since_s = kinds, now_s
+            return is_done(records) or now_s - since_s >= QUIET_S
 
-    def row(self, name: str) -> ServiceDocument:
-        """Return the status of a service or a replica."""
-        return service_rows(self._client.status())[name]
+        self.timeline.wait_until(is_settled, SETTLE_S)
 
-    def has_sessions(self, replica: str) -> bool:
-        """Whether all leases of a replica stand for its process, and none for data."""
-        return self._is_one_shot or replica in self._elected
-
-    def start(self, replica: str) -> None:
-        """Start a replica, and do not wait for it."""
-        self._client.start([replica], wait=False)
-
-    def kill(self, replica: str) -> None:
-        """Kill a replica. The late restart keeps its restart policy from acting."""
-        self._client.kill([replica], restart_after_ms=MILLISECONDS_MAX)
-
-    def restart(self, replica: str) -> None:
-        """Start a replica that was killed, unless a step was stopping it."""
-        if not self._is_one_shot and self.row(replica)["state"] in RESTARTABLE:
-            self.start(replica)
-
-    def reaches(self, replica: str, state: str, timeout_ms: int = SERVICE_POLL_MS) -> bool:
-        """Wait for a state of `conclave wait`, and return whether it was reached in time."""
-        with suppress(WaitTimeout):
-            self._client.wait(f"service {replica}={state}", timeout_ms=timeout_ms)
-            return True
-        return False
+    def exceeds(self, waited_s: float, limit_s: float) -> bool:
+        """Whether a wait has exceeded its limit, without the time that an overload has cost."""
+        if waited_s <= limit_s:
+            return False
+        load = self._load(waited_s)
+        cpu_s = self.cluster.cpu_s(self._owners) if load > 1 else 0.0
+        return waited_s > limit_s + starved_s(load, cpu_s, limit_s)
 
     def check_exits(self) -> None:
         """Check that each replica that has exited by itself may do so."""
-        for death in [] if self._is_one_shot else self._deaths():
-            self._check_exit(death["node"], cast(Exit, death))
+        if self._scenario.is_one_shot:
+            return
+        for death in filter(is_death, self._events("service.exited")):
+            replica, ended = death["node"], cast(Exit, death)
+            if not may_exit(self._scenario.plan_of(replica), ended, self.timeline.phase):
+                raise self._exit_failure(replica, ended)
+
+    def running(self) -> frozenset[str]:
+        """Return the replicas that are running."""
+        rows = self.cluster.rows()
+        return frozenset(it for it in self._owners if rows[it]["state"] == "running")
+
+    def has_sessions(self, replica: str) -> bool:
+        """Whether all leases of a replica stand for its process, and none for data."""
+        for name, plan in self._scenario.drill.services.items():
+            if plan.leads and replica in (plan.group or replicas_of(name, plan)):
+                return True
+        return self._scenario.is_one_shot
 
     def starts(self) -> list[tuple[float, str]]:
         """Return the time and the replica of each start."""
-        events = (each for each in self._events() if each["type"] == "service.starting")
-        return [(time_ms_of(each), each["node"]) for each in events]
+        return [(time_ms_of(each), each["node"]) for each in self._events("service.starting")]
 
     def ends(self) -> list[End]:
         """Return the end of each process."""
-        events = (each for each in self._events() if each["type"] == "service.exited")
+        events = self._events("service.exited")
         return [End(time_ms_of(each), each["node"], is_death(each)) for each in events]
+
+    def processes(self) -> list[Process]:
+        """Return each process so far, with its records."""
+        return processes_of(self.starts(), self.cluster.records())
 
     def exits(self) -> list[OwnExit]:
         """Return the exits that neither the fault nor a step has ordered."""
-        return [
-            OwnExit(
-                time_ms_of(each),
-                each["node"],
-                exit_reason(cast(Exit, each)),
-                tuple(lines_before(self._log_path(each["node"]), each["log_offset"], LOG_LINES)),
-            )
-            for each in self._deaths()
-        ]
+        found = list[OwnExit]()
+        for death in filter(is_death, self._events("service.exited")):
+            log = tuple(self.cluster.log_of(death["node"], death["log_offset"]))
+            reason = exit_reason(cast(Exit, death))
+            found.append(OwnExit(time_ms_of(death), death["node"], reason, log))
+        return found
 
-    def log_of(self, replica: str) -> list[str]:
-        """Return the end of a replica's log, with its panics and exceptions."""
-        return failure_lines(self._log_path(replica), LOG_LINES)
+    def panic_of(self, replica: str, exits: Sequence[OwnExit]) -> Panic | None:
+        """Return a replica's first exit or panic. A restart hides both."""
+        for each in exits:
+            if each.replica == replica and not any(map(LOST_ELECTION.search, each.log)):
+                return Panic(replica, f"exits ({each.reason})", each.log)
+        log = tuple(self.cluster.log_of(replica))
+        for line in log:
+            if (GO.search(line) or RUST.search(line)) and not LOST_ELECTION.search(line):
+                return Panic(replica, "panics", log)
+        return None
 
-    def stop_all(self) -> None:
-        """Stop the services. They get a moment to remove what they have outside of `TMPDIR`."""
-        self._client.stop(list(self._owners), timeout_ms=self._stop_ms)
-
-    def _log_path(self, replica: str) -> Path:
-        return Path(self._client.logs([replica])[replica])
-
-    def _events(self) -> list[Event]:
-        return [each for each in self._client.events() if each.get("node") in self._owners]
-
-    def _deaths(self) -> list[Event]:
-        return list(filter(is_death, self._events()))
+    def _events(self, kind: str) -> list[Event]:
+        events = self.cluster.events()
+        return [it for it in events if it["type"] == kind and it["node"] in self._owners]
 
     def _await_ready(self, replica: str, most_s: float) -> None:
         """Wait for a replica, and give up without a failure after `most_s`."""
-        limits, began_s = self._limits, time.monotonic()
-        while not self.reaches(replica, "running") and time.monotonic() - began_s < most_s:
-            limits.sleep(0)  # the search may have ended the run
-            row = self.row(replica)
-            if (ended := row["exit"]) is not None and not ended["expected"]:
-                self._check_exit(replica, ended)
-                if ended["code"] == 0 and row["state"] == "exited":
-                    return  # it has done its work
-            if row["state"] == "stopped":
+        timeline, began_s = self.timeline, self.timeline.clock.now_s()
+        while not self.cluster.reaches(replica, "running", SERVICE_POLL_MS):
+            if timeline.clock.now_s() - began_s >= most_s:
                 return
-            limit_s = self._ready_limit_s(replica)
-            if limits.exceeds(limits.waited_s(began_s), limit_s):
-                self._fail_to_start(replica, row, limit_s)
-            if row["state"] == "failed" and limits.over.is_set():
-                self.start(replica)  # its restarts were used up during the fault
+            timeline.sleep(0)  # the search may have ended the run
+            row, phase = self.cluster.rows()[replica], timeline.phase
+            limit_s = self.limits.ready_s(replica, phase)
+            is_late = self.exceeds(timeline.waited_s(began_s), limit_s)
+            match decide(self._scenario.plan_of(replica), row, phase, is_late=is_late):
+                case Next.GO_ON:
+                    return
+                case Next.START_AGAIN:
+                    self.cluster.start(replica)
+                case Next.EXITS:
+                    raise self._exit_failure(replica, cast(Exit, row["exit"]))
+                case Next.NOT_READY:
+                    raise Failed(
+                        "not-ready",
+                        f"{self._owners[replica]} does not become ready",
+                        f"{replica} is {row['state']} after {limit_s:.3g} s",
+                        *self.cluster.log_of(replica),
+                        *self._start_hint(replica),
+                    )
 
-    def _ready_limit_s(self, replica: str) -> float:
-        """After the fault, the usual time of a start is added to that for the recovery."""
-        plan = self._plans[self._owners[replica]]
-        given_ms = given_timeout_ms(plan.ready or ReadyPlan())
-        if given_ms is not None:
-            return given_ms / 1e3
-        if not self._limits.injected.is_set():
-            return READY_MS / 1e3 if plan.deployment else START_S
-        return self._limits.usual_s + START_SLOWDOWN * self._usual_ready_s.get(replica, 0.0)
-
-    def _check_exit(self, replica: str, ended: Exit) -> None:
-        policy = self._plans[self._owners[replica]].restart
-        if policy == "never" and ended["code"] != 0:
-            line = self._exit_line(replica, ended)
-            facts = line.removeprefix(f"{replica}: ")
-            raise Failed("exits", f"{self._owners[replica]} exits", line, facts=facts)
-        if policy is None and not self._limits.injected.is_set():
-            raise Failed(
-                "exits",
-                f"{self._owners[replica]} exits without a fault",
-                self._exit_line(replica, ended),
-                *self._start_hint(replica),
-            )
-
-    def _exit_line(self, replica: str, ended: Exit) -> str:
-        return "\n".join([f"{replica}: {exit_reason(ended)}", *self.log_of(replica)])
-
-    def _fail_to_start(self, replica: str, row: ServiceDocument, limit_s: float) -> NoReturn:
-        raise Failed(
-            "not-ready",
-            f"{self._owners[replica]} does not become ready",
-            f"{replica} is {row['state']} after {limit_s:.3g} s",
-            *self.log_of(replica),
-            *self._start_hint(replica),
-        )
+    def _exit_failure(self, replica: str, ended: Exit) -> Failed:
+        facts = "\n".join([exit_reason(ended), *self.cluster.log_of(replica)])
+        text, line = f"{self._owners[replica]} exits", f"{replica}: {facts}"
+        if self._scenario.plan_of(replica).restart is None:
+            return Failed("exits", f"{text} without a fault", line, *self._start_hint(replica))
+        return Failed("exits", text, line, facts=facts)
 
     def _start_hint(self, replica: str) -> list[str]:
         """A stand-in knows what its pod lacks. After a fault, that is not the cause."""
-        if self._limits.injected.is_set():
-            return []
-        hint = read_report(self._client.status(), replica).hint
-        return [] if hint is None else [hint]
+        if self.timeline.phase is Phase.BEFORE and (hint := self.cluster.start_hint(replica)):
+            return [hint]
+        return []
+
+
+class CpuUse:
+    """Tells whether replicas are computing. A program that sends nothing may still be at work."""
+
+    def __init__(self, cluster: RunCluster, replicas: Container[str]) -> None:
+        self._cluster = cluster
+        self._replicas = replicas
+        self._read_s: float | None = None
+        self._used_s = 0.0
+        self._is_busy = True
+
+    def is_busy(self) -> bool:
+        """Whether they were computing in the last interval; True until one has passed."""
+        now_s = self._cluster.clock.now_s()
+        if self._read_s is None or now_s - self._read_s > CPU_POLL_S:
+            used_s = self._cluster.cpu_s(self._replicas)
+            if self._read_s is not None:  # the sum falls when a process exits
+                self._is_busy = abs(used_s - self._used_s) > BUSY_FRACTION * (now_s - self._read_s)
+            self._read_s, self._used_s = now_s, used_s
+        return self._is_busy

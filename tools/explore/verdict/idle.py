@@ -1,4 +1,4 @@
-"""The clean runs that idle like a failed run, to show that time alone is not its cause. Pure.
+"""The clean runs that idle like a failed run, to show that time alone is not its cause.
 
 One such run serves all suspects of its step. It says nothing about another step, because time acts
 on the state that the step has left.
@@ -10,58 +10,52 @@ from dataclasses import replace
 
 from conclave.tools.explore.model.result import Injection, RunResult
 from conclave.tools.explore.model.waits import IDLE_MARGIN_S
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import FaultRun, Idle, IdleAfterResync, IdleWithoutDeletion
 
 
-def idle_like(spec: RunSpec, run: RunResult, injection: Injection, lasted_s: float) -> RunSpec:
+def idle_like(kind: FaultRun, run: RunResult, injection: Injection, lasted_s: float) -> Idle:
     """Return the clean run that idles for a run's fault, and for its wait for the objects."""
     if mismatch := run.mismatch:
-        idle = mismatch.step, lasted_s + run.recovery_s + mismatch.waited_s
-        return RunSpec(clean=spec.clean, idle=idle, resync=True)
-    at_step = spec.planned.step if spec.planned else 0
+        idle_s = lasted_s + run.recovery_s + mismatch.waited_s
+        return IdleAfterResync(clean=kind.clean, step=mismatch.step, idle_s=idle_s)
+    at_step = kind.target.planned.step
     step = at_step - 1 if at_step else run.step_at(injection.time_ms)
-    keeps = run.symptom is not None and run.symptom.kind == "deletes"
-    return RunSpec(
-        clean=spec.clean, idle=(step, lasted_s), idle_at_end_s=run.renewal_s, keeps=keeps
-    )
+    has_deleted = run.symptom is not None and run.symptom.kind == "deletes"
+    idle = IdleWithoutDeletion if has_deleted else Idle
+    return idle(clean=kind.clean, step=step, idle_s=lasted_s, at_end_s=run.renewal_s)
 
 
-def idle_place(spec: RunSpec) -> tuple[int, bool, bool]:
-    """Runs that idle at the same place can replace each other."""
-    return spec.idle[0], spec.resync, spec.keeps
+def is_alike(first: Idle, second: Idle) -> bool:
+    """Whether the longer of two runs can replace the other."""
+    return type(first) is type(second) and first.step == second.step
 
 
 class IdleRuns:
     """The idle runs that have passed, and those that the suspects will probably need."""
 
     def __init__(self) -> None:
-        self._passed: list[RunSpec] = []
-        self._foreseen: list[RunSpec] = []
+        self._passed: list[Idle] = []
+        self._foreseen: list[Idle] = []
 
-    def foresee(self, spec: RunSpec) -> None:
+    def foresee(self, idle: Idle) -> None:
         """Take a suspect's need. Its next runs may take a little longer."""
-        step, idle_s = spec.idle
-        at_end_s = spec.idle_at_end_s and spec.idle_at_end_s + IDLE_MARGIN_S
-        longer = replace(spec, idle=(step, idle_s + IDLE_MARGIN_S), idle_at_end_s=at_end_s)
-        self._foreseen.append(longer)
+        at_end_s = idle.at_end_s + IDLE_MARGIN_S if idle.at_end_s else 0.0
+        self._foreseen.append(replace(idle, idle_s=idle.idle_s + IDLE_MARGIN_S, at_end_s=at_end_s))
 
-    def shared(self, spec: RunSpec) -> RunSpec:
+    def shared(self, idle: Idle) -> Idle:
         """Return the run that also serves the other suspects of its step."""
-        same = [spec, *(it for it in self._foreseen if idle_place(it) == idle_place(spec))]
-        return replace(
-            spec,
-            idle=max(each.idle for each in same),
-            idle_at_end_s=max(each.idle_at_end_s for each in same),
-        )
+        alike = [idle, *(each for each in self._foreseen if is_alike(each, idle))]
+        idle_s, at_end_s = max(it.idle_s for it in alike), max(it.at_end_s for it in alike)
+        return replace(idle, idle_s=idle_s, at_end_s=at_end_s)
 
-    def take(self, spec: RunSpec, run: RunResult) -> None:
+    def take(self, idle: Idle, run: RunResult) -> None:
         """Take a result. After a failure, each suspect gets a run of its own length."""
         if run.symptom is None:
-            self._passed.append(spec)
+            self._passed.append(idle)
         else:
-            self._foreseen = [it for it in self._foreseen if idle_place(it) != idle_place(spec)]
+            self._foreseen = [each for each in self._foreseen if not is_alike(each, idle)]
 
-    def covers(self, spec: RunSpec) -> bool:
+    def covers(self, idle: Idle) -> bool:
         """Whether a run that idled at least as long has passed."""
-        same = (each for each in self._passed if idle_place(each) == idle_place(spec))
-        return any(it.idle >= spec.idle and it.idle_at_end_s >= spec.idle_at_end_s for it in same)
+        alike = (each for each in self._passed if is_alike(each, idle))
+        return any(it.idle_s >= idle.idle_s and it.at_end_s >= idle.at_end_s for it in alike)

@@ -1,4 +1,4 @@
-"""Decides which runs of a search come next. Pure: `jobs/` performs them.
+"""Decides which runs of a search come next. `jobs/` performs them.
 
     survey ──► verdict ◄──────────────────────────────────┐
       └──► suspect ──► waits for its group ──► confirmation
@@ -13,14 +13,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from enum import IntEnum, auto
 from statistics import median
 from typing import cast
 
-from conclave.tools.explore.model.result import Panic, RunResult
+from conclave.tools.explore.model.result import Identity, Panic, RunResult
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.run.kinds import RunSpec
+from conclave.tools.explore.run.kinds import FaultRun, Idle, Reference, RunKind, Survey
 from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, Suspect
-from conclave.tools.explore.verdict.idle import idle_place
+from conclave.tools.explore.verdict.idle import is_alike
 
 
 @dataclass(eq=False)
@@ -28,7 +29,7 @@ class Task:
     """One planned run on the way to its verdict."""
 
     place: int
-    spec: RunSpec
+    survey: Survey
     rule: Rule[RunVerdict | Suspect] | None = None
     """None = it waits for its group, or is decided."""
     suspect: Suspect | None = None
@@ -43,8 +44,7 @@ class Task:
     @property
     def planned(self) -> PlannedRun:
         """Its fault and its point."""
-        assert self.spec.planned is not None
-        return self.spec.planned
+        return self.survey.target.planned
 
 
 @dataclass(eq=False)
@@ -52,7 +52,7 @@ class Order:
     """A run that a task needs."""
 
     task: Task
-    spec: RunSpec
+    kind: RunKind
     alone: bool = False
     """No other run may be active."""
     is_early: bool = False
@@ -61,9 +61,19 @@ class Order:
     @property
     def title(self) -> str:
         """The run in a progress line."""
-        planned = self.task.spec.planned
+        planned = self.task.planned
         text = f"confirming {planned}" if self.task.suspect else str(planned)
-        return text if self.spec.planned else f"{text}: a clean run"
+        return text if isinstance(self.kind, FaultRun) else f"{text}: a clean run"
+
+
+class Urgency(IntEnum):
+    """The order among the runs that are wanted."""
+
+    AT_ONCE = auto()
+    BEFORE_SURVEY = auto()
+    """A confirmation, if the time is short."""
+    SURVEY = auto()
+    AFTER_SURVEY = auto()
 
 
 class Schedule:
@@ -77,7 +87,7 @@ class Schedule:
     def __init__(
         self,
         rules: Rules,
-        specs: Sequence[RunSpec],
+        surveys: Sequence[Survey],
         on_change: Callable[[Task], None],
         *,
         is_parallel: bool,
@@ -89,12 +99,12 @@ class Schedule:
         self._is_parallel = is_parallel
         self._orders: list[Order] = []
         """Those that have no result yet."""
-        self._tried = set[tuple[str, str]]()
+        self._tried = set[Identity]()
         """The groups whose first suspect is decided. Jobs confirm the others side by side."""
         self._survey_times_s: list[float] = []
-        self.tasks = [Task(place, spec) for place, spec in enumerate(specs)]
+        self.tasks = [Task(place, each) for place, each in enumerate(surveys)]
         for task in self.tasks:
-            self._begin(task, rules.survey(task.spec))
+            self._begin(task, rules.survey(task.survey))
 
     def wanted(self, left_s: float) -> list[Order]:
         """Return the runs that still lack a result, the most urgent first; [] = the search is over.
@@ -106,26 +116,26 @@ class Schedule:
         is_short = left_s < self._confirmations_s() + run_s
         may_begin = left_s > run_s
 
-        def rank(order: Order) -> tuple[int, int]:
-            # Long waits overlap with the survey if there are jobs. A run alone stops all others.
-            is_urgent = self._is_parallel and not order.alone
-            if not order.task.has_begun:
-                return 2, order.task.place
-            if is_urgent or not (order.task.suspect or order.alone):
-                return 0, order.task.place
-            return 1 if is_short else 3, order.task.place
+        due = [it for it in self._orders if may_begin or self._must_finish(it.task)]
+        return sorted(due, key=lambda it: (self._urgency(it, is_short=is_short), it.task.place))
 
-        due = (
-            it
-            for it in self._orders
-            if may_begin or it.task.has_begun or it.task.place < self._least
-        )
-        return sorted(due, key=rank)
+    def _must_finish(self, task: Task) -> bool:
+        return task.has_begun or task.place < self._least
 
-    def start(self, order: Order) -> RunSpec:
+    def _urgency(self, order: Order, *, is_short: bool) -> Urgency:
+        if not order.task.has_begun:
+            return Urgency.SURVEY
+        # Long waits overlap with the survey if there are jobs. A run alone stops all others.
+        if not order.alone and (self._is_parallel or order.task.suspect is None):
+            return Urgency.AT_ONCE
+        return Urgency.BEFORE_SURVEY if is_short else Urgency.AFTER_SURVEY
+
+    def start(self, order: Order) -> RunKind:
         """Return the run of an order, with what the search has learned since it was given."""
         order.task.has_begun = True
-        return replace(order.spec, unrepeatable=self._rules.unrepeatable)
+        if isinstance(order.kind, FaultRun):
+            return replace(order.kind, unrepeatable=self._rules.unrepeatable)
+        return order.kind
 
     def take(self, order: Order, run: RunResult) -> None:
         """Take the result of an order, unless it is no longer wanted."""
@@ -133,10 +143,10 @@ class Schedule:
             return
         self._orders.remove(order)
         order.task.spent_s += run.took_s
-        if order.is_early:
-            self._rules.take_idle(order.spec, run)
+        if order.is_early and isinstance(order.kind, Idle):
+            self._rules.take_idle(order.kind, run)
             return
-        if run.injection and not order.spec.is_reference:
+        if run.injection and not isinstance(order.kind, Reference):
             order.task.panics = order.task.panics or run.panics
         if order.task.suspect is None:
             self._survey_times_s.append(run.took_s)
@@ -159,8 +169,8 @@ class Schedule:
         self._begin(task, self._rules.confirm(suspect))
         is_likely = task.suspect and suspect.group not in self._tried and not task.discarded
         if self._is_parallel and is_likely and (idle := self._rules.early_idle(suspect)):
-            ordered = (idle_place(each.spec) for each in self._orders if each.is_early)
-            if idle_place(idle) not in ordered:
+            early = (each.kind for each in self._orders if each.is_early)
+            if not any(isinstance(each, Idle) and is_alike(each, idle) for each in early):
                 self._orders.append(Order(task, idle, is_early=True))
 
     def _begin(self, task: Task, rule: Rule[RunVerdict | Suspect]) -> None:
@@ -175,7 +185,7 @@ class Schedule:
             task.rule = None
             self._end(task, cast("RunVerdict | Suspect", end.value))
         else:
-            self._orders.append(Order(task, needed.spec, needed.alone or bool(task.discarded)))
+            self._orders.append(Order(task, needed.kind, needed.alone or bool(task.discarded)))
 
     def _end(self, task: Task, decision: RunVerdict | Suspect) -> None:
         self._orders = [each for each in self._orders if each.task is not task]
@@ -189,7 +199,7 @@ class Schedule:
         is_unclear = decision.outcome in ("flaky", "not-reached")
         if self._is_parallel and is_unclear and task.discarded is None:
             task.discarded = decision
-            self._begin(task, self._rules.survey(task.spec))
+            self._begin(task, self._rules.survey(task.survey))
             return
         task.verdict = decision
         self._on_change(task)

@@ -6,6 +6,7 @@ import pytest
 
 from conclave.tools.explore.model.result import (
     FailedRetry,
+    Inconclusive,
     Injection,
     LongLeases,
     Mismatch,
@@ -14,18 +15,20 @@ from conclave.tools.explore.model.result import (
 )
 from conclave.tools.explore.model.waits import IDLE_MARGIN_S
 from conclave.tools.explore.objects.compare import Difference
-from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
-from conclave.tools.explore.run.kinds import RunSpec
-from conclave.tools.explore.verdict.confirm import (
-    Inconclusive,
-    Rules,
-    RunCounts,
-    Suspect,
-    search_outcome,
+from conclave.tools.explore.report.outcome import search_outcome
+from conclave.tools.explore.run.kinds import (
+    Idle,
+    IdleAfterResync,
+    Reference,
+    Repetition,
+    RetryTest,
+    Survey,
+    Wait,
 )
-from tests.tools.explore.recorded import record, run_of
+from conclave.tools.explore.verdict.confirm import Rules, RunCounts, Suspect
+from tests.tools.explore.recorded import record, run_of, target_of
 
-SPEC = RunSpec(clean=run_of([]), planned=PlannedRun(*read_name("lost at app put a")))
+SURVEY = Survey(clean=run_of([]), target=target_of("lost at app put a"))
 FAILS = Symptom("fails", "step 1 fails", output="total 90")
 HANGS = Symptom("hangs", "step 1 hangs", output="killed")
 UNKNOWN = Symptom("unknown", "two leaders of app cannot be ruled out", ("a check timed out",))
@@ -52,7 +55,7 @@ RESULTS = {
     "expect-2": run_of([], injection=INJECTED, symptom=Symptom("fails", "2", ("expect: a",))),
     "expect-4": run_of([], injection=INJECTED, symptom=Symptom("fails", "4", ("expect: a",))),
     "hangs": run_of([], injection=INJECTED, symptom=HANGS),
-    "hurried": run_of([], injection=INJECTED, symptom=HANGS, was_hurried=True),
+    "gave-up": run_of([], injection=INJECTED, symptom=HANGS, gave_up_early=True),
     "unknown": run_of([], injection=INJECTED, symptom=UNKNOWN),
     "other-write": run_of([], injection=replace(INJECTED, missed="it hit another write")),
     "wrong-a": wrong_objects("a"),
@@ -65,8 +68,8 @@ RESULTS = {
 CONFIRMED = "fails fails fails no-fault"
 
 
-def decide(rules, spec=SPEC):
-    found = yield from rules.survey(spec)
+def decide(rules, survey=SURVEY):
+    found = yield from rules.survey(survey)
     while isinstance(found, Suspect):
         found = yield from rules.confirm(found)
     return found
@@ -75,7 +78,7 @@ def decide(rules, spec=SPEC):
 def play(rule, script):
     """Return the decision, and the runs that the rule has asked for. It needs the whole script."""
     *results, last = (RESULTS[each] for each in script.split())
-    asked = [next(rule).spec, *(rule.send(each).spec for each in results)]
+    asked = [next(rule).kind, *(rule.send(each).kind for each in results)]
     with pytest.raises(StopIteration) as end:
         rule.send(last)
     return end.value.value, asked
@@ -110,10 +113,10 @@ def asked_in(script):
         ("fails fails fails no-fault-revoked no-fault", "failed", "step 1 fails"),
         ("wrong-a wrong-b wrong-b no-fault", "failed", "Secret a has a wrong b"),
         ("fails fails fails no-fault-fails no-fault", "failed", "step 1 fails"),
-        ("hurried hangs hurried no-fault", "failed", "step 1 hangs"),
-        ("hurried recovers-late", "passed", "the recovery took 25 s"),
-        ("hurried passes passes", "passed", ""),
-        (f"hurried fails {CONFIRMED}", "failed", "step 1 fails"),
+        ("gave-up hangs gave-up no-fault", "failed", "step 1 hangs"),
+        ("gave-up recovers-late", "passed", "the recovery took 25 s"),
+        ("gave-up passes passes", "passed", ""),
+        (f"gave-up fails {CONFIRMED}", "failed", "step 1 fails"),
         ("fails passes", "flaky", "step 1 fails in 1 of 2 runs: total 90"),
         ("fails hangs", "flaky", "step 1 fails in 1 of 2 runs: total 90"),
         ("fails no-fault no-fault", "flaky", "step 1 fails in 1 of 1 runs: total 90"),
@@ -139,10 +142,10 @@ def test_results_decide_the_outcome_of_a_run(script, outcome, note):
 
 
 def test_confirmation_waits_long_once_and_idles_as_long_as_the_fault():
-    idle = RunSpec(clean=SPEC.clean, idle=(1, INJECTED.lasted_s + IDLE_MARGIN_S))
-    again = replace(SPEC, confirms=True)
+    idle = Idle(clean=SURVEY.clean, step=1, idle_s=INJECTED.lasted_s + IDLE_MARGIN_S)
+    again = Repetition(clean=SURVEY.clean, target=SURVEY.target)
 
-    assert asked_in(CONFIRMED) == [SPEC, replace(again, long_wait=True), again, idle]
+    assert asked_in(CONFIRMED) == [SURVEY, replace(again, wait=Wait.LONG), again, idle]
 
 
 def test_clean_run_repeats_a_step_whose_retries_fail_and_later_runs_know_the_result():
@@ -150,20 +153,20 @@ def test_clean_run_repeats_a_step_whose_retries_fail_and_later_runs_know_the_res
 
     asked = play(decide(rules), "retries-fail unrepeatable passes")[1]
 
-    assert asked[1] == RunSpec(clean=SPEC.clean, last_step=1, repeats=True)
+    assert asked[1] == RetryTest(clean=SURVEY.clean, step=1)
     assert rules.unrepeatable == (EXISTS,)
 
 
 def test_failure_after_a_revocation_has_to_recur_without_one():
     third = asked_in("fails-revoked fails-revoked fails no-fault")[2]
 
-    assert (third.revokes, third.long_wait) == (False, True)
+    assert (third.revokes, third.wait) == (False, Wait.LONG)
 
 
 def test_clean_run_idles_as_long_as_the_failure_has_waited_for_objects():
     idle = asked_in("wrong-a wrong-a wrong-a no-fault")[-1]
 
-    assert (idle.idle, idle.resync) == ((1, 72 + IDLE_MARGIN_S), True)
+    assert idle == IdleAfterResync(clean=SURVEY.clean, step=1, idle_s=72 + IDLE_MARGIN_S)
 
 
 def test_run_begins_again_if_the_idle_run_has_taught_a_mask():
@@ -235,13 +238,12 @@ def test_runs_decide_the_outcome_of_a_search(scripts, is_selected, outcome):
     ],
 )
 def test_race_passes_if_it_ends_as_its_reference_run(script, outcome, references):
-    race = PlannedRun(*read_name("race at app patch a"))
-    spec = replace(SPEC, planned=race, record=record(5, "patch", "a"))
+    race = target_of("race at app patch a", record=record(5, "patch", "a"))
 
-    verdict, asked = play(decide(Rules(lambda _: 0), spec), script)
+    verdict, asked = play(decide(Rules(lambda _: 0), replace(SURVEY, target=race)), script)
 
     assert verdict.outcome == outcome
-    assert [place for place, each in enumerate(asked) if each.is_reference] == references
+    assert [place for place, each in enumerate(asked) if isinstance(each, Reference)] == references
 
 
 def test_failure_of_a_race_does_not_join_the_finding_of_another_fault():

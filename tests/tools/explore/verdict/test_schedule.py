@@ -5,10 +5,11 @@ from math import inf
 
 import pytest
 
-from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
+from conclave.tools.explore.run.kinds import FaultRun, Wait
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.schedule import Schedule
-from tests.tools.explore.verdict.test_confirm import RESULTS, SPEC
+from tests.tools.explore.recorded import target_of
+from tests.tools.explore.verdict.test_confirm import RESULTS, SURVEY
 
 RUN_S = 10.0
 
@@ -18,9 +19,10 @@ class Played:
 
     def __init__(self, *, is_parallel=False, **scripts):
         self._scripts = {key: script.split() for key, script in scripts.items()}
-        names = (read_name(f"lost at app put {key}") for key in scripts)
-        specs = [replace(SPEC, planned=PlannedRun(*each)) for each in names]
-        self.schedule = Schedule(Rules(lambda _: 0), specs, lambda _: None, is_parallel=is_parallel)
+        surveys = [replace(SURVEY, target=target_of(f"lost at app put {key}")) for key in scripts]
+        self.schedule = Schedule(
+            Rules(lambda _: 0), surveys, lambda _: None, is_parallel=is_parallel
+        )
 
     def wanted(self, left_s=inf):
         return {name_of(order): order for order in self.schedule.wanted(left_s)}
@@ -28,8 +30,8 @@ class Played:
     def perform(self, *names):
         for name in names:
             order = self.wanted()[name]
-            planned = self.schedule.start(order).planned
-            script = self._scripts[planned.point.key] if planned else ["no-fault"]
+            has_fault = isinstance(self.schedule.start(order), FaultRun)
+            script = self._scripts[order.task.planned.point.key] if has_fault else ["no-fault"]
             result = RESULTS[script.pop(0) if script[1:] else script[0]]
             self.schedule.take(order, replace(result, took_s=RUN_S))
 
@@ -46,9 +48,10 @@ class Played:
 
 
 def name_of(order):
-    if order.spec.planned is None:
+    if not isinstance(order.kind, FaultRun):
         return "idle"
-    return order.spec.planned.point.key + "-long" * order.spec.long_wait + "-alone" * order.alone
+    is_long = order.kind.wait is Wait.LONG
+    return order.task.planned.point.key + "-long" * is_long + "-alone" * order.alone
 
 
 def test_survey_comes_first_and_one_suspect_of_a_group_is_confirmed():
@@ -130,7 +133,7 @@ def test_unclear_run_is_decided_alone(script, outcome):
 
 def test_step_that_was_given_up_early_joins_a_finding_only_after_its_own_long_wait():
     played = Played(
-        a="hurried hangs", b="hurried fails", c="hurried recovers-late", d="hurried hangs"
+        a="gave-up hangs", b="gave-up fails", c="gave-up recovers-late", d="gave-up hangs"
     )
 
     played.finish()

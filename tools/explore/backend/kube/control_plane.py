@@ -6,28 +6,52 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.removal import remove_tree
 from conclave.cluster.host.event import predecessor
+from conclave.cluster.model.document import Event, PromisesDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.kube import KubeControlPlane, start_parts
 from conclave.tools.drill.plan.drill import KubernetesPlan
-from conclave.tools.drill.run.cluster import own_cluster
+from conclave.tools.drill.run.cluster import CALL_MS, own_cluster
 from conclave.tools.drill.run.kubernetes import bin_directory
-from conclave.tools.explore.backend.kube.client import RunClient
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.objects.stored import STORES_JSON
 from conclave.tools.kube.control_plane.files import PlaneFiles
 
 STATE: Final = "explore"
+
+
+class RunClient(ClusterClient):
+    """Sees only one run: it leaves out the events and results of checks from before its creation.
+
+    Args:
+        earlier: the client of the last run, or any other one.
+    """
+
+    def __init__(self, earlier: ClusterClient) -> None:
+        super().__init__(earlier.name, timeout_ms=CALL_MS)
+        last = deque(earlier.events(), maxlen=1) or deque(super().events(), maxlen=1)
+        self._seq, self._began_ms = last[0]["seq"], last[0]["t_ms"]
+
+    def events(
+        self, *, since: int = 0, follow: bool = False, status_ms: int = 0
+    ) -> Iterator[Event]:
+        return super().events(since=max(since, self._seq), follow=follow, status_ms=status_ms)
+
+    def service_promises(
+        self, name: str, since_ms: float = 0.0, *, final: bool = False
+    ) -> PromisesDocument:
+        return super().service_promises(name, max(since_ms, self._began_ms), final=final)
 
 
 @contextmanager
@@ -51,14 +75,24 @@ def new_kube(config: ClusterConfig, plan: KubernetesPlan) -> Iterator[KubeContro
 
 
 class ControlPlane:
-    """A control plane with the declared services of a search. Methods raise `ClusterError`."""
+    """A control plane with the declared services of a search. Methods raise `ClusterError`.
 
-    def __init__(self, kube: KubeControlPlane[Any], workspace: Workspace) -> None:
+    Args:
+        installing: installs the manifests around `setup`.
+    """
+
+    def __init__(
+        self,
+        kube: KubeControlPlane[Any],
+        workspace: Workspace,
+        installing: Callable[[], AbstractContextManager[object]],
+    ) -> None:
+        self._installing = installing
         self.kube = kube
         self._workspace = workspace
         self._client: ClusterClient = kube.cluster.client
         self._names: list[str] = []
-        self.is_saved = False
+        self._is_saved = False
 
     @contextmanager
     def declared(self, services: Sequence[ServiceSettings]) -> Iterator[None]:
@@ -70,15 +104,19 @@ class ControlPlane:
                 self._names.append(settings.name)
             yield
 
-    def save(self) -> None:
-        """Make the present state that with which each run begins."""
+    def set_up(self, run_setup: Callable[[], None]) -> None:
+        """In the first run: install the manifests, run `setup`, and save the state after both."""
+        if self._is_saved:
+            return
+        with self._installing():
+            run_setup()
         self.kube.save(STATE)
         self._workspace.save()
-        self.is_saved = True
+        self._is_saved = True
 
     def restore(self) -> None:
         """Bring the saved objects back, if there are any."""
-        if self.is_saved:
+        if self._is_saved:
             self.kube.restore(STATE)
 
     def begin_run(self) -> ClusterClient:

@@ -7,20 +7,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
-from conclave.tools.explore.model.records import is_change
+from conclave.tools.explore.model.records import is_change, is_lease
 from conclave.tools.explore.objects.fields import Fields, stored_fields
+from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.stored import Stored
-
-
-class Write(NamedTuple):
-    """A change in etcd. None stands for an object that does not exist."""
-
-    revision: int
-    before: Stored | None
-    after: Stored | None
 
 
 def written_by_step(writes: Iterable[Write], records: Sequence[Record]) -> Counter[str]:
@@ -75,3 +67,14 @@ def _is_key_of(key: str, stored: Stored) -> bool:
 
 def _fields(stored: Stored | None) -> Fields:
     return stored_fields(stored.kind, stored.text) if stored else {}
+
+
+def leases_of(replica: str, records: Sequence[Record]) -> list[str]:
+    """Return the keys of the Leases that the services have created, and that this replica has
+    written last. A write without a response may have been applied."""
+    writers = dict[str, str]()
+    for each in filter(is_lease, records):
+        is_written = each.verb in KUBERNETES_WRITES and each.outcome != "error"
+        if is_written and (each.verb == "create" or each.key in writers):
+            writers[each.key] = each.service
+    return [key for key, writer in writers.items() if writer == replica]

@@ -12,10 +12,10 @@ from conclave.tools.drill.view.block import Highlight, Tone, Verdict
 from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
 from conclave.tools.drill.view.page import badge, header, tiles, whole_page
 from conclave.tools.drill.view.word import clipped, plural
+from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.report.document import (
     SCHEMA,
     Finding,
-    RunOutcome,
     RunRow,
     SearchOutcome,
     SearchReport,

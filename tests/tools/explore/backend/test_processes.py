@@ -1,6 +1,6 @@
 import subprocess
 
-from conclave.tools.explore.backend.processes import CpuUse
+from conclave.tools.explore.backend.processes import cpu_seconds
 
 
 def test_cpu_time_stays_while_descendants_exit():
@@ -10,7 +10,7 @@ def test_cpu_time_stays_while_descendants_exit():
     with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as program:
         try:
             program.stdout.readline()
-            readings = [CpuUse(lambda: [program.pid]).used_s() for _ in range(100)]
+            readings = [cpu_seconds([program.pid]) for _ in range(100)]
         finally:
             program.kill()
 

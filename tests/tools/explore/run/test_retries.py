@@ -2,11 +2,12 @@
 
 import pytest
 
-from conclave.tools.explore.backend.kube.writes import Write, written_by_step
-from conclave.tools.explore.model.result import Failed, Retry
-from conclave.tools.explore.run.rules.step import failed_retry, require_later_check
+from conclave.tools.explore.backend.kube.writes import written_by_step
+from conclave.tools.explore.model.result import Retry
+from conclave.tools.explore.objects.store import Write
+from conclave.tools.explore.run.rules.step import failed_retry
 from tests.tools.explore.objects.test_expected import generated, thing
-from tests.tools.explore.recorded import APP, record, scenario_of
+from tests.tools.explore.recorded import record
 
 LOCKED = record(1, "txn", "lock", response="failed, rev 2")
 EXISTS = record(1, "txn", "user", response="failed, rev 3")
@@ -24,14 +25,6 @@ def test_usual_failure_has_the_same_output_and_requests(output, records, is_usua
     usual = failed_retry(Retry(1, "exit code 22"), [EXISTS])
 
     assert failed_retry(Retry(1, output), records).is_among([usual]) == is_usual
-
-
-def test_run_tests_nothing_without_a_step_after_the_one_that_is_given_up():
-    scenario = scenario_of(APP + "steps: [exec: a, exec: b, sleep: 1s]")
-    require_later_check(scenario, 1)
-
-    with pytest.raises(Failed, match="not tested, because step 2 cannot be repeated"):
-        require_later_check(scenario, 2)
 
 
 def test_writes_of_services_and_of_kubernetes_are_not_those_of_the_step():

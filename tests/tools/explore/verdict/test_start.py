@@ -1,18 +1,16 @@
 """The clean runs show a program's start, and later processes are compared with it."""
 
 from itertools import accumulate
-from math import inf
 
 import pytest
 from hypothesis import given
 from hypothesis.strategies import floats, lists
 
 from conclave.tools.drill.plan.drill import KubernetesPlan
-from conclave.tools.explore.doubt import doubts_of
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.model.start import Process, common_starts, starts_of
 from conclave.tools.explore.model.waits import LONG_PAUSE_S, SHORT_PAUSE_S, START_S
-from conclave.tools.explore.verdict.baseline import first_runs
+from conclave.tools.explore.verdict.baseline import first_runs, suspected_pauses
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 PLAIN = scenario_of(APP + "steps: [exec: a]")
@@ -117,10 +115,10 @@ def test_request_of_only_one_clean_run_is_not_awaited():
         (READY, "100 range a, 2100 watch a", None, 3.3),
     ],
 )
-def test_requests_during_the_steps_decide_the_doubt(scenario, text, symptom, wait_s):
-    doubt = doubts_of(scenario, clean_run(text, symptom=symptom)).get("app")
+def test_requests_during_the_steps_decide_the_pause(scenario, text, symptom, wait_s):
+    pause = suspected_pauses(scenario, clean_run(text, symptom=symptom)).get("app")
 
-    assert (doubt and round(doubt.wait_s, 3)) == wait_s
+    assert (pause and round(pause.wait_s, 3)) == wait_s
 
 
 LATE = "100 range a, 2100 watch a"
@@ -159,9 +157,9 @@ def test_first_run_is_repeated_until_its_steps_wait_for_the_start(script, kept, 
     assert text.startswith(note) if note else not text
 
 
-@pytest.mark.parametrize(("first", "last_step"), [("late", inf), ("late-fails", 0)])
-def test_failed_steps_are_not_performed_again_to_test_a_start(first, last_step):
+@pytest.mark.parametrize(("first", "performs"), [("late", True), ("late-fails", False)])
+def test_failed_steps_are_not_performed_again_to_test_a_start(first, performs):
     rule = first_runs(PLAIN)
     next(rule)
 
-    assert rule.send(RUNS[first]).spec.last_step == last_step
+    assert rule.send(RUNS[first]).kind.performs_steps == performs

@@ -2,7 +2,7 @@
 
 import pytest
 
-from conclave.tools.explore.denied import blocking_rules
+from conclave.tools.explore.verdict.baseline import blocking_rules
 from tests.tools.explore.recorded import record, scenario_of
 
 RULE = "ServiceAccount a/b lacks the rule {}"

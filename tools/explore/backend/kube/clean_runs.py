@@ -1,0 +1,104 @@
+"""What the clean runs on Kubernetes have shown. They are the measure of all other runs, so the
+user gets a note if they look wrong."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from threading import RLock
+from typing import Final, NamedTuple
+
+from conclave.cluster.model.trace import KUBERNETES_WRITES, LACKS_RULE, Record
+from conclave.tools.explore.model.records import is_routine
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.model.waits import CLEAN_S
+from conclave.tools.explore.model.words import LISTED_MAX
+from conclave.tools.explore.objects.compare import ABSENT, Difference
+from conclave.tools.explore.objects.expected import Expected
+
+INTO_CONTAINER: Final = re.compile(r"/pods/[^/]+/(exec|attach|portforward)$")
+
+
+class Watch(NamedTuple):
+    """A service watches a resource."""
+
+    service: str
+    resource: str
+    group: str
+
+
+class CleanRuns:
+    """Shared by all jobs. Numbers are those of steps; 0 = the start of the services."""
+
+    def __init__(self, scenario: Scenario) -> None:
+        self._scenario = scenario
+        self.lock = RLock()
+        """Guards `objects`."""
+        self.forget()
+
+    def forget(self) -> None:
+        """Begin again, because the earlier runs have begun their steps too soon."""
+        self.objects = Expected(self._scenario.drill.ignore)
+        self.watches: dict[int, frozenset[Watch]] = {}
+        """Those that were open in all runs."""
+        self.took_s: dict[int, float] = {}
+        """Until the last activity, in the slowest run."""
+        self.restless = set[int]()
+        """The objects still changed after `CLEAN_S`."""
+        self.written: dict[int, list[Counter[str]]] = {}
+        """The objects that the step itself has written in each run, by kind."""
+        self.job_fields = set[tuple[int, str, str]]()
+        """The fields that have another value in each job, as in `OwnValues`."""
+        self.failing_webhooks = Counter[str]()
+        """The ignored failures during the steps of the first run."""
+
+    def count_masked(self, step: int, differences: Sequence[Difference]) -> int:
+        """Return how many differences the learned masks cover."""
+        with self.lock:
+            return sum(self.objects.is_learned(step, each) for each in differences)
+
+    def notes(self, first: RunResult) -> Iterator[str]:
+        """Yield the notes of the report."""
+        scenario = self._scenario
+        for name in self.failing_webhooks:
+            yield f"the webhook {name} fails without a fault, and its failurePolicy hides that"
+        if first.other_records:
+            yield "requests to etcd are not explored in a search on Kubernetes"
+        yield from _notes_on_requests(first.records)
+        if any(not it.field or ABSENT in it.values for it in self.objects.masks):
+            yield (
+                "an object or a field exists in only some clean runs, so its absence cannot be"
+                " detected; if it appears late, add an `expect` that waits for it"
+            )
+        for step, title, field in list(self.objects.varying_histories())[:LISTED_MAX]:
+            when = scenario.comparison_title(step)
+            yield f"{when} changes {title} {field} in only some clean runs, so that is not compared"
+        for step in sorted(self.restless):
+            when = scenario.comparison_title(step)
+            yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
+        if not scenario.is_one_shot:
+            for entry in self.objects.unused_entries():
+                yield f"ignore: {entry!r} matches no object or field"
+        yield from self.objects.ambiguous_entries()
+
+
+def _notes_on_requests(records: Sequence[Record]) -> Iterator[str]:
+    writes = [each for each in records if each.verb in KUBERNETES_WRITES and not is_routine(each)]
+    if not any(each.outcome == "ok" for each in writes):
+        yield "the services write no objects in a clean run, so only `expect` can check them"
+    last_attempts = {(each.verb, each.group, each.key): each for each in writes}.values()
+    for each in list(filter(_is_unusual_error, last_attempts))[:LISTED_MAX]:
+        yield f"a write fails without a fault: {each.verb} {each.key}: {each.response}"
+    if refused := next((each for each in records if INTO_CONTAINER.search(each.key)), None):
+        yield (
+            f"{refused.key} fails without a fault, because fake nodes run no containers; the"
+            f" search does not test what {refused.service} does after it succeeds"
+        )
+
+
+def _is_unusual_error(write: Record) -> bool:
+    """A conflict or a missing object is usual, and a missing RBAC rule has its own note."""
+    is_usual = write.response.startswith(("404", "409")) or LACKS_RULE in write.response
+    return write.outcome == "error" and not is_usual

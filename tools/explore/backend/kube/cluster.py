@@ -1,0 +1,194 @@
+"""The cluster of one run on Kubernetes. It follows all objects by one watch of etcd."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections import Counter
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from datetime import UTC, datetime
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import Final
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.trace import KUBERNETES, Record
+from conclave.tools.api.kv import KeyValues
+from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.drill.plan.step import Step
+from conclave.tools.drill.run.cluster_secrets import read_secrets
+from conclave.tools.explore.backend.cluster import RunCluster
+from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
+from conclave.tools.explore.backend.kube.control_plane import ControlPlane
+from conclave.tools.explore.backend.kube.writes import leases_of
+from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.model.waits import TTL_MAX_S
+from conclave.tools.explore.objects.expected import OwnValues
+from conclave.tools.explore.objects.store import Store
+from conclave.tools.kube.client import MERGE, KubeClient
+from conclave.tools.kube.control_plane.files import CUT_OFF, PlaneFiles
+from conclave.tools.kube.control_plane.part import APISERVER
+from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.kubeconfig import load_kubeconfig
+from conclave.tools.kube.rest.access import OBJECTS, Access
+from conclave.tools.kube.stand_in.namespaces import refusal
+
+CONFLICTS_MAX: Final = 20
+FAIL_OPEN: Final = re.compile(r'apiserver_admission_webhook_fail_open_count\{name="(.+?)".* (\d+)')
+
+
+class KubeCluster(RunCluster):
+    """A control plane that was restored for this run.
+
+    Args:
+        own_values: those of the run's job.
+    """
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        client: ClusterClient,
+        variables: Mapping[str, str],
+        plane: ControlPlane,
+        clean_runs: CleanRuns,
+        own_values: OwnValues,
+    ) -> None:
+        super().__init__(scenario, client, variables)
+        self.clean_runs = clean_runs
+        self.own_values = own_values
+        self._plane = plane
+        self._kv = KeyValues(client)
+        self._store: Store | None = None
+        self._watch_error: ClusterError | None = None
+
+    def set_up(self, perform: Callable[[Step], None]) -> None:
+        """Later runs restore the result of the first one."""
+        self._plane.set_up(partial(super().set_up, perform))
+        self._follow_objects()
+
+    def _explores(self, record: Record) -> bool:
+        return record.protocol == KUBERNETES
+
+    def expire_history(self) -> None:
+        """The proxy does that, because the API server keeps its history in a cache."""
+
+    def end_elections(self, replica: str, *, at_once: bool) -> float:
+        """Deleting a dead controller's Leases saves their 15 s."""
+        remaining_s = 0.0
+        for key in leases_of(replica, self.records()):
+            if at_once:
+                self._kv.delete(OBJECTS + key)
+            else:
+                remaining_s = max(remaining_s, _duration_s(self._kv.get(OBJECTS + key)))
+        return remaining_s
+
+    def secrets(self) -> Secrets:
+        """With all values that Secrets have had."""
+        stored = self._store.secrets() if self._store else read_secrets(self._client)
+        return super().secrets() | stored
+
+    # Objects.
+
+    @property
+    def store(self) -> Store:
+        """The objects since `set_up`."""
+        if self._watch_error is not None:
+            raise self._watch_error
+        assert self._store is not None
+        return self._store
+
+    def _follow_objects(self) -> None:
+        # Changes after this revision may be in the first read too. They are then applied twice.
+        watcher = self._kv.watch(prefix=OBJECTS, since=self._kv.revision())
+        self._exits.callback(self.clock.spawn, watcher.close)  # the next run need not wait for it
+        store = self._store = Store(self._kv.get_prefix(OBJECTS), datetime.now(UTC).date())
+
+        def follow() -> None:
+            try:
+                while True:
+                    with suppress(WaitTimeout):
+                        for change in watcher:
+                            store.apply(change.key, change.value, change.revision)
+                        return
+            except ClusterError as error:
+                self._watch_error = error
+
+        self.clock.spawn(follow)
+
+    def revision(self) -> int:
+        """Return the newest resourceVersion."""
+        return self._kv.revision()
+
+    def resync(self) -> None:
+        """Write the run's new objects again, unchanged. Controllers get an event for each, as at
+        their periodic resync."""
+        for key, text in self.store.new_objects().items():
+            self._kv.txn(when={key: text}, put={key: text})
+
+    def set_finalizer(self, path: str, name: str, *, is_present: bool) -> None:
+        """Add or remove a finalizer through the API server, as any controller does.
+
+        Raises:
+            Refused: the API server has refused that.
+        """
+
+        async def write(api: KubeClient) -> None:
+            found = (await api.get(path))["metadata"]
+            finalizers = [each for each in found.get("finalizers", ()) if each != name]
+            if is_present:
+                finalizers.append(name)
+            metadata = {"resourceVersion": found["resourceVersion"], "finalizers": finalizers}
+            await api.patch(path, {"metadata": metadata}, MERGE)
+
+        async def write_until_no_conflict() -> None:
+            with closing(KubeClient(load_kubeconfig(self._plane.kube.kubeconfig))) as api:
+                for _ in range(CONFLICTS_MAX):
+                    try:
+                        return await write(api)
+                    except Refused as error:
+                        if error.status != HTTPStatus.CONFLICT:
+                            raise
+                return await write(api)
+
+        asyncio.run(write_until_no_conflict())
+
+    # The control plane.
+
+    def is_at_rest(self) -> bool:
+        """Whether Kubernetes' own controllers have no pending work."""
+        return self._plane.kube.is_at_rest()
+
+    def discover_kinds(self) -> None:
+        """Let the garbage collector notice new kinds now. By itself, it needs 30 s."""
+        self._plane.kube.discover_kinds()
+
+    def cut_off(self, replica: str) -> bool:
+        """Disconnect a stand-in from the API server, although its webhooks stay reachable. Returns
+        whether that is possible."""
+        if not self.scenario.plan_of(replica).deployment or refusal():
+            return False
+        files = PlaneFiles(Path(self._client.status()["directory"]))
+        (files.stand_ins / replica / CUT_OFF).touch()
+        return True
+
+    def ignored_webhook_failures(self) -> Counter[str]:
+        """Count the failed calls that `failurePolicy: Ignore` has hidden, by the webhook's name."""
+        found = Counter[str]()
+        with suppress(KubeError, KeyError):  # a note is not worth a failed run
+            for name, count in FAIL_OPEN.findall(self._metrics()):
+                found[name] += int(count)
+        return found
+
+    def _metrics(self) -> str:
+        access = Access(self._client)
+        return access.page(access.parts()[APISERVER.name], "/metrics")
+
+
+def _duration_s(lease: bytes | None) -> float:
+    with suppress(ValueError, LookupError, TypeError):
+        return min(float(json.loads(lease or b"")["spec"]["leaseDurationSeconds"]), TTL_MAX_S)
+    return 0.0

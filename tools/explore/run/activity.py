@@ -1,0 +1,100 @@
+"""Follows the objects and the services during one wait of a comparison."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from conclave.cluster.model.trace import END, WATCH, Record
+from conclave.tools.explore.backend.kube.clean_runs import Watch
+from conclave.tools.explore.backend.kube.cluster import KubeCluster
+from conclave.tools.explore.model.records import is_routine, resource_of, without_numbers
+from conclave.tools.explore.model.waits import CPU_POLL_S, OBJECTS_POLL_MAX_S, OBJECTS_POLL_MIN_S
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.snapshot import Objects, Snapshot
+from conclave.tools.explore.run.services import CpuUse, Services
+
+
+class Activity:
+    """What has happened since its creation.
+
+    Args:
+        compare: returns the differences of a snapshot; None = nothing is expected yet.
+    """
+
+    def __init__(
+        self,
+        cluster: KubeCluster,
+        services: Services,
+        compare: Callable[[Snapshot], Sequence[Difference] | None],
+    ) -> None:
+        self._cluster = cluster
+        self._services = services
+        self._compare = compare
+        self._owners = cluster.scenario.owners
+        self._cpu = CpuUse(cluster, self._owners)
+        self._is_computing = True
+        self._request_kinds = set[tuple[str, ...]]()
+        self._unequal: Objects | None = None
+        """The objects, unless they are as expected: a masked field may change at any time."""
+        self.snapshot = Snapshot()
+        self.differences: Sequence[Difference] | None = None
+        self.watches = frozenset[Watch]()
+        self.began_s = self.active_s = self.changed_s = cluster.clock.now_s()
+        """The beginning, the last activity of any kind, and the last one that was not a request."""
+
+    @property
+    def waited_s(self) -> float:
+        """The time since its creation."""
+        return self._cluster.clock.now_s() - self.began_s
+
+    def look(self) -> None:
+        """Wait a moment, and read the objects and the trace."""
+        # The pause grows with the wait, to leave the CPU to the others.
+        pause_s = min(max(OBJECTS_POLL_MIN_S, self.waited_s / 5), OBJECTS_POLL_MAX_S)
+        self._services.timeline.sleep(pause_s)
+        self._read_trace()
+        if (snapshot := self._cluster.store.snapshot()) is not self.snapshot:
+            self.snapshot, self.differences = snapshot, self._compare(snapshot)
+            unequal = None if self.differences == [] else snapshot.objects()
+            if unequal != self._unequal:
+                self._unequal = unequal
+                self.disturb()
+        if self.waited_s > CPU_POLL_S:  # most waits end sooner
+            self._is_computing = self._cpu.is_busy()
+
+    def disturb(self) -> None:
+        """Let the quiet time begin again."""
+        self.active_s = self.changed_s = self._cluster.clock.now_s()
+
+    def is_idle(self) -> bool:
+        """Whether neither the services nor Kubernetes are at work."""
+        return not self._is_computing and self._cluster.is_at_rest()
+
+    def lost(self, watches: frozenset[Watch]) -> list[Watch]:
+        """Return those of these watches that are not open, although the running process has asked
+        for their resource, or has no watch at all. Some libraries open a watch on first use."""
+        present = {each.replica: each for each in self._services.processes()}
+        asked = set[Watch]()
+        for replica in self._services.running() & present.keys():
+            asked.update(map(self._watch_of, present[replica].records))
+        watching = {each.service for each in self.watches}
+        closed = watches - self.watches
+        return sorted(it for it in closed if it in asked or it.service not in watching)
+
+    def _read_trace(self) -> None:
+        """Only a new kind of request is activity. Polls repeat one."""
+        known, by_connection = len(self._request_kinds), dict[int, Watch]()
+        for each in self._cluster.records():
+            if each.verb == WATCH and each.outcome == "ok":
+                by_connection[each.connection] = self._watch_of(each)
+            elif each.verb == END:
+                by_connection.pop(each.connection, None)
+            if each.time_ms > 1e3 * self.began_s and not is_routine(each):
+                words = without_numbers(each.request)
+                self._request_kinds.add((each.service, each.verb, each.key, each.outcome, words))
+        self.watches = frozenset(by_connection.values())
+        if len(self._request_kinds) > known:
+            self.active_s = self._cluster.clock.now_s()
+
+    def _watch_of(self, record: Record) -> Watch:
+        return Watch(self._owners[record.service], resource_of(record), record.group)
