@@ -26,12 +26,11 @@ def renewed_keys(before: Stored, after: Stored) -> list[str]:
     old, new = _data(before), _data(after)
     changed = [key for key in old.keys() & new.keys() if old[key] != new[key]]
     renewed = [it for it in changed if _certificates(it, old[it]) != _certificates(it, new[it])]
-    named = {f"{each.removesuffix('.crt')}.key" for each in renewed}
-    return [
-        key
-        for key in (changed if renewed else ())
-        if key in named or _rest(key, old[key]) == _rest(key, new[key])
-    ]
+    if not renewed:
+        return []
+    private_keys = {f"{each.removesuffix('.crt')}.key" for each in renewed}
+    explained = {it for it in changed if _unexplained(it, old[it]) == _unexplained(it, new[it])}
+    return [key for key in changed if key in private_keys or key in explained]
 
 
 def _data(secret: Stored) -> dict[str, str]:
@@ -46,7 +45,7 @@ def _certificates(key: str, value: str) -> list[str]:
     return [each for each in PEM.findall(value) if each.startswith(PEM_CERTIFICATE)]
 
 
-def _rest(key: str, value: str) -> str:
+def _unexplained(key: str, value: str) -> str:
     """Return the part of a value that a renewal does not explain."""
     if _is_certificate(key, value) or BINARY_KEY.match(value):
         return ""

@@ -14,7 +14,7 @@ A mask hides a value, but not whether a step changes it (`history`).
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
@@ -71,11 +71,11 @@ class Expected:
         self._snapshots = defaultdict[int, list[Snapshot]](list)
         self._histories: dict[int, list[History]] = {}
         """Both by step, with an item for each clean run."""
-        self._random = defaultdict[RandomName, Values](dict)
+        self._random_names = defaultdict[RandomName, Values](dict)
         self._clean: dict[int, Objects] = {}
         self._varying: dict[tuple[int, str, str], Values] = {}
         """By step, object and field."""
-        self._shared: dict[int, list[list[Place]]] = {}
+        self._equal_secrets: dict[int, list[list[Place]]] = {}
         """By step: the fields of Secrets that have the same random value."""
         self._creations: list[Snapshot] = []
         self._used = set[str]()
@@ -92,27 +92,32 @@ class Expected:
     def differences(
         self, step: int, snapshot: Snapshot, own: OwnValues | None = None
     ) -> list[Difference]:
-        """Return what no mask excuses."""
+        """Return the differences that no mask covers."""
 
         def counts(it: Difference) -> bool:
-            is_own = own and it.found and own.get((step, it.object, it.field)) == it.found
-            return not (is_own or self.is_learned(step, it)) and self._counts(it)
+            if own and it.found and own.get((step, it.object, it.field)) == it.found:
+                return False
+            return not self.is_learned(step, it) and self._is_relevant(it)
 
         objects, clean = self._sides(step, snapshot)
         found = differences(objects, clean, counts)
-        found = found or [it for group in self._shared[step] for it in _unequal(objects, group)]
+        if not found:
+            for places in self._equal_secrets[step]:
+                found += _unequal(objects, places)
         named = {(each.object, each.field) for each in found}
-        damage = (it for it, is_damage in self._deviations(step, snapshot) if is_damage)
-        return found + [each for each in damage if (each.object, each.field) not in named]
+        for each, is_damage in self._deviations(step, snapshot):
+            if is_damage and (each.object, each.field) not in named:
+                found.append(each)
+        return found
 
     def harmless_deviations(self, step: int, snapshot: Snapshot) -> list[Difference]:
         """Return the other masked values whose history differs from that of the clean runs."""
         return [it for it, is_damage in self._deviations(step, snapshot) if not is_damage]
 
-    def kept_title(self, snapshot: Snapshot, stored: Stored) -> str:
-        """Return the title of an object; "" = `ignore` allows a run to replace it."""
-        title = snapshot.titles(self._random, self._names)(stored)
-        return "" if self._is_ignored(title, UID) else title
+    def kept_title(self, snapshot: Snapshot, stored: Stored) -> str | None:
+        """Return the title of an object; None = `ignore` allows a run to replace it."""
+        title = snapshot.titles(self._random_names, self._names)(stored)
+        return None if self._is_ignored(title, UID) else title
 
     def varying_histories(self) -> Iterator[tuple[int, str, str]]:
         """Yield the step, the object and the field of damage that a search cannot detect, because
@@ -126,23 +131,20 @@ class Expected:
 
     def learn(self, step: int, snapshot: Snapshot) -> None:
         """Take the objects of a clean run."""
+        self._snapshots[step].append(snapshot)
         if not self.knows(step):
             # No title is reported before the first clean run ends, so titles may still change.
             self._names = KindNames(self._names.kinds | snapshot.kinds)
-        self._snapshots[step].append(snapshot)
-        if self.knows(step) and not self.differences(step, snapshot):
+        elif self.differences(step, snapshot):
+            for _ in range(2):  # a namespace, then the objects in it
+                self._learn_names(step, snapshot)
+        else:
             self._histories[step].append(self._history(snapshot))
             return
-        self._learn_names(step, snapshot)
+        # The titles may have changed in the other steps too.
         self._varying = {}
-        for number, snapshots in self._snapshots.items():
-            runs = [self._objects(each) for each in snapshots]
-            self._clean[number], self._shared[number] = runs[0], self._shared_in(runs)
-            self._histories[number] = list(map(self._history, snapshots))
-            for other in snapshots[1:]:
-                for each in differences(*self._sides(number, other), self._counts):
-                    place = number, each.object, each.field
-                    self._varying.setdefault(place, {each.clean: None})[each.found] = None
+        for number in self._snapshots:
+            self._learn_masks(number)
 
     def learn_creations(self, snapshot: Snapshot) -> None:
         """Take the end of a clean run."""
@@ -153,10 +155,9 @@ class Expected:
         """Yield each object that a run has created more or less often than any clean run, with
         that number, and the first clean run's."""
         self._names.add(snapshot.kinds)
-        found = snapshot.creations(self._random, self._names)
-        clean = [each.creations(self._random, self._names) for each in self._creations] or [
-            Counter()
-        ]
+        found = snapshot.creations(self._random_names, self._names)
+        clean_ends = self._creations or [Snapshot()]
+        clean = [each.creations(self._random_names, self._names) for each in clean_ends]
         for title in sorted(found.keys() | clean[0].keys()):
             if all(found[title] != it[title] for it in clean) and not self._is_ignored(title, ""):
                 yield title, found[title], clean[0][title]
@@ -169,19 +170,13 @@ class Expected:
         for (step, title, field), seen in sorted(self._varying.items()):
             steps[title, field].append(step)
             values.setdefault((title, field), seen)
-        for (kind, prefix, _), seen in self._random.items():
+        for (kind, prefix, _), seen in self._random_names.items():
             values[self._names.title(kind, "", prefix + ANY), NAME] |= seen
         masks, hide = list[Mask](), self.secrets.hide
         for (title, field), seen in sorted(values.items()):
-            some = [each and hide(each) for each in list(seen)[:VALUES_MAX]]
-            masks.append(
-                Mask(
-                    object=hide(title),
-                    field=hide(field),
-                    values=tuple(shown(some)),
-                    steps=tuple(steps[title, field]),
-                )
-            )
+            some = [None if each is None else hide(each) for each in list(seen)[:VALUES_MAX]]
+            texts, after = tuple(shown(some)), tuple(steps[title, field])
+            masks.append(Mask(object=hide(title), field=hide(field), values=texts, steps=after))
         return masks
 
     def varying_values(self, step: int, difference: Difference) -> list[str]:
@@ -208,19 +203,19 @@ class Expected:
         """Record the matches of `ignore` among objects and fields that have never differed."""
         for objects in self._clean.values():
             for title, group in objects.items():
-                for field in {"", UID, *(path for fields in group for path in fields)}:
+                for field in {"", UID}.union(*group):
                     self._is_ignored(title, field)
 
     def _objects(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
         self._names.add(snapshot.kinds)
-        return snapshot.objects(self._random, also, self._names)
+        return snapshot.objects(self._random_names, also, self._names)
 
     def _history(self, snapshot: Snapshot) -> History:
-        return history_of(snapshot, snapshot.titles(self._random, self._names))
+        return history_of(snapshot, snapshot.titles(self._random_names, self._names))
 
     def _deviations(self, step: int, snapshot: Snapshot) -> Iterator[tuple[Difference, bool]]:
         found = deviations(self._history(snapshot), self._histories[step])
-        return (each for each in found if self._counts(each[0]))
+        return ((each, is_damage) for each, is_damage in found if self._is_relevant(each))
 
     def _sides(self, step: int, snapshot: Snapshot) -> tuple[Objects, Objects]:
         """Return the objects of a run and of the first clean one. An object that is compared in
@@ -232,61 +227,79 @@ class Expected:
             clean = self._objects(self._snapshots[step][0], extra)
         return found, clean
 
-    def _counts(self, difference: Difference) -> bool:
+    def _is_relevant(self, difference: Difference) -> bool:
         """A controller may observe a generation that it has no reason to observe in a clean run."""
         is_ignored = self._is_ignored(difference.object, difference.field)
         is_newer = difference.clean is None and difference.found == CURRENT_GENERATION
         return not (is_ignored or is_newer or difference.clean == OLD_GENERATION)
 
     def _is_ignored(self, title: str, field: str) -> bool:
-        """Also records the entries that match."""
-        kind, is_ignored = self._names.kind_in(title), False
+        """Tries all rules, because it also records the entries that match."""
+        kind = self._names.kind_in(title)
+        is_ignored = False
         for entry, rules in self._rules.items():
-            for rule in (each for each in rules if each.covers(kind, title, field)):
-                is_ignored = True
-                self._used.add(entry)
-                if rule.has_bare_kind:
-                    self._bare_matches[entry, kind.kind].add(kind)
+            for rule in rules:
+                if rule.covers(kind, title, field):
+                    is_ignored = True
+                    self._used.add(entry)
+                    if rule.has_bare_kind:
+                        self._bare_matches[entry, kind.kind].add(kind)
         return is_ignored
 
     def is_learned(self, step: int, difference: Difference) -> bool:
-        """Whether a learned mask covers a difference."""
+        """Whether a learned mask covers a difference. Masks are narrow, because the variation may
+        be a bug itself."""
+        place = step, difference.object, difference.field
         if difference.is_of_history:
-            return (step, difference.object, difference.field) in self.varying_histories()
-        seen = self._varying.get((step, difference.object, difference.field))
+            return place in self.varying_histories()
+        seen = self._varying.get(place)
         if seen is None:
             return False
-        if difference.field and difference.found is None:
+        if not difference.field:
+            counts = [int(each or 0) for each in seen]
+            return min(counts) <= int(difference.found or 0) <= max(counts)
+        if difference.found is None:
             return None in seen
-        if difference.field:
-            lines = [set(lines_of(each)) for each in seen if each is not None]
-            common = set.intersection(*lines) if len(lines) > 1 else set()
-            return common <= set(lines_of(str(difference.found)))
-        counts = [int(each or 0) for each in seen]
-        return min(counts) <= int(difference.found or 0) <= max(counts)
+        lines = [set(lines_of(each)) for each in seen if each is not None]
+        return len(lines) < 2 or set.intersection(*lines) <= set(lines_of(difference.found))
 
-    def _shared_in(self, runs: Sequence[Objects]) -> list[list[Place]]:
-        """Other random values may be equal by chance, as two times are."""
+    def _learn_masks(self, step: int) -> None:
+        """Compare the later clean runs with the first one."""
+        snapshots = self._snapshots[step]
+        runs = [self._objects(each) for each in snapshots]
+        self._clean[step] = runs[0]
+        self._equal_secrets[step] = self._equal_secrets_in(runs)
+        self._histories[step] = [self._history(each) for each in snapshots]
+        for later in snapshots[1:]:
+            for each in differences(*self._sides(step, later), self._is_relevant):
+                seen = self._varying.setdefault((step, each.object, each.field), {each.clean: None})
+                seen[each.found] = None
+
+    def _equal_secrets_in(self, runs: Sequence[Objects]) -> list[list[Place]]:
+        """Only Secrets count: other random values may be equal by chance, as two times are."""
         by_values = defaultdict[tuple[str | None, ...], list[Place]](list)
-        for title in (each for each in sorted(runs[0]) if self._names.kind_in(each) == SECRET):
-            for field in (each for each in runs[0][title][0] if each.startswith("data")):
-                if not self._is_ignored(title, field):
-                    by_values[tuple(_value(it, (title, field)) for it in runs)].append(
-                        (title, field)
-                    )
+        secrets = [each for each in sorted(runs[0]) if self._names.kind_in(each) == SECRET]
+        for title in secrets:
+            for field in runs[0][title][0]:
+                if field.startswith("data") and not self._is_ignored(title, field):
+                    values = tuple(_value(run, (title, field)) for run in runs)
+                    by_values[values].append((title, field))
         return [it for values, it in by_values.items() if all(values) and len(set(values)) > 1]
 
     def _learn_names(self, step: int, snapshot: Snapshot) -> None:
         """An extra object and a missing one of the same kind have a random name."""
-        for _ in range(2 if self.knows(step) else 0):  # a namespace, then the objects in it
-            found, clean = (self._objects(it) for it in (snapshot, self._snapshots[step][0]))
-            whole = [each for each in differences(found, clean, self._counts) if not each.field]
-            names = [(it.kind, self._names.kind_in(it.object), _name_in(it.object)) for it in whole]
-            for how, kind, name in (each for each in names if ANY not in each[2]):
-                others = (it[2] for it in names if it[0] != how and it[1] == kind and it[2] != name)
-                prefixes = (_fixed_part(name, other) for other in others)
-                if (prefix := max(prefixes, key=len, default=None)) is not None:
-                    self._random[RandomName(kind, prefix, len(name))][f'"{name}"'] = None
+        found, clean = self._objects(snapshot), self._objects(self._snapshots[step][0])
+        names = defaultdict[tuple[GroupKind, str], list[str]](list)
+        for each in differences(found, clean, self._is_relevant):
+            if not each.field:
+                names[self._names.kind_in(each.object), each.kind].append(_name_in(each.object))
+        for (kind, side), own in names.items():
+            others = names.get((kind, "missing" if side == "extra" else "extra"), ())
+            for name in own:
+                prefixes = [_fixed_part(name, other) for other in others if other != name]
+                if prefixes and ANY not in name:
+                    random = RandomName(kind, max(prefixes, key=len), len(name))
+                    self._random_names[random][f'"{name}"'] = None
 
 
 def _value(objects: Objects, place: Place) -> str | None:

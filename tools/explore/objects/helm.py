@@ -20,6 +20,7 @@ REVISION_FIELDS: Final = (
 """These contain the revision's number or time."""
 
 
-def release_prefix(kind: GroupKind, name: str) -> str:
-    """Return a revision's name without its number; "" = the object is not a revision."""
-    return found[1] if kind in KINDS and (found := NAME.fullmatch(name)) else ""
+def release_prefix(kind: GroupKind, name: str) -> str | None:
+    """Return a revision's name without its number; None = the object is not a revision."""
+    found = NAME.fullmatch(name)
+    return found[1] if found and kind in KINDS else None

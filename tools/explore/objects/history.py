@@ -38,7 +38,7 @@ HOLDS_DATA: Final = frozenset(
 POD_TEMPLATE: Final = re.compile(r"(.+\.)spec\.containers\[")
 
 
-class Change(NamedTuple):
+class FieldHistory(NamedTuple):
     """What a step has done to a field that has a value before and after it."""
 
     has_changed: bool
@@ -46,22 +46,22 @@ class Change(NamedTuple):
     """Whether this is a difference if all clean runs do the opposite."""
 
 
-History = Mapping[tuple[str, str], Change]
+History = Mapping[tuple[str, str], FieldHistory]
 """By object and field."""
 
 
 def history_of(snapshot: Snapshot, title_of: Callable[[Stored], str]) -> History:
     """Return the history of the step that has led to a snapshot. A status has none."""
-    before, after, dropped = (
-        _by_title(each, title_of) for each in (snapshot.before, snapshot.present, snapshot.dropped)
-    )
-    found = dict[tuple[str, str], Change]()
-    for title, present in after.items():
+    before = _by_title(snapshot.before, title_of)
+    dropped = _by_title(snapshot.dropped, title_of)
+    found = dict[tuple[str, str], FieldHistory]()
+    for title, present in _by_title(snapshot.present, title_of).items():
         found |= _history_of_title(title, tuple(before[title]), tuple(present))
         if present[0].kind in HOLDS_DATA:
+            # An object has data if it existed before the step, or is a bound claim.
             old = {each.uid for each in before[title]}
             is_replaced = any(each.uid in old or _is_bound(each) for each in dropped[title])
-            found[title, UID] = Change(is_replaced, is_damage=is_replaced)
+            found[title, UID] = FieldHistory(is_replaced, is_damage=is_replaced)
     return found
 
 
@@ -77,24 +77,30 @@ def has_template_with(stored: Stored, texts: Sequence[str]) -> bool:
     """Whether a value in one of an object's pod templates contains one of these texts."""
     fields = stored_fields(stored.kind, stored.text)
     templates = _templates(fields)
-    return any(text in fields[it] for it in fields if it.startswith(templates) for text in texts)
+    values = [value for path, value in fields.items() if path.startswith(templates)]
+    return any(text in value for value in values for text in texts)
 
 
 @lru_cache(maxsize=TEXTS_MAX)
 def _history_of_title(title: str, before: tuple[Stored, ...], after: tuple[Stored, ...]) -> History:
-    return {(title, path): change for path, change in _changes(before, after)}
-
-
-def _changes(before: Sequence[Stored], after: Sequence[Stored]) -> Iterator[tuple[str, Change]]:
     old, new = _values(before), _values(after)
     changed = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
-    stale = tuple(it for it in _templates(new) if not any(p.startswith(it) for p in changed))
+    # Any change of a template restarts its pods. So only one without a change is damage.
+    kept_templates = list[str]()
+    for template in _templates(new):
+        if not any(path.startswith(template) for path in changed):
+            kept_templates.append(template)
     is_secret = after[0].kind == SECRET
-    pairs = zip(before, after, strict=False) if is_secret and changed else ()
-    renewed = {path_to("data", key) for pair in pairs for key in renewed_keys(*pair)}
+    renewed = set[str]()
+    if is_secret and changed:
+        for pair in zip(before, after, strict=False):
+            renewed |= {path_to("data", key) for key in renewed_keys(*pair)}
+    found = dict[tuple[str, str], FieldHistory]()
     for path in old.keys() & new.keys():
         is_secret_value = is_secret and path.startswith("data") and path not in renewed
-        yield path, Change(not old[path] <= new[path], is_secret_value or path.startswith(stale))
+        is_damage = is_secret_value or path.startswith(tuple(kept_templates))
+        found[title, path] = FieldHistory(not old[path] <= new[path], is_damage)
+    return found
 
 
 def _values(objects: Iterable[Stored]) -> Mapping[str, set[str]]:

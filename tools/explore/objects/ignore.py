@@ -71,7 +71,8 @@ def rules_of(entry: str) -> list[Rule]:
         return [as_field]  # `*.batch` is a field, and must not hide all objects of that group
     rules = [as_field, Rule(kind, name or ANY, rest or ANY)]
     if others and not name:
-        rules.append(Rule(kind, others[0].removesuffix(":"), others[-1] if others[1:] else ANY))
+        field = others[1] if len(others) > 1 else ANY
+        rules.append(Rule(kind, others[0].removesuffix(":"), field))  # a report prints the colon
     return rules
 
 

@@ -13,8 +13,8 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import lru_cache, partial
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
 from conclave.cluster.model.point import ANY
@@ -80,34 +80,31 @@ class Snapshot(NamedTuple):
             names: must include `kinds`. Snapshots are comparable only with the same names.
         """
         names = names or KindNames(self.kinds)
-        kinds = {each.partition(" ")[0].partition(".")[0] for each in also}
-        rename, found = self._renamer(random), defaultdict[str, list[Fields]](list)
-        titles = {
-            sign: f"{word} of {state}{_title(each, names, rename)}"
-            for state, group in (("deleted ", self.deleted), ("", self.present))
-            for each in group
-            for word, sign in (("uid", each.uid), ("address", each.address))
-            if sign
-        }
+        rename = self._renamer(random)
+        meanings = dict[str, str]()  # of each UID and address
+        for state, group in (("deleted ", self.deleted), ("", self.present)):
+            for each in group:
+                title = _title(each, names, rename)
+                meanings[each.uid] = f"uid of {state}{title}"
+                meanings[each.address] = f"address of {state}{title}"
 
         def plain(text: str, escape: Callable[[str], str] = str) -> str:
             text = rename(text)
-            words = tuple(escape(titles.get(each, each)) for each in _signs_in(text))
+            words = tuple(escape(meanings.get(each, each)) for each in _uids_and_addresses(text))
             return _with_words(text, words, frozenset(self.days))
 
+        also_kinds = {each.partition(" ")[0].partition(".")[0] for each in also}
+        found = defaultdict[str, list[Fields]](list)
         for each in _without_old_revisions(self.present):
-            if each.is_compared or each.kind.kind in kinds:
+            if each.is_compared or each.kind.kind in also_kinds:
                 title = _title(each, names, plain)
                 if each.is_compared or title in also:
                     text = without_schemas(each.text) if each.is_definition else each.text
                     found[title].append(fields_of(each.kind, plain(text, _in_json)))
         return dict(found)
 
-    def creations(
-        self, random: Collection[RandomName] = (), names: KindNames | None = None
-    ) -> Counter[str]:
+    def creations(self, random: Collection[RandomName], names: KindNames) -> Counter[str]:
         """Return how often each compared object was created. `names` is as in `objects`."""
-        names = names or KindNames(self.kinds)
         title_of = self.titles(random, names)
         return Counter(title_of(each) for each in self.created if each.is_compared)
 
@@ -117,17 +114,27 @@ class Snapshot(NamedTuple):
         return lambda stored: UID_OR_ADDRESS.sub(ANY, _title(stored, names, rename))
 
     def _renamer(self, random: Collection[RandomName]) -> Callable[[str], str]:
-        prefixes = dict(_prefixes((*self.deleted, *self.present), random))
-        if not prefixes:
-            return str
+        """Return the function that writes `*` for the random part of each name in a text."""
+        prefixes = dict[str, str]()
+        for each in (*self.deleted, *self.present):
+            if each.prefix:
+                prefixes[each.name] = each.prefix
+            for kind, prefix, length in sorted(random):
+                if kind == each.kind and length == len(each.name) and each.name.startswith(prefix):
+                    prefixes[each.name] = prefix
         longest_first = "|".join(map(re.escape, sorted(prefixes, key=len, reverse=True)))
         pattern = re.compile(f"(?<![A-Za-z0-9])(?:{longest_first})(?![A-Za-z0-9])")
-        rename = partial(pattern.sub, lambda found: prefixes[found[0]] + ANY)
-        return lambda text: rename(text) if any(each in text for each in prefixes) else text
+
+        def rename(text: str) -> str:
+            if not any(name in text for name in prefixes):
+                return text
+            return pattern.sub(lambda found: prefixes[found[0]] + ANY, text)
+
+        return rename
 
 
 @lru_cache(maxsize=TEXTS_MAX)
-def _signs_in(text: str) -> Sequence[str]:
+def _uids_and_addresses(text: str) -> Sequence[str]:
     return UID_OR_ADDRESS.findall(text)
 
 
@@ -147,18 +154,6 @@ def _without_old_revisions(stored: Sequence[Stored]) -> list[Stored]:
     newest = {(each.kind, each.namespace, each.prefix): each for each in by_number}
     old = revisions.difference(newest.values())
     return [each for each in stored if each not in old]
-
-
-def _prefixes(
-    stored: Iterable[Stored], random: Collection[RandomName]
-) -> Iterable[tuple[str, str]]:
-    """Yield each random name, with the part of it that is fixed."""
-    for each in stored:
-        if each.prefix:
-            yield each.name, each.prefix
-        for kind, prefix, length in sorted(random):
-            if (kind, length) == (each.kind, len(each.name)) and each.name.startswith(prefix):
-                yield each.name, prefix
 
 
 def _title(stored: Stored, names: KindNames, rename: Callable[[str], str]) -> str:

@@ -47,22 +47,20 @@ def whole_text(difference: Difference, clean_values: Sequence[str] = ()) -> str:
 
 def _places(found: Sequence[str], clean: Sequence[str], usual: set[str]) -> Iterator[str]:
     """Lines have the numbers of the clean runs. `usual` are the lines that all of those have."""
-    for how, begin, end, found_begin, found_end in SequenceMatcher(
-        None, clean, found
-    ).get_opcodes():
+    opcodes = SequenceMatcher(None, clean, found).get_opcodes()
+    for how, begin, end, found_begin, found_end in opcodes:
         if how == "equal":
             continue
-        new = found[found_begin:found_end]
-        for place, line in zip(range(begin, end), new, strict=False):
-            is_masked = clean[place] not in usual and len(new) == end - begin
+        old, new = clean[begin:end], found[found_begin:found_end]
+        for number, (old_line, line) in enumerate(zip(old, new, strict=False), begin + 1):
+            is_masked = old_line not in usual and len(new) == len(old)
             if not is_masked:
-                yield f'line {place + 1} is "{_differing_part(line, clean[place])}"'
-        if missing := range(begin + len(new), end):
-            first, last = missing[0] + 1, missing[-1] + 1
-            yield (
-                f"line {last} is missing" if first == last else f"lines {first}-{last} are missing"
-            )
-        for line in new[end - begin :]:
+                yield f'line {number} is "{_differing_part(line, old_line)}"'
+        if len(old) == len(new) + 1:
+            yield f"line {end} is missing"
+        elif len(old) > len(new):
+            yield f"lines {begin + len(new) + 1}-{end} are missing"
+        for line in new[len(old) :]:
             yield f'"{line}" follows line {end}'
 
 
@@ -73,9 +71,11 @@ def _differing_part(found: str, clean: str) -> str:
     own, other = PIECE.findall(found), PIECE.findall(clean)
     before = _count_equal(own, other)
     after = _count_equal(own[before:][::-1], other[before:][::-1])
-    begin = max(0, before - CONTEXT_PIECES)
-    end = len(own) - max(0, after - CONTEXT_PIECES)
-    return CUT * (begin > 0) + "".join(own[begin:end]) + CUT * (end < len(own))
+    if after > CONTEXT_PIECES:
+        own[CONTEXT_PIECES - after :] = [CUT]
+    if before > CONTEXT_PIECES:
+        own[: before - CONTEXT_PIECES] = [CUT]
+    return "".join(own)
 
 
 def _count_equal(first: Sequence[str], second: Sequence[str]) -> int:
