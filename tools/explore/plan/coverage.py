@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import reduce
-from operator import or_
 from typing import Final, Literal, TypeAlias
 
 import msgspec
@@ -90,16 +88,20 @@ def count_left_out(
     Args:
         reasons: for those of `requests_of` that are not points.
     """
-    first, found = runs[0], list(reasons)
-    found += ((it, why) for it in _sent(first.records) if (why := fixed_reason(it, first)))
-    found += ((it, "other-server") for it in _sent(first.other_records))
+    found = list(reasons)
+    for record in _sent(runs[0].records):
+        if reason := fixed_reason(record, runs[0]):
+            found.append((record, reason))
+    found += ((it, "other-server") for it in _sent(runs[0].other_records))
     counts = Counter(reason for _, reason in found)
     changes = defaultdict[Reason, Counter[str]](Counter)
     for record, reason in found:
         if is_change(record):
             changes[reason][_title(record)] += 1
-    kinds = [Counter((_title(it), is_change(it)) for it in requests_of(run)) for run in runs]
-    for (title, is_write), more in (reduce(or_, kinds) - kinds[0]).items():
+    most = Counter[tuple[str, bool]]()
+    for run in runs:
+        most |= _count_kinds(run)
+    for (title, is_write), more in (most - _count_kinds(runs[0])).items():
         counts["not-in-all-runs"] += more
         if is_write:
             changes["not-in-all-runs"][title] += more
@@ -108,6 +110,10 @@ def count_left_out(
         for it, text in REASONS.items()
         if counts[it]
     ]
+
+
+def _count_kinds(run: RunResult) -> Counter[tuple[str, bool]]:
+    return Counter((_title(each), is_change(each)) for each in requests_of(run))
 
 
 def _title(record: Record) -> str:

@@ -38,8 +38,7 @@ from conclave.tools.explore.plan.coverage import (
     count_left_out,
     requests_of,
 )
-from conclave.tools.explore.plan.patterns import NUMBERED_MAX, by_segment, candidates, patterns_of
-from conclave.tools.explore.plan.similar import similar_points
+from conclave.tools.explore.plan.patterns import NUMBERED_MAX, KeyIndex, patterns_of, similar_points
 from conclave.tools.explore.plan.writes import Row, WriteMatch, Writes
 
 DELETED: Final = re.compile(r"\bdeleted [1-9]")
@@ -53,6 +52,11 @@ class SeenPoint(NamedTuple):
     record: Record
 
 
+class _Write(NamedTuple):
+    series: Writes
+    row: Row
+
+
 @dataclass(slots=True)
 class Points:
     """The points of a search."""
@@ -62,13 +66,13 @@ class Points:
     similar: list[SeenPoint] = field(default_factory=list)
     """Left out of a whole search, because points with similar keys stand for them."""
     left_out: list[LeftOut] = field(default_factory=list)
-    writes: dict[Point, tuple[Writes, Row]] = field(default_factory=dict)
+    writes: dict[Point, _Write] = field(default_factory=dict)
     """Each write that all clean runs have, under each of its names, even if it is left out."""
 
     def write_at(self, point: Point) -> Record | None:
         """Return the first clean run's record of a write; None = only its number identifies it."""
-        found = self._write(point)
-        return found[1][0] if found else None
+        write = self._write(point)
+        return write.row[0] if write else None
 
     def has_writes(self, point: Point) -> bool:
         """Whether the search has points with the service, the verb and the key of this write."""
@@ -77,10 +81,10 @@ class Points:
 
     def match(self, point: Point) -> WriteMatch | None:
         """Return how a run finds a write; None = only its number identifies it."""
-        found = self._write(point)
-        return found[0].match(found[1]) if found else None
+        write = self._write(point)
+        return write.series.match(write.row) if write else None
 
-    def _write(self, point: Point) -> tuple[Writes, Row] | None:
+    def _write(self, point: Point) -> _Write | None:
         """A name with a step may have `*` for a segment that a report has hidden."""
         point = replace(point, before=False)
         if point in self.writes or point.step is None:
@@ -104,24 +108,24 @@ def find_points(
     Args:
         hide: replaces secrets. The name of a point has none.
     """
-    points, reasons = Points(), list[tuple[Record, Reason]]()
+    points = Points()
+    reasons = list[tuple[Record, Reason]]()
     new_writes = set(_new_writes(runs[0]))
     for point, own, fitting in _series(runs, owners, hide):
         if point.verb in CHANGES and not all(map(is_renewal, own)):
             rows = _write_rows(point, own, fitting, runs, points)
         else:
             rows = _numbered_rows(point, own, fitting)
-        is_series = len({each.key for each in own}) > NUMBERED_MAX
+        is_series = len({each.key for each in own}) > NUMBERED_MAX  # such as jobs/*
         chosen = _first_of_kinds(rows, runs)
         if not is_series:
             chosen |= _with_new_content(rows, runs, new_writes)
         points.seen += (SeenPoint(name, row[0]) for name, row in rows.items() if name in chosen)
         names = {row[0]: name for name, row in rows.items()}
-        reasons += (
-            (it, _reason(it, in_all=it in names, is_series=is_series, is_new=it in new_writes))
-            for it in own
-            if names.get(it) not in chosen
-        )
+        for it in own:
+            if names.get(it) not in chosen:
+                why = _reason(it, in_all=it in names, is_series=is_series, is_new=it in new_writes)
+                reasons.append((it, why))
     points.seen.sort(key=lambda each: each.record.time_ms)
     similar = similar_points(dict(points.seen), runs[0])
     points.similar = [each for each in points.seen if each.point in similar]
@@ -136,19 +140,15 @@ def _series(
 ) -> Iterator[tuple[Point, list[Record], list[list[Record]]]]:
     """Yield each pattern of keys, the first run's requests that it names, and each run's requests
     that fit it. A key may fit a pattern, and be a point by its own name."""
-    by_subject = [
-        grouped(requests_of(run), lambda it: (owners[it.service], it.verb)) for run in runs
-    ]
-    for subject in by_subject[0]:
-        records = [each[subject] for each in by_subject]
-        patterns = patterns_of([{each.key for each in own} for own in records], hide)
-        indexes = [by_segment(own) for own in records]
+    by_verb = [grouped(requests_of(run), lambda it: (owners[it.service], it.verb)) for run in runs]
+    for service, verb in by_verb[0]:
+        records = [each[service, verb] for each in by_verb]
+        keys = [{each.key for each in own} for own in records]
+        patterns = patterns_of(keys, hide)
+        indexes = [KeyIndex(own) for own in records]
         for pattern in dict.fromkeys(patterns.values()):
-            point = Point(*subject, pastable(pattern))
-            fitting = [
-                occurrences(point, candidates(pattern, own, index), owners)
-                for own, index in zip(records, indexes, strict=True)
-            ]
+            point = Point(service, verb, pastable(pattern))
+            fitting = [occurrences(point, index.candidates(pattern), owners) for index in indexes]
             yield point, [it for it in fitting[0] if patterns[it.key] == pattern], fitting
 
 
@@ -157,8 +157,11 @@ def _numbered_rows(
 ) -> dict[Point, Row]:
     """Pair the requests of the runs by their number. The events of a Lease are not points."""
     named = {it for it in own if not is_idle(it) and not (it.verb == EVENT and is_lease(it))}
-    rows = enumerate(zip(*fitting, strict=False), 1)
-    return {replace(point, occurrence=number): row for number, row in rows if row[0] in named}
+    rows = dict[Point, Row]()
+    for number, row in enumerate(zip(*fitting, strict=False), 1):
+        if row[0] in named:
+            rows[replace(point, occurrence=number)] = row
+    return rows
 
 
 def _write_rows(
@@ -170,20 +173,24 @@ def _write_rows(
 ) -> dict[Point, Row]:
     """Name each write by its number if that is reliable, and else by its step. Both names are added
     to `points.writes`."""
-    writes, named = Writes(fitting, runs), set(own)
+    writes = Writes(fitting, runs)
+    named = set(own)
     own_rows = [each for each in writes.rows() if each[0] in named]
     places = writes.places(own_rows)
     numbers = {it: number for each in fitting for number, it in enumerate(each, 1)}
+    # Chance decides how many writes change nothing, so no number after the first is reliable.
     first_idle = min((number for it, number in numbers.items() if is_idle(it)), default=inf)
     rows = dict[Point, Row]()
     for row in own_rows:
-        (step, in_step), number = places[row], numbers[row[0]]
+        step, in_step = places[row]
         name = replace(point, step=step, occurrence=in_step)
-        points.writes[name] = writes, row
+        points.writes[name] = _Write(writes, row)
+        number = numbers[row[0]]
         if all(numbers[each] == number for each in row):
             by_number = replace(point, occurrence=number)
-            points.writes[by_number] = writes, row
-            name = by_number if number < first_idle else name
+            points.writes[by_number] = _Write(writes, row)
+            if number < first_idle:
+                name = by_number
         rows[name] = row
     return rows
 
@@ -198,8 +205,10 @@ def _first_of_kinds(rows: Mapping[Point, Row], runs: Sequence[RunResult]) -> set
             firsts.setdefault(kinds.pop(), name)
     # The number of a controller's failed writes, and of keep-alives, depends on the run's speed.
     names = [name for name, row in rows.items() if not is_refused_write(row[0])]
-    last = [each for each in names[-1:] if not is_renewal(rows[each][0])]
-    return {*names[:2], *last, *firsts.values()}
+    chosen = {*names[:2], *firsts.values()}
+    if names and not is_renewal(rows[names[-1]][0]):
+        chosen.add(names[-1])
+    return chosen
 
 
 def _kind_of(record: Record, run: RunResult) -> tuple[object, ...]:
@@ -211,9 +220,11 @@ def _with_new_content(
     rows: Mapping[Point, Row], runs: Sequence[RunResult], new_writes: Collection[Record]
 ) -> set[Point]:
     """Choose the requests that differ from earlier ones, even if only in a number."""
-    by_step, seen = defaultdict[int, list[Point]](list), set[object]()
+    by_step = defaultdict[int, list[Point]](list)
+    seen = set[object]()
     for name, (first, *others) in rows.items():
-        step, content = runs[0].action_at(first.time_ms), _content_of(first)
+        step = runs[0].action_at(first.time_ms)
+        content = _content_of(first)
         is_stable = all(_content_of(each) == content for each in others)
         is_new = is_stable and (step, content) not in seen and first.verb != EVENT
         seen.add((step, content))
@@ -230,23 +241,27 @@ def _new_writes(run: RunResult) -> Iterator[Record]:
     """Yield the changes that do not repeat the last change of their key. The API server stores no
     repetition, so each of its changes has something new, if only a timestamp."""
     last = dict[tuple[str, str], tuple[str, str]]()
-    for record in (it for it in run.records if is_change(it) or it.verb == "revoke"):
+    for record in run.records:
+        if not is_change(record) and record.verb != "revoke":
+            continue
         if record.verb in ("delete", "revoke") or DELETED.search(record.response):
             last.clear()  # it may have removed any key
-        key, write = (record.group, record.key), (record.verb, record.content)
+        key = record.group, record.key
+        write = record.verb, record.content
         if is_change(record) and (last.get(key) != write or resource_of(record)):
             yield record
         last[key] = write
 
 
 def _reason(record: Record, *, in_all: bool, is_series: bool, is_new: bool) -> Reason:
-    reasons: dict[Reason, bool] = {
-        "heartbeat": is_renewal(record),
-        "no-change": is_idle(record) and record.unchanged,
-        "conflict": is_idle(record),
-        "not-in-all-runs": not in_all,
-        "similar-key": is_series,
-        "later-event": record.verb == EVENT,
-        "too-many": is_new,
-    }
-    return next((reason for reason, holds in reasons.items() if holds), "repeated")
+    if is_renewal(record):
+        return "heartbeat"
+    if is_idle(record):
+        return "no-change" if record.unchanged else "conflict"
+    if not in_all:
+        return "not-in-all-runs"
+    if is_series:
+        return "similar-key"
+    if record.verb == EVENT:
+        return "later-event"
+    return "too-many" if is_new else "repeated"

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable, Iterator, Mapping
+import json
+import shlex
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.service_settings import PORT
 from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
+from conclave.tools.drill.plan.drill import AcceptEntry, Drill, KubernetesPlan
 from conclave.tools.drill.plan.file import describe_step
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, service_selectors
+from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, part_of, service_selectors
 from conclave.tools.drill.plan.step import (
     Command,
     Parallel,
@@ -26,23 +29,24 @@ from conclave.tools.drill.plan.step import (
     Step,
     Stop,
     Wait,
+    step_name,
 )
 from conclave.tools.drill.plan.validate import validate_drill
+from conclave.tools.drill.plan.variable import for_shell
 from conclave.tools.explore.faults.table import read_faults
-from conclave.tools.explore.model.scenario import (
-    ONE_NODE,
-    Function,
-    OneShot,
-    Scenario,
-)
+from conclave.tools.explore.model.scenario import ONE_NODE, Function, OneShot, Scenario
 from conclave.tools.explore.model.waits import READY_MS
-from conclave.tools.explore.plan.entry import checked_entries, read_entry
-from conclave.tools.explore.plan.parts import without_parts
-from conclave.tools.explore.plan.unused import UNUSED_CHECKS, unused_keys
+from conclave.tools.explore.plan.selector import read_selection
+from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES
 
 STEPS_MAX: Final = 1_000
 PROGRAM: Final = "app"
 """The name of the service in a scenario without a file."""
+OF_DRILLS: Final = ("workload", "steady", "budget", "abort", "seed", "hold_fresh_ms")
+UNUSED_CHECKS: Final = ("probe", "probes", "writes", "fresh")
+"""Their requests come at random times, so no two runs would agree."""
+OF_LEADERS: Final = frozenset({"two_leaders_max_ms", "no_leader_max_ms"})
+ENTRY_HINT: Final = "a finding prints its entry, with 'reason', 'symptom' and a list of 'runs'"
 
 
 def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
@@ -51,7 +55,7 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
     Raises:
         BadDrill: it has a fault, or a service that a search cannot start or trace.
     """
-    drill = without_parts(drill)
+    drill = _without_control_plane(drill)
     if not drill.services:
         raise BadDrill(
             f"{drill.name} has no services, so there are no requests to explore",
@@ -80,17 +84,16 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
             hint="each 'repeat' needs a step, and a number from 1",
             data={"key": "steps" if drill.repeat else "repeat"},
         )
-    plain = ServicePlan()
-    without_checks = {key: getattr(plain, key) for key in UNUSED_CHECKS}
+    without_checks = {key: getattr(ServicePlan(), key) for key in UNUSED_CHECKS}
     runnable = replace(
         drill,
         cluster=replace(cluster, settings={**cluster.settings, **settings}),
         services={name: replace(plan, **without_checks) for name, plan in drill.services.items()},
         steps=steps,
-        accept=tuple(checked_entries(drill.accept)),
+        accept=tuple(_checked_entries(drill.accept)),
         always=tuple(step for step in drill.always if isinstance(step, Shell | Function)),
     )
-    return Scenario(drill=runnable, dropped=tuple(unused_keys(drill)))
+    return Scenario(drill=runnable, dropped=tuple(_unused_keys(drill)))
 
 
 def from_program(
@@ -136,27 +139,23 @@ def from_one_shot(
     Raises:
         BadDrill: the command cannot work.
     """
-    first = (
-        OneShot(service=name)
-        if timeout_ms is None
-        else OneShot(service=name, timeout_ms=timeout_ms)
-    )
+    first = OneShot(service=name)
+    if timeout_ms is not None:
+        first = replace(first, timeout_ms=timeout_ms)
     steps: dict[str, Step] = {
         "the first run": first,
         "the second run": replace(first, is_second=True),
     }
-    steps |= {} if check is None else {"the expectation": check}
-    found = from_program(
-        replace(plan, restart="never"),
-        steps,
-        settings,
-        setup=setup,
-        name=name,
-        kubernetes=kubernetes,
-    )
-    of_servers = {"restart": plan.restart not in (None, "never"), "ready": plan.ready}
-    dropped = (f"services.{name}.{key}" for key, is_set in of_servers.items() if is_set)
-    return dataclasses.replace(found, dropped=(*found.dropped, *dropped))
+    if check is not None:
+        steps["the expectation"] = check
+    once = replace(plan, restart="never")
+    found = from_program(once, steps, settings, setup=setup, name=name, kubernetes=kubernetes)
+    dropped = list(found.dropped)
+    if plan.restart not in (None, "never"):
+        dropped.append(f"services.{name}.restart")
+    if plan.ready:
+        dropped.append(f"services.{name}.ready")
+    return dataclasses.replace(found, dropped=tuple(dropped))
 
 
 def with_entries(scenario: Scenario, entries: Iterable[object]) -> Scenario:
@@ -165,7 +164,7 @@ def with_entries(scenario: Scenario, entries: Iterable[object]) -> Scenario:
     Raises:
         BadRequest: one is invalid.
     """
-    return scenario.with_keys(accept=(*scenario.drill.accept, *map(read_entry, entries)))
+    return scenario.with_keys(accept=(*scenario.drill.accept, *map(_read_entry, entries)))
 
 
 def _check_service(name: str, plan: ServicePlan) -> None:
@@ -226,3 +225,89 @@ def _unrolled(steps: Iterable[Step], path: str, selectors: frozenset[str]) -> It
 
 def _names_services(nodes: Iterable[str], selectors: frozenset[str]) -> bool:
     return all(word.strip() in selectors for each in nodes for word in each.split(","))
+
+
+def _without_control_plane(drill: Drill) -> Drill:
+    """Replace the services that run `conclave kube exec` by the key `kubernetes`. A search starts
+    its control plane once, so they are not among the services of its runs."""
+    parts = {name: plan for name, plan in drill.services.items() if part_of(plan)}
+    if not parts:
+        return drill
+    usual = drill.kubernetes or KubernetesPlan()
+    try:
+        words = {part_of(plan): shlex.split(plan.run) for plan in parts.values()}
+        server = words.get(APISERVER.name, [])
+        server_flags = server[server.index("--") + 1 :] if "--" in server else []
+        kubernetes = KubernetesPlan(
+            nodes=int(_option(words.get(FAKE_NODES, []), "--nodes") or usual.nodes),
+            flags=(*usual.flags, *server_flags),
+            bin=_option(server, "--bin") or usual.bin,
+            install=usual.install,
+        )
+    except ValueError as error:
+        raise BadDrill(
+            f"cannot parse 'run' of the services {', '.join(parts)}: {error}",
+            hint="replace these services with 'kubernetes: true'",
+            data={"key": "services"},
+        ) from error
+    services = dict[str, ServicePlan]()
+    for name, plan in drill.services.items():
+        if name not in parts:
+            depends_on = tuple(each for each in plan.depends_on if each not in parts)
+            services[name] = replace(plan, depends_on=depends_on)
+    return replace(drill, services=services, kubernetes=kubernetes)
+
+
+def _option(words: Sequence[str], name: str) -> str | None:
+    """Return the value of `--name value` or `--name=value`."""
+    apart = [each for word in words for each in word.split("=", 1)]
+    return apart[apart.index(name) + 1] if name in apart[:-1] else None
+
+
+def _unused_keys(drill: Drill) -> Iterator[str]:
+    """Yield the keys that only drills use, as a file spells them. The report names them."""
+    usual = Drill(name="", steps=())
+    for key in OF_DRILLS:
+        if getattr(drill, key) != getattr(usual, key):
+            yield key.removesuffix("_ms")
+    if drill.always != usual.always:
+        for step in drill.always:
+            if not isinstance(step, Shell):
+                yield f"'{step_name(step)}' in always"
+    for name, plan in drill.services.items():
+        yield from (f"services.{name}.{key}" for key in UNUSED_CHECKS if getattr(plan, key))
+        for key in plan.budget.limits:
+            if not (plan.leads and key in OF_LEADERS):
+                yield f"services.{name}.budget.{key.removesuffix('_ms')}"
+
+
+def _read_entry(given: object) -> AcceptEntry:
+    try:
+        entry = msgspec.convert(json.loads(given) if isinstance(given, str) else given, AcceptEntry)
+    except (ValueError, msgspec.ValidationError, RecursionError) as error:
+        raise BadRequest(f"invalid entry of 'accept': {error}", hint=ENTRY_HINT) from error
+    return _checked_entry(entry)
+
+
+def _checked_entries(entries: Iterable[AcceptEntry]) -> Iterator[AcceptEntry]:
+    """An error names the entry's place in the file."""
+    for number, entry in enumerate(entries):
+        try:
+            yield _checked_entry(entry)
+        except BadRequest as error:
+            place = {"key": f"accept[{number}]"}
+            raise BadDrill(error.message, hint=error.hint, data=place) from error
+
+
+def _checked_entry(entry: AcceptEntry) -> AcceptEntry:
+    """Return an entry with plain texts, which have the names of variables, as reports do."""
+    if not entry.reason.strip():
+        raise BadRequest("an entry of 'accept' needs a reason", hint=ENTRY_HINT)
+    if not entry.symptom.strip("* "):
+        raise BadRequest("an entry of 'accept' needs a symptom", hint=ENTRY_HINT)
+    if not entry.runs:
+        raise BadRequest("an entry of 'accept' needs runs", hint=ENTRY_HINT)
+    runs = tuple(map(for_shell, entry.runs))
+    for name in runs:
+        read_selection(name)  # raises if it is invalid
+    return AcceptEntry(reason=for_shell(entry.reason), symptom=for_shell(entry.symptom), runs=runs)

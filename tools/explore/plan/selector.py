@@ -32,22 +32,27 @@ class Selector:
     """All runs with a fault, on some keys or during a step."""
 
     fault: FaultName
-    key: str = ""
-    """As in a point. It also selects the keys below; "" = all."""
+    key: str | None = None
+    """As in a point. It also selects the keys below; None = all."""
     step: int | None = None
     """0 = the start of the services."""
 
     def __str__(self) -> str:
+        on = "" if self.key is None else f" on {self.key}"
         during = "" if self.step is None else f" during step {self.step}"
-        return f"{self.fault}{self.key and f' on {self.key}'}{during}"
+        return f"{self.fault}{on}{during}"
 
     def fits_key(self, record: Record | None) -> bool:
         """Whether a request has a selected key. The point of a step has no request."""
-        if not self.key or record is None:
-            return not self.key
+        if self.key is None:
+            return True
+        if record is None:
+            return False
+        keys = [record.key]
+        if record.verb == "txn":
+            keys += OPERATION.findall(record.request)
         pattern = Point(record.service, record.verb, self.key.removesuffix("/"))
         depth = pattern.key.count("/") + 1
-        keys = [record.key, *(OPERATION.findall(record.request) if record.verb == "txn" else ())]
         return any(pattern.fits(record.verb, "/".join(it.split("/")[:depth])) for it in keys)
 
 
@@ -71,4 +76,4 @@ def read_selection(text: str) -> Selector | Name:
             hint="write 'crash during step 1', 'lost on jobs/*' or 'lost on jobs/* during step 1'",
         )
     step = int(found["step"]) if found["step"] else None
-    return Selector(read_fault(found["fault"]), found["key"] or "", step)
+    return Selector(read_fault(found["fault"]), found["key"], step)

@@ -7,8 +7,9 @@ digest, and the other parts still count. Among writes that look the same, the or
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import groupby
+from itertools import filterfalse
 from math import inf
 from typing import Final, NamedTuple, TypeAlias
 
@@ -46,69 +47,60 @@ class Writes:
     def __init__(self, requests: Sequence[Sequence[Record]], runs: Sequence[RunResult]) -> None:
         self._requests = requests
         self._runs = runs
-        self._stable = set.intersection(*({it.content for it in own} for own in requests)) - {""}
-        self._patterns = _patterns([{it.content for it in own} for own in requests])
+        digests = [{it.content for it in own} for own in requests]
+        self._stable = set.intersection(*digests) - {""}
+        """The digests that all runs have, so they have no random part."""
+        self._patterns = _patterns(digests)
 
     def rows(self) -> list[Row]:
         """Return the writes that all runs have, in the order of the first run."""
-        by_kind = [
-            grouped((it for it in own if not is_idle(it)), self._kind) for own in self._requests
-        ]
-        rows = (row for kind in by_kind[0] for row in self._paired([it[kind] for it in by_kind]))
+        by_kind = [grouped(filterfalse(is_idle, own), self._kind) for own in self._requests]
+        rows = list[Row]()
+        for kind in by_kind[0]:
+            rows += self._paired([each[kind] for each in by_kind])
         return sorted(rows, key=lambda row: row[0].time_ms)
 
     def places(self, rows: Sequence[Row]) -> dict[Row, tuple[int, int]]:
         """Return the step of each write, and its number there. The different changes come first,
         because the number of failed and of repeated writes varies."""
-        ranks, seen = dict[Row, tuple[int, bool, bool]](), set[object]()
+        ranks_by_step = defaultdict[int, dict[Row, tuple[bool, bool]]](dict)
+        seen = set[object]()
         for row in rows:
-            step, kind = self._runs[0].action_at(row[0].time_ms), self._kind(row[0])
-            ranks[row] = step, (step, kind) in seen, not is_change(row[0])
-            seen.add((step, kind))
-        return {
-            row: (step, number)
-            for step, own in groupby(sorted(rows, key=ranks.__getitem__), lambda it: ranks[it][0])
-            for number, row in enumerate(own, 1)
-        }
+            step = self._runs[0].action_at(row[0].time_ms)
+            is_repeated = (step, self._kind(row[0])) in seen
+            seen.add((step, self._kind(row[0])))
+            ranks_by_step[step][row] = is_repeated, not is_change(row[0])
+        places = dict[Row, tuple[int, int]]()
+        for step, ranks in ranks_by_step.items():
+            for number, row in enumerate(sorted(ranks, key=ranks.__getitem__), 1):
+                places[row] = step, number
+        return places
 
     def match(self, row: Row) -> WriteMatch:
         """Return how to find a write in another run."""
-        changes, content = self._kind(row[0])
-        steps = frozenset(
-            run.action_at(it.time_ms) for it, run in zip(row, self._runs, strict=True)
-        )
-        similar = [[it for it in own if digest_fits(it.content, content)] for own in self._requests]
-        other_steps = {
-            run.action_at(it.time_ms)
-            for own, run in zip(similar, self._runs, strict=True)
-            for it in own
-        }
+        write = row[0]
+        changes, content = self._kind(write)
+        steps, similar_steps = set[int](), set[int]()
+        for record, own, run in zip(row, self._requests, self._runs, strict=True):
+            steps.add(run.action_at(record.time_ms))
+            similar_steps |= {run.action_at(it.time_ms) for it in _similar(own, content)}
         # A write may come just before or after the start of a step, so use that only if needed.
-        from_step = min(steps) if len(steps) == 1 and min(other_steps) < min(steps) else 0
+        from_step = min(steps) if len(steps) == 1 and min(similar_steps) < min(steps) else 0
+        last_step = max(steps) if max(similar_steps) > max(steps) else inf
 
-        earlier = [
-            it for it in similar[0][: similar[0].index(row[0])] if is_change(it) or not changes
-        ]
+        similar = _similar(self._requests[0], content)
+        earlier = [it for it in similar[: similar.index(write)] if is_change(it) or not changes]
         before_trap = [it for it in earlier if self._runs[0].action_at(it.time_ms) < from_step]
-        match = WriteMatch(
-            occurrence=len(earlier) - len(before_trap) + 1,
-            from_step=from_step,
-            content=content,
-            changes=changes,
-            last_step=max(steps) if max(other_steps) > max(steps) else inf,
-        )
+        occurrence = len(earlier) - len(before_trap) + 1
+
+        # A change with a random content is counted among the new contents, without repetitions.
         seen = {each.content for each in earlier}
-        if (
-            content in self._stable
-            or not changes
-            or row[0].content in {"", *seen}
-            or len(seen | self._stable) > CONTENTS_MAX
-        ):
-            return match
-        counted = seen - self._stable - {each.content for each in before_trap}
-        return match._replace(
-            occurrence=len(counted) + 1, unlike=tuple(sorted(map(whole_hash, self._stable)))
-        )
+        is_random = content not in self._stable and write.content not in {"", *seen}
+        unlike = None
+        if changes and is_random and len(seen | self._stable) <= CONTENTS_MAX:
+            occurrence = len(seen - self._stable - {each.content for each in before_trap}) + 1
+            unlike = tuple(sorted(map(whole_hash, self._stable)))
+        return WriteMatch(occurrence, from_step, content, unlike, changes, last_step)
 
     def _kind(self, record: Record) -> tuple[bool, str]:
         return is_change(record), self._patterns[record.content]
@@ -123,16 +115,22 @@ class Writes:
             yield from zip(*(each[step] for each in by_step), strict=False)
 
 
+def _similar(records: Iterable[Record], pattern: str) -> list[Record]:
+    return [each for each in records if digest_fits(each.content, pattern)]
+
+
 def _patterns(digests: Sequence[set[str]]) -> dict[str, str]:
-    """Return the pattern of each digest of each run: the parts that all runs have. It is empty if
-    a run has no write with that pattern."""
-    parts = {it: list(enumerate(it.split(SEPARATOR))) for own in digests for it in own}
-    common = set.intersection(*({part for it in own for part in parts[it]} for own in digests))
-    patterns = {
-        digest: SEPARATOR.join(text if (place, text) in common else ANY for place, text in own)
-        for digest, own in parts.items()
-    }
-    shared = set.intersection(*({patterns[it] for it in own} for own in digests)) - {ANY}
+    """Return the pattern of each digest of each run: the parts that all runs have. If a run has no
+    write with that pattern, it is the empty pattern, which fits all digests."""
+    parts = {it: list(enumerate(it.split(SEPARATOR))) for it in set[str]().union(*digests)}
+    parts_of_runs = [{part for it in own for part in parts[it]} for own in digests]
+    common = set.intersection(*parts_of_runs)
+    patterns = dict[str, str]()
+    for digest, own in parts.items():
+        texts = [text if (place, text) in common else ANY for place, text in own]
+        patterns[digest] = SEPARATOR.join(texts)
+    patterns_of_runs = [{patterns[it] for it in own} for own in digests]
+    shared = set.intersection(*patterns_of_runs) - {ANY}
     return {digest: it if it in shared else "" for digest, it in patterns.items()}
 
 
