@@ -5,7 +5,7 @@ tally      keeps the rows and the findings, from which the `outcome` follows
 finding    explains a confirmed failure by the requests around its fault, and the `unsent` ones
 notes      what a search has not tested, and what else its user should know
 accept     matches failures with the findings that the scenario accepts, by a `symptom_pattern`
-resume/    takes over the results of earlier searches
+resume     takes over the results of earlier searches, which `origin` reads
 view/      shows the report as text, HTML, JUnit XML and for GitHub
 """
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -46,7 +46,7 @@ def symptom_text(symptom: Symptom, directory: str) -> str:
         directory: the working directory.
     """
     lines = [it for it in (symptom.facts or symptom.output).splitlines() if not FRAME.match(it)]
-    del lines[1:-LINES_MAX]
+    del lines[1:-LINES_MAX]  # the first line and the last ones stay
     title = "objects differ" if symptom.kind == "objects" else symptom.text
     text = ": ".join(filter(None, (title, " | ".join(lines))))
     text = TMPDIR.sub("$TMPDIR", without_hashes(text)).replace(f"{directory}/", "./")
@@ -79,14 +79,11 @@ class Acceptance:
 
     def __init__(self, entries: Sequence[AcceptEntry], catalog: Catalog) -> None:
         self._identity = catalog.identity
-        self._runs = {
-            entry: {
-                catalog.identity(run)
-                for text in entry.runs
-                for run in filter(catalog.has, catalog.select(read_selection(text)))
-            }
-            for entry in entries
-        }
+        self._runs = {entry: set[Hashable]() for entry in entries}
+        for entry, runs in self._runs.items():
+            for text in entry.runs:
+                selected = catalog.select(read_selection(text))
+                runs.update(catalog.identity(run) for run in selected if catalog.has(run))
         self._shown = {entry: entry.symptom for entry in entries}
         """The symptom of each entry, without any secret that the search has seen."""
         self._weak_patterns = defaultdict[AcceptEntry, set[str]](set)
@@ -114,20 +111,20 @@ class Acceptance:
 
     def results(self, rows: Sequence[RunRow]) -> Iterator[AcceptResult]:
         """Yield what these runs have shown about each entry."""
-        accepted = [row for row in rows if row.outcome == "accepted"]
+        accepted = defaultdict[AcceptEntry, list[RunRow]](list)
+        for row in rows:
+            if row.outcome == "accepted":
+                for entry in self.entries_for(row.planned, row.symptom, row.short_symptom):
+                    accepted[entry].append(row)
         decided = {self._identity(row.planned) for row in rows if row.is_decided}
         for entry, runs in self._runs.items():
-            own = [
-                row
-                for row in accepted
-                if entry in self.entries_for(row.planned, row.symptom, row.short_symptom)
-            ]
-            unmatched: AcceptState = "obsolete" if runs <= decided else "untested"
+            is_complete = runs <= decided
+            unmatched: AcceptState = "obsolete" if is_complete else "untested"
             yield AcceptResult(
                 replace(entry, symptom=self._shown[entry]),
-                "matched" if own else unmatched,
-                tuple(row.name for row in own),
-                self._replacement(entry, own, is_complete=runs <= decided),
+                "matched" if accepted[entry] else unmatched,
+                tuple(row.name for row in accepted[entry]),
+                self._replacement(entry, accepted[entry], is_complete=is_complete),
             )
 
     def _replacement(

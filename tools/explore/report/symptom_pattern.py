@@ -26,7 +26,8 @@ PLACES: Final = re.compile(r"(\.\w+:)\d+(?::\d+)?|(Node\.js )v[\d.]+")
 
 def fits(symptom: str, pattern: str) -> bool:
     """Whether the text of a symptom matches a pattern."""
-    words, ends = symptom.split(), {0}
+    words = symptom.split()
+    ends = {0}  # the numbers of words that the parts so far can match
     for part in pattern.split():
         if part == ANY_WORDS and ends:
             ends = set(range(min(ends), len(words) + 1))
@@ -61,8 +62,10 @@ def _common_words(first: list[str], second: list[str]) -> list[str]:
         return list(map(_common_word, first, second))
     words = list[str]()
     for _, begin, end, other_begin, other_end in SequenceMatcher(None, first, second).get_opcodes():
-        own, other = first[begin:end], second[other_begin:other_end]
-        words += map(_common_word, own, other) if len(own) == len(other) else [ANY_WORDS]
+        if end - begin == other_end - other_begin:
+            words += map(_common_word, first[begin:end], second[other_begin:other_end])
+        else:
+            words.append(ANY_WORDS)
     return words
 
 
@@ -70,6 +73,6 @@ def _common_word(first: str, second: str) -> str:
     if segment_fits(second, first):
         return first
     own, other = (re.split(r"([\w*]+)", each) for each in (first, second))
-    if own[::2] != other[::2]:
+    if own[::2] != other[::2]:  # the punctuation differs
         return ANY
     return "".join(a if a == b else ANY for a, b in zip(own, other, strict=True))

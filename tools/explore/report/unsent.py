@@ -20,38 +20,40 @@ def unsent_writes(
     clean: RunResult, point: Record, run: RunResult, kill: Injection
 ) -> Iterator[Record]:
     """Yield the writes that follow the point in a clean run, and that the killed process lacks."""
-    end_ms = _next_start_ms(clean, point.service, point.time_ms)
-    own = [it for it in clean.records if it.service == point.service and it.time_ms < end_ms]
-    place = sum(each.time_ms <= point.time_ms for each in own)
-    restart_ms = _next_start_ms(run, kill.replica, kill.time_ms)
-    sent = (it for it in run.records if it.service == kill.replica and it.time_ms < restart_ms)
+    usual = _until_next_start(clean, point.service, point.time_ms)
+    place = sum(each.time_ms <= point.time_ms for each in usual)
+    before, after = usual[:place], usual[place:]
     # Another thread may have sent a write earlier than in the clean run.
-    early = Counter(map(_identity, _writes(sent))) - Counter(map(_identity, _writes(own[:place])))
+    sent = _until_next_start(run, kill.replica, kill.time_ms)
+    early = Counter(map(_identity, _writes(sent))) - Counter(map(_identity, _writes(before)))
     action = clean.action_at(point.time_ms)
-    same = [each for each in own[place:] if clean.action_at(each.time_ms) == action]
-    for write in _writes([*same, *_of_next_step(clean, own[place + len(same) :], run)]):
-        early[_identity(write)] -= 1
-        if early[_identity(write)] < 0:
+    due = [each for each in after if clean.action_at(each.time_ms) == action]
+    if later := after[len(due) :]:
+        due += _of_next_step(clean, later, run)
+    for write in _writes(due):
+        if early[_identity(write)]:
+            early[_identity(write)] -= 1
+        else:
             yield write
 
 
-def _of_next_step(clean: RunResult, later: Sequence[Record], run: RunResult) -> Iterable[Record]:
-    """Return the records of the next step, without those that it has caused itself."""
-    step = clean.action_at(later[0].time_ms) if later else 0
+def _of_next_step(clean: RunResult, later: Sequence[Record], run: RunResult) -> Iterator[Record]:
+    """Yield the records of the next step, without those that it has caused itself."""
+    step = clean.action_at(later[0].time_ms)
     records = [it for it in later if clean.action_at(it.time_ms) == step and not is_routine(it)]
     if len(run.steps) < step:
         # The run has ended before that step. The event of another client's write begins new work.
         own = {each.revision for each in _writes(clean.records)}
-        return takewhile(lambda it: it.verb != EVENT or it.revision in own, records)
-    usual = {each.key for each in clean.records}
-    again = {
-        (it.verb, it.key if it.key in usual else without_numbers(it.key))
-        for it in run.records
-        if run.action_at(it.time_ms) == step
-    }
-    return (
-        it for it in records if not again & {(it.verb, it.key), (it.verb, without_numbers(it.key))}
-    )
+        yield from takewhile(lambda it: it.verb != EVENT or it.revision in own, records)
+        return
+    usual_keys = {each.key for each in clean.records}
+    caused = set[tuple[str, str]]()
+    for it in run.records:
+        if run.action_at(it.time_ms) == step:
+            caused.add((it.verb, it.key if it.key in usual_keys else without_numbers(it.key)))
+    for it in records:
+        if (it.verb, it.key) not in caused and (it.verb, without_numbers(it.key)) not in caused:
+            yield it
 
 
 def _writes(records: Iterable[Record]) -> Iterator[Record]:
@@ -63,5 +65,7 @@ def _identity(write: Record) -> tuple[str, ...]:
     return write.verb, write.group, write.key, write.content
 
 
-def _next_start_ms(run: RunResult, replica: str, after_ms: float) -> float:
-    return min((at for at, name in run.starts if name == replica and at > after_ms), default=inf)
+def _until_next_start(run: RunResult, replica: str, after_ms: float) -> list[Record]:
+    """Return a replica's records, up to its first start after a time."""
+    end_ms = min((at for at, name in run.starts if name == replica and at > after_ms), default=inf)
+    return [each for each in run.records if each.service == replica and each.time_ms < end_ms]

@@ -7,8 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.explore.report.resume.digests import program_digest, scenario_digest
-from conclave.tools.explore.report.resume.reports import earlier_rows
+from conclave.tools.explore.report.origin import earlier_rows, program_digest, scenario_digest
 from conclave.tools.explore.report.view.junit import junit_xml
 from conclave.tools.explore.report.view.page import html_page
 from conclave.tools.explore.report.view.text import summary_lines

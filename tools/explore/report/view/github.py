@@ -8,7 +8,6 @@ from typing import Final
 from conclave.tools.drill.view.markdown import FINDINGS_MAX, fenced, plain
 from conclave.tools.drill.view.word import clipped
 from conclave.tools.explore.report.document import SearchReport
-from conclave.tools.explore.report.view.entries import replacement_lines
 from conclave.tools.explore.report.view.extent import partial_text
 from conclave.tools.explore.report.view.page import tone_of
 from conclave.tools.explore.report.view.text import (
@@ -16,6 +15,7 @@ from conclave.tools.explore.report.view.text import (
     finding_lines,
     obsolete_texts,
     panic_lines,
+    replacement_lines,
     summary_lines,
 )
 from conclave.tools.terminal.view.table import printable
@@ -26,9 +26,9 @@ IN_MESSAGE: Final = {ord(sign): f"%{ord(sign):02X}" for sign in "%\r\n"}
 IN_PROPERTY: Final = IN_MESSAGE | {ord(sign): f"%{ord(sign):02X}" for sign in ":,"}
 
 
-def annotation_lines(report: SearchReport, file: str) -> Iterator[str]:
-    """Yield workflow commands. `file` is the scenario's path in the repository; "" = none."""
-    place = file and f"file={file.translate(IN_PROPERTY)},"
+def annotation_lines(report: SearchReport, file: str | None) -> Iterator[str]:
+    """Yield workflow commands. `file` is the scenario's path in the repository, if it has one."""
+    place = f"file={file.translate(IN_PROPERTY)}," if file else ""
 
     def command(level: str, title: str, lines: Iterable[str]) -> str:
         message = "\n".join(map(printable, lines)).translate(IN_MESSAGE)

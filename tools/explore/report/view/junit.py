@@ -7,25 +7,26 @@ case, which is an error. A shard, and a search that has run out of time, have on
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from conclave.tools.drill.view.junit import Case, Suite, suites_xml
 from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.view.extent import origin_text, partial_text, uncovered_lines
 from conclave.tools.explore.report.view.text import finding_lines, report_lines
 
+NOT_REPEATED: Final = "This run was not repeated. It has the same symptom as this finding:"
+
 
 def junit_xml(report: SearchReport) -> str:
     """Return the document of a search."""
-    partial = partial_text(report)
+    properties: dict[str, object] = {"engine": report.engine, "points": report.points}
+    if partial := partial_text(report):
+        properties["partial"] = partial
     suite = Suite(
         name=f"explore.{report.name}",
         began=report.began,
         duration_ms=report.duration_ms,
-        properties={
-            "engine": report.engine,
-            "points": report.points,
-            **({"partial": partial} if partial else {}),
-        },
+        properties=properties,
         cases=[*_search_cases(report), *(_run_case(report, row) for row in report.runs)],
         output=report_lines(report),
     )
@@ -44,19 +45,18 @@ def _search_cases(report: SearchReport) -> Iterator[Case]:
 
 
 def _run_case(report: SearchReport, row: RunRow) -> Case:
-    case = Case(row.name, duration_ms=row.duration_ms, output=origin_text(row))
+    case = Case(row.name, duration_ms=row.duration_ms, output=origin_text(row) or "")
     match row.outcome:
         case "passed":
             return case
         case "failed":
             finding = report.findings[row.finding - 1]
-            lines, message = finding_lines(finding), finding.title
+            message = finding.title
+            text = "\n".join(finding_lines(finding))
             if finding.run != row.name:
                 message = f"{row.note}, as with '{finding.run}'"
-                lines.insert(
-                    0, "This run was not repeated. It has the same symptom as this finding:"
-                )
-            return case._replace(result="failure", message=message, text="\n".join(lines))
+                text = f"{NOT_REPEATED}\n{text}"
+            return case._replace(result="failure", message=message, text=text)
         case _:
             reason, _, command = (row.note or "the search ended before this run").partition("\n")
             word = row.outcome.replace("-", " ")

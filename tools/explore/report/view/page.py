@@ -5,9 +5,11 @@ The page has the style and the content security policy of a drill's report.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from math import inf, nextafter
+from typing import Final, NamedTuple
 
+from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.drill.view.block import Highlight, Tone, Verdict
 from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
 from conclave.tools.drill.view.page import badge, header, tiles, whole_page
@@ -19,6 +21,7 @@ from conclave.tools.explore.report.document import (
     RunRow,
     SearchOutcome,
     SearchReport,
+    Trace,
 )
 from conclave.tools.explore.report.view.extent import (
     origin_lines,
@@ -36,9 +39,9 @@ from conclave.tools.explore.report.view.text import (
     obsolete_texts,
     panic_lines,
 )
-from conclave.tools.explore.report.view.traces import traces_html
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.table import printable
+from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
 
 SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
     "passed": Tone("NO FINDING", "✓", "green"),
@@ -57,12 +60,27 @@ RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
     "left": (Tone("left", "-", ""), "not tested"),
 }
 """Each outcome with its meaning, in the order of the table."""
+ROWS_BEFORE: Final = 8
+ROWS_AFTER: Final = 16
+"""Further rows of a trace are shown on request."""
+TEXT_MAX: Final = 800
+FAULT: Final = "fault: "
+"""The mark of a fault begins with this."""
+
+
+class _TraceRow(NamedTuple):
+    """A record, several equal ones, or a mark."""
+
+    time_ms: float
+    kind: str
+    """Its class in the style sheet."""
+    content: Html
 
 
 def html_page(report: SearchReport) -> str:
     """Return the page."""
     verdict = _verdict(report)
-    failure = _lines(report.detail), note(report.hint and f"Try: {report.hint}")
+    failure = _lines(report.detail), note(f"Try: {report.hint}" if report.hint else "")
     parts = [
         ("cause", "Cause", failure),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
@@ -96,8 +114,9 @@ def tone_of(report: SearchReport) -> Tone:
 
 
 def _verdict(report: SearchReport) -> Verdict:
-    reasons = [*filter(None, [report.reason]), *(each.title for each in report.findings)]
-    sizes = (report.clean_runs, "clean run"), (report.requests, "request"), (report.points, "point")
+    reasons = [report.reason] if report.reason else []
+    reasons += (each.title for each in report.findings)
+    warnings = *obsolete_texts(report), *origin_lines(report), *report.notes
     return Verdict(
         name=report.name,
         title="conclave explore: one fault at one request in each run",
@@ -105,21 +124,22 @@ def _verdict(report: SearchReport) -> Verdict:
         meaning=" ".join(_untested(report)),
         reasons=[printable(each) for each in reasons],
         facts=[
-            *(plural(*each) for each in sizes),
+            plural(report.clean_runs, "clean run"),
+            plural(report.requests, "request"),
+            plural(report.points, "point"),
             f"engine {report.engine}",
             format_measured(report.duration_ms),
         ],
-        highlights=[
-            Highlight(tone.word, str(count), meaning, tone.colour if count else "")
-            for outcome, (tone, meaning) in (RUN_TONES.items() if report.runs else ())
-            for count in [report.count(outcome)]
-            if count or outcome not in ("suspect", "accepted")
-        ],
-        warnings=[
-            printable(each)
-            for each in (*obsolete_texts(report), *origin_lines(report), *report.notes)
-        ],
+        highlights=list(_highlights(report)) if report.runs else [],
+        warnings=[printable(each) for each in warnings],
     )
+
+
+def _highlights(report: SearchReport) -> Iterator[Highlight]:
+    for outcome, (tone, meaning) in RUN_TONES.items():
+        count = report.count(outcome)
+        if count or outcome not in ("suspect", "accepted"):
+            yield Highlight(tone.word, str(count), meaning, tone.colour if count else "")
 
 
 def _untested(report: SearchReport) -> Iterator[str]:
@@ -132,25 +152,97 @@ def _untested(report: SearchReport) -> Iterator[str]:
 
 
 def _finding(finding: Finding) -> list[Html]:
-    others = f"The symptom also occurred in {plural(len(finding.also), 'more run')}"
     point = next(each for each in finding.excerpt if each.role == "point")
     fault = " ".join(filter(None, (point.replica, point.verb, point.key, point.text)))
-    return [
+    parts = [
         element("h3", clipped(printable(finding.title)), class_="finding"),
         element("p", "The fault: ", element("code", clipped(printable(fault)))),
         _lines(finding.detail),
         note(finding.cause),
         element("p", evidence(finding), " To reproduce:"),
         _pasted([finding.command]),
-        *(
-            [element("p", REGRESSION), _pasted([test])]
-            if (test := finding.regression_command)
-            else ()
-        ),
-        traces_html(finding),
+    ]
+    if finding.regression_command:
+        parts += [element("p", REGRESSION), _pasted([finding.regression_command])]
+    traces = _trace("With the fault", finding.trace), _trace("A clean run", finding.clean_trace)
+    others = f"The symptom also occurred in {plural(len(finding.also), 'more run')}"
+    return [
+        *parts,
+        element("div", *traces, class_="traces"),
         details("Excerpt of the program's log", _lines(finding.log)),
         details(others, _lines(finding.also)),
     ]
+
+
+def _trace(title: str, trace: Trace) -> Html:
+    """Return one of two traces that stand side by side, aligned at the point."""
+    rows = _trace_rows(trace)
+    kinds = [row.kind for row in rows]
+    if "point" in kinds:
+        middle = kinds.index("point")
+    else:  # a step or an undelivered event has no record
+        middle = sum(row.time_ms < trace.time_ms for row in rows)
+    first, end = max(0, middle - ROWS_BEFORE), middle + ROWS_AFTER
+    earlier, later = rows[:first], rows[end:]
+    omitted = f"Omitted: {plural(trace.omitted, 'record')} far from the point."
+    return element(
+        "div",
+        element("h3", title),
+        element(
+            "div",
+            details(plural(len(earlier), "earlier row"), _row_list(earlier, trace)),
+            _row_list(rows[first:middle], trace),
+            class_="before",
+        ),
+        element(
+            "div",
+            _row_list(rows[middle:end], trace),
+            details(plural(len(later), "later row"), _row_list(later, trace)),
+            note(omitted if trace.omitted else ""),
+        ),
+    )
+
+
+def _trace_rows(trace: Trace) -> list[_TraceRow]:
+    """The point has a row of its own, also among equal requests."""
+    point = None if trace.point is None else trace.records[trace.point]
+    breaks_ms = [mark.time_ms for mark in trace.marks]
+    if point is not None:
+        breaks_ms += [point.time_ms, nextafter(point.time_ms, inf)]
+    rows = list[_TraceRow]()
+    for mark in trace.marks:
+        kind = "fault" if mark.text.startswith(FAULT) else "mark"
+        rows.append(_TraceRow(mark.time_ms, kind, _text(mark.text)))
+    for each in folded(trace.records, breaks_ms, polls=True):
+        rows.append(_record_row(each, is_point=each.first is point))
+    return sorted(rows, key=lambda row: row.time_ms)
+
+
+def _record_row(row: Repeated, *, is_point: bool) -> _TraceRow:
+    record = row.first
+    kind = "routine" if record.verb in (CONNECT, DISCONNECT) else "request"
+    parts = (
+        element("small", _text(record.service)),
+        element("b", _text(f"{record.verb} {record.key}".rstrip())),
+        element("span", _text(summary(row)), class_="" if record.outcome == "ok" else "red"),
+    )
+    content = join(parts, " ")
+    if is_point:
+        return _TraceRow(record.time_ms, "point", element("mark", content))
+    return _TraceRow(record.time_ms, kind, content)
+
+
+def _row_list(rows: Sequence[_TraceRow], trace: Trace) -> Html:
+    """Times count from the point."""
+    items = list[Html]()
+    for row in rows:
+        time = element("small", f"{(row.time_ms - trace.time_ms) / 1e3:+.3f} s", class_="n")
+        items.append(element("li", time, element("span", row.content), class_=row.kind))
+    return element("ol", *items) if items else Html("")
+
+
+def _text(text: str) -> Html:
+    return join([clipped(printable(text), TEXT_MAX)])
 
 
 def _runs(rows: Iterable[RunRow]) -> Html:

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import json
+import re
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
+
+import msgspec
 
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.drill.plan.drill import AcceptEntry
@@ -13,7 +18,6 @@ from conclave.tools.explore.model.result import Panic, RunOutcome
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
-from conclave.tools.explore.report.view.entries import entry_lines, replacement_lines
 from conclave.tools.explore.report.view.extent import origin_lines, partial_text, untried_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, row_lines
@@ -29,13 +33,20 @@ WORDS: Final = {
 """By outcome, for the runs that have a note."""
 REGRESSION: Final = "As a regression test, which still works after the fix:"
 SAVING_MIN_MS: Final = 5_000
+WEAK: Final = (
+    "this entry of 'accept' has the weaker form of version 0.6.0, which may accept a second bug in"
+    " a long field, or contain a part or the hash of a secret"
+)
+PLAIN_REASON: Final = re.compile(r"[A-Za-z]+,? [\w ,.-]*\w")
+"""YAML reads such a text without quotes."""
 
 
 def plan_line(report: SearchReport) -> str:
     """Return what the clean runs have shown."""
-    sizes = counted(report.requests, "request"), counted(report.points, "point")
-    runs = counted(len(report.runs), "run")
-    return f"{report.clean_runs} clean runs passed: {', '.join(sizes)}, {runs}"
+    return (
+        f"{report.clean_runs} clean runs passed: {counted(report.requests, 'request')},"
+        f" {counted(report.points, 'point')}, {counted(len(report.runs), 'run')}"
+    )
 
 
 def coverage_lines(report: SearchReport) -> Iterator[str]:
@@ -48,25 +59,21 @@ def coverage_lines(report: SearchReport) -> Iterator[str]:
 
 def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     """Return a finding or a suspect with its requests, its evidence, and its command."""
-    detail = "\n".join(finding.detail).expandtabs(TAB).splitlines()
-    last = [line.expandtabs(TAB) for line in log_excerpt(finding.log, LOG_LINES)]
-    log = [] if {*last} <= {*detail, GAP, ""} else last
-    replica = next(each.replica for each in finding.excerpt if each.role == "point")
     word = paint("FOUND", "bold", "red") if finding.number else paint("SUSPECT", "bold", "yellow")
-    return [
-        f"{word}  {paint(printable(finding.title), 'bold')}",
-        *_excerpt_lines(finding.excerpt, paint),
-        *(f"  {printable(line)}" for line in detail),
-        *(paint(f"  {printable(replica)} | {printable(line)}", "dim") for line in log),
-        *([f"  {finding.cause}"] if finding.number and finding.cause else ()),
-        f"  {evidence(finding)}",
-        f"  {printable(finding.command)}",
-        *(
-            [f"  {REGRESSION}", f"  {printable(test)}"]
-            if (test := finding.regression_command)
-            else ()
-        ),
-    ]
+    lines = [f"{word}  {paint(printable(finding.title), 'bold')}"]
+    lines += _excerpt_lines(finding.excerpt, paint)
+    detail = "\n".join(finding.detail).expandtabs(TAB).splitlines()
+    lines += (f"  {printable(line)}" for line in detail)
+    replica = next(each.replica for each in finding.excerpt if each.role == "point")
+    log = [line.expandtabs(TAB) for line in log_excerpt(finding.log, LOG_LINES)]
+    if set(log) - {*detail, GAP, ""}:  # the detail may have these lines already
+        lines += (paint(f"  {printable(replica)} | {printable(line)}", "dim") for line in log)
+    if finding.number and finding.cause:
+        lines.append(f"  {finding.cause}")
+    lines += [f"  {evidence(finding)}", f"  {printable(finding.command)}"]
+    if finding.regression_command:
+        lines += [f"  {REGRESSION}", f"  {printable(finding.regression_command)}"]
+    return lines
 
 
 def evidence(finding: Finding) -> str:
@@ -94,7 +101,8 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
             first, *others = map(printable, text.split("\n"))
             lines += [f"{paint(word, 'yellow')}  {first}", *(f"  {each}" for each in others)]
     lines += (f"{paint('MASK', 'yellow')}  {each}" for each in mask_lines(report))
-    if report.outcome != "inconclusive" and (left := _names(report, "left")):
+    left = [row.name for row in report.runs if row.outcome == "left"]
+    if left and report.outcome != "inconclusive":
         lines += [f"{counted(len(left), 'run')} not started:", *_some(left)]
     if any(each.differences for each in report.findings):
         lines.append("note: if a difference is harmless, list it in `ignore`")
@@ -103,8 +111,8 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
     if report.jobs_saving_ms >= SAVING_MIN_MS:
-        saving, whole = (f"{it / 1e3:.0f} s" for it in (report.jobs_saving_ms, report.duration_ms))
-        lines.append(f"note: --jobs auto would save about {saving} of these {whole}")
+        saving = f"{report.jobs_saving_ms / 1e3:.0f} s of these {report.duration_ms / 1e3:.0f} s"
+        lines.append(f"note: --jobs auto would save about {saving}")
     return [*lines, *untried_lines(report), count_line(report)]
 
 
@@ -127,8 +135,13 @@ def panic_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
 
 def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
     """Yield the entries that would accept the findings, and the results of the existing entries."""
-    yield from entry_lines(report, [entry for each in report.findings for entry in each.accept])
-    for each in (it for it in report.accepted if it.runs):
+    if entries := [entry for each in report.findings for entry in each.accept]:
+        noun = "findings" if len(report.findings) > 1 else "finding"
+        begin = f"To accept the {noun}, add this, with your reason,"
+        yield from _entry_lines(report, entries, begin)
+    for each in report.accepted:
+        if not each.runs:
+            continue
         seen = dict.fromkeys(row.symptom for row in report.runs if row.name in each.runs)
         yield f"{paint('ACCEPTED', 'yellow')}  {_entry_text(each.entry)}"
         yield from _some([f"seen: {text}" for text in seen if text != each.entry.symptom])
@@ -137,6 +150,13 @@ def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
     yield from (f"{paint('OBSOLETE', 'yellow')}  {text}" for text in obsolete_texts(report))
     if report.findings and report.accepted:
         yield "note: if a finding is an accepted one, write * for the text that varies in its entry"
+
+
+def replacement_lines(report: SearchReport, entries: Sequence[AcceptEntry]) -> Iterator[str]:
+    """Yield the entries that replace a weak one."""
+    if entries:
+        yield f"note: {WEAK}"
+        yield from _entry_lines(report, entries, "Remove that entry, and add this")
 
 
 def obsolete_texts(report: SearchReport) -> list[str]:
@@ -160,58 +180,108 @@ def mask_lines(report: SearchReport) -> Iterator[str]:
 def count_line(report: SearchReport) -> str:
     """Return how many runs have each outcome, and what a partial search lacks."""
     left = report.count("left")
-    findings = f" ({counted(len(report.findings), 'finding')})" if report.findings else ""
-    suspects = f", {counted(number, 'suspect')}" if (number := report.count("suspect")) else ""
-    accepted = f", {number} accepted" if (number := report.count("accepted")) else ""
-    earlier = sum(row.taken_over for row in report.runs)
-    changed = sum(row.program_changed for row in report.runs)
-    of_other = f", {changed} of them from before a change of the program" if changed else ""
-    counts = (
-        f"{counted(len(report.runs) - left, 'run')}: {report.count('failed')} failed{findings},"
-        f" {report.count('passed')} passed, {report.count('flaky')} flaky,"
-        f" {report.count('not-reached')} not reached{suspects}{accepted}"
-    )
-    parts = (
-        counts,
-        f"{earlier} taken over{of_other}" if earlier else "",
-        f"{left} not started" if left else "",
-        partial_text(report),
-    )
-    return "; ".join(filter(None, parts))
+    line = f"{counted(len(report.runs) - left, 'run')}: {report.count('failed')} failed"
+    if report.findings:
+        line += f" ({counted(len(report.findings), 'finding')})"
+    line += f", {report.count('passed')} passed, {report.count('flaky')} flaky"
+    line += f", {report.count('not-reached')} not reached"
+    if suspects := report.count("suspect"):
+        line += f", {counted(suspects, 'suspect')}"
+    if accepted := report.count("accepted"):
+        line += f", {accepted} accepted"
+    if earlier := sum(row.taken_over for row in report.runs):
+        line += f"; {earlier} taken over"
+        if changed := sum(row.program_changed for row in report.runs):
+            line += f", {changed} of them from before a change of the program"
+    if left:
+        line += f"; {left} not started"
+    if partial := partial_text(report):
+        line += f"; {partial}"
+    return line
 
 
 def report_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     """Return the whole report."""
-    plan = [plan_line(report)] if report.points else []
-    findings = (line for each in report.findings for line in finding_lines(each, paint))
-    return [*plan, *findings, *summary_lines(report, paint)]
+    lines = [plan_line(report)] if report.points else []
+    for finding in report.findings:
+        lines += finding_lines(finding, paint)
+    return lines + summary_lines(report, paint)
 
 
 def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str]:
     sent = [each for each in excerpt if each.role != "never"]
-    first = 0 if len({each.replica for each in sent} - {""}) > 1 else 1
-    cells = [[printable(it) for it in (e.replica, e.verb, e.key, e.text)][first:] for e in sent]
-    rows = iter(row_lines(cells, paint.width and paint.width - len("  > ")))
+    names_replicas = len({each.replica for each in sent} - {""}) > 1
+    cells = list[list[str]]()
+    for each in sent:
+        row = [printable(it) for it in (each.replica, each.verb, each.key, each.text)]
+        cells.append(row if names_replicas else row[1:])
+    rows = iter(row_lines(cells, paint.width - len("  > ") if paint.width else None))
     for each in excerpt:
         if each.role == "never":
             yield paint(f"    (never: {printable(f'{each.verb} {each.key}'.strip())})", "dim")
-        elif each.role == "point":
-            yield from (paint(f"  > {line}", "bold") for line in next(rows))
-        elif first and each.verb in (STARTS, EXITS):  # no column names the replica
-            next(rows)
-            words = ": ".join(filter(None, (f"{each.replica} {each.verb}", each.text)))
-            yield f"    ({printable(words)})"
+            continue
+        lines = next(rows)
+        if each.role == "point":
+            yield from (paint(f"  > {line}", "bold") for line in lines)
+        elif each.verb in (STARTS, EXITS) and not names_replicas:
+            how = f": {each.text}" if each.text else ""
+            yield f"    ({printable(f'{each.replica} {each.verb}{how}')})"
         else:
-            yield from (f"    {line}" for line in next(rows))
+            yield from (f"    {line}" for line in lines)
 
 
 def _entry_text(entry: AcceptEntry) -> str:
     return printable(" ".join(f"{entry.symptom} ({entry.reason})".split()))
 
 
-def _names(report: SearchReport, outcome: RunOutcome) -> list[str]:
-    return [row.name for row in report.runs if row.outcome == outcome]
-
-
 def _some(names: Sequence[str]) -> list[str]:
     return [f"    {printable(name)}" for name in first_few(names)]
+
+
+def _entry_lines(report: SearchReport, entries: Sequence[AcceptEntry], begin: str) -> Iterator[str]:
+    """Yield the place for entries of `accept`, and then the entries, ready to be pasted."""
+    mappings = [_json(each) for each in entries]
+    match report.source:
+        case "pytest":
+            yield f"{begin} to explore(…):"
+            yield f"  accept=[{', '.join(mappings)}]"
+        case "options":
+            yield f"{begin} to the options:"
+            yield "  " + " ".join(f"--accept {shlex.quote(each)}" for each in mappings)
+        case "json":
+            yield f'{begin} to the list "accept" of the scenario:'
+            yield f"  {_without_variables(', '.join(mappings))}"
+        case "toml":
+            yield f"{begin} to the end of the scenario:"
+            for each in entries:
+                yield from map(_without_variables, _toml(each))
+        case "yaml":
+            if report.accepted:
+                yield f"{begin} to the scenario, under accept:"
+            else:
+                yield f"{begin} to the scenario:"
+                yield "accept:"
+            for each in entries:
+                yield from map(_without_variables, _yaml(each))
+
+
+def _yaml(entry: AcceptEntry) -> Iterator[str]:
+    is_plain = PLAIN_REASON.fullmatch(entry.reason)
+    yield f"  - reason: {entry.reason if is_plain else _json(entry.reason)}"
+    yield f"    symptom: {_json(entry.symptom)}"
+    yield "    runs:"
+    yield from (f"      - {_json(name)}" for name in entry.runs)
+
+
+def _toml(entry: AcceptEntry) -> Iterator[str]:
+    yield "[[accept]]"
+    yield from (f"{key} = {_json(value)}" for key, value in msgspec.structs.asdict(entry).items())
+
+
+def _json(value: object) -> str:
+    """The result is also valid YAML, TOML and Python."""
+    return json.dumps(msgspec.to_builtins(value), ensure_ascii=False)
+
+
+def _without_variables(text: str) -> str:
+    return re.sub(r"\$\{[A-Za-z_]\w*\}", r"$\g<0>", text, flags=re.ASCII)

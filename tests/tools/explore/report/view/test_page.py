@@ -9,8 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.explore.report.document import Trace, TraceMark
-from conclave.tools.explore.report.view.page import html_page
-from conclave.tools.explore.report.view.traces import ROWS_AFTER, ROWS_BEFORE
+from conclave.tools.explore.report.view.page import ROWS_AFTER, ROWS_BEFORE, html_page
 from tests.support.search_report import HOSTILE, found, inconclusive, record, without_runs
 
 

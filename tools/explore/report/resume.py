@@ -56,28 +56,28 @@ class EarlierResults:
         self._program_digest = origin.program_digest
         self._acceptance = acceptance
         self._hide = catalog.clean.secrets.hide
-        choice, identity = catalog.choice, catalog.identity
         by_age = sorted(origin.rows, key=lambda row: row.performed)
-        earlier = {identity(row.planned): self._taken_over(row) for row in by_age}
+        earlier = {catalog.identity(row.planned): self._taken_over(row) for row in by_age}
         self.rows: list[RunRow] = []
         for run in catalog.chosen():
             new = RunRow(name=str(run), fault=run.fault, point=run.point)
-            self.rows.append(
-                replace(earlier.pop(identity(run), new), name=new.name, point=run.point)
-            )
+            row = earlier.pop(catalog.identity(run), new)
+            self.rows.append(replace(row, name=new.name, point=run.point))
         self.others: list[RunRow] = []
         """Results of runs that the user has not chosen this time."""
         self.vanished: list[RunRow] = []
         """Failures whose point no longer exists."""
         for row in earlier.values():
-            if choice.selections or not choice.allows(row.planned):
+            if catalog.choice.selections or not catalog.choice.allows(row.planned):
                 self.others.append(row)
+            elif row.outcome == "suspect" and catalog.has(row.planned):
+                self.rows.append(row)
             elif row.outcome == "suspect":
-                (self.rows if catalog.has(row.planned) else self.vanished).append(row)
+                self.vanished.append(row)
         self.failed = [row for row in self.rows if row.outcome == "suspect"]
         places = {(row.fault, row.step) for row in self.vanished}
-        heirs = (it for it in self.rows if (it.fault, catalog.step_of(it.planned)) in places)
-        self.urgent = list(dict.fromkeys((*self.failed, *heirs)))
+        substitutes = (it for it in self.rows if (it.fault, catalog.step_of(it.planned)) in places)
+        self.urgent = list(dict.fromkeys((*self.failed, *substitutes)))
         """The runs that are performed even if the time is up."""
 
     def due(self, old_before: str | None) -> list[PlannedRun]:
@@ -87,14 +87,12 @@ class EarlierResults:
             old_before: earlier results are old; None = the search has no time limit.
         """
         by_age = sorted(self.rows, key=lambda row: row.performed)
-        unclear = [
-            row
-            for row in by_age
-            if not row.is_decided or (row.outcome == "accepted" and row.program_changed)
-        ]
-        old = [
-            it for it in by_age if old_before and (it.program_changed or it.performed < old_before)
-        ]
+        unclear, old = list[RunRow](), list[RunRow]()
+        for row in by_age:
+            if not row.is_decided or (row.outcome == "accepted" and row.program_changed):
+                unclear.append(row)
+            if old_before and (row.program_changed or row.performed < old_before):
+                old.append(row)
         return list(dict.fromkeys(row.planned for row in (*self.urgent, *unclear, *old)))
 
     def _taken_over(self, row: RunRow) -> RunRow:
