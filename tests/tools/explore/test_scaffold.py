@@ -22,7 +22,7 @@ def project(tmp_path, monkeypatch):
 
 
 def guessed():
-    draft = Draft(find_project((), "", "", ()), FileOptions())
+    draft = Draft(find_project((), None, None, ()), FileOptions())
     draft.guess_steps()
     drill = read_drill(draft.text(), "scenario.yaml", {})
     return [each.command for each in (*drill.setup, *drill.steps)]
@@ -78,7 +78,7 @@ def test_helm_project_of_operator_sdk_runs_its_usual_program(monkeypatch, direct
     Path("bin/manager").rename(f"{directory}/helm-operator")
     monkeypatch.setenv("PATH", str(Path("path").resolve()))
 
-    assert find_project((), "", "", ()).run == f"{run} run"
+    assert find_project((), None, None, ()).run == f"{run} run"
 
 
 def test_missing_program_is_explained():

@@ -54,7 +54,8 @@ class Machine:
         affinity: Collection[int] | None = None,
         clock: Callable[[], float] | None = None,
     ) -> None:
-        self._proc, self._clock = root / "proc", clock or Clock().now_s
+        self._proc = root / "proc"
+        self._clock = clock or Clock().now_s
         self._affinity = frozenset(affinity or os.sched_getaffinity(0))
         self._memory_groups = list(_cgroups(root, "memory").values())
         self.cpus = float(len(self._affinity))
@@ -62,8 +63,10 @@ class Machine:
         self._quota_groups: tuple[Path, Path] | None = None
         accounts = _cgroups(root, "cpuacct")
         for name, group in _cgroups(root, "cpu").items():
-            if 0 < (quota := _quota(group)) <= self.cpus:
-                self.cpus, self._quota_groups = quota, (group, accounts.get(name, group))
+            quota = _quota(group)
+            if quota and quota <= self.cpus:
+                self.cpus = quota
+                self._quota_groups = group, accounts.get(name, group)
         self._lock = threading.Lock()
         self._samples: deque[_Sample] = deque(maxlen=SAMPLES_MAX)
         self._counters = self._read_counters()
@@ -106,8 +109,10 @@ class Machine:
         """Return the memory that is available now, including the reclaimable file cache."""
         free_kib = _table(self._proc / "meminfo").get("MemAvailable:")
         unused = os.sysconf("SC_AVPHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-        host = unused if free_kib is None else free_kib * 1024
-        return min([host, *(it for group in self._memory_groups for it in _headroom(group))])
+        free = [unused if free_kib is None else free_kib * 1024]
+        for group in self._memory_groups:
+            free += _headroom(group)
+        return min(free)
 
     def _mean(self, last_s: float, value: Callable[[_Sample], float]) -> float:
         """The window ends at the latest sample, so that a starved sampler does not report idle."""
@@ -131,7 +136,8 @@ class Machine:
             group, account = self._quota_groups
             stat = _table(group / "cpu.stat")
             if "usage_usec" in stat:
-                used_s, throttled_s = stat["usage_usec"] / 1e6, stat.get("throttled_usec", 0) / 1e6
+                used_s = stat["usage_usec"] / 1e6
+                throttled_s = stat.get("throttled_usec", 0) / 1e6
             else:
                 used_s = _number(account / "cpuacct.usage") / 1e9
                 throttled_s = stat.get("throttled_time", 0) / 1e9
@@ -172,20 +178,21 @@ def _cgroups(root: Path, controller: str) -> dict[Path, Path]:
     groups = {}
     for line in _read(root / "proc/self/mountinfo").splitlines():
         _, _, _, top, mount_point, *_, kind, _, options = line.split(" ")
-        if (kind == "cgroup" and controller in options.split(",")) if is_v1 else kind == "cgroup2":
+        has_controller = kind == "cgroup" and controller in options.split(",")
+        if (is_v1 and has_controller) or (not is_v1 and kind == "cgroup2"):
             for name in (own, *own.parents):
                 if name.is_relative_to(top):
                     groups[name] = root / mount_point.lstrip("/") / name.relative_to(top)
     return groups
 
 
-def _quota(group: Path) -> float:
-    """Return the quota in CPUs, or 0 without a quota."""
+def _quota(group: Path) -> float | None:
+    """Return the quota in CPUs, if the cgroup has one."""
     files = ("cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us")
     match " ".join(_read(group / name) for name in files).split():
         case [quota, period] if quota.isdigit():
             return int(quota) / int(period)
-    return 0
+    return None
 
 
 def _headroom(group: Path) -> Iterator[int]:

@@ -30,7 +30,7 @@ from conclave.tools.explore.backend.kube.control_plane import new_kube
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.scenario import ONE_NODE
 from conclave.tools.explore.scaffold.project import Project, Sample
-from conclave.tools.explore.scaffold.steps import changes_of, create_command, delete_command
+from conclave.tools.explore.scaffold.steps import create_command, delete_command, proposed_changes
 from conclave.tools.kube.manifests.documents import of_kind
 from conclave.tools.kube.stand_in.report import read_report
 from conclave.tools.settings.shell_command import shell_command
@@ -60,7 +60,7 @@ class Draft:
         Raises:
             ClusterError: the operator does not start, or no sample can be created.
         """
-        project, plan = self._project, KubernetesPlan()
+        plan = KubernetesPlan()
         require_programs(plan, None)
         with ExitStack() as exits:
             workspace = exits.enter_context(open_workspace())
@@ -72,7 +72,7 @@ class Draft:
             client = exits.enter_context(new_kube(config, plan)).cluster.client
             exits.enter_context(hiding_secrets(client, inherited_credentials()))
             self._variables = exec_variables(client.status()) | own
-            with installing(project.manifests, client, self.notes.append):
+            with installing(self._project.manifests, client, self.notes.append):
                 self._create_namespaces()
             try:
                 client.add_service(settings)
@@ -92,14 +92,11 @@ class Draft:
 
     def text(self) -> str:
         """Return the scenario's file."""
-        project = self._project
-        keys = {
-            "kubernetes": {"install": list(project.install)},
-            "faults": "all",
-            "jobs": "auto",
-            **({"setup": self._setup} if self._setup else {}),
-            "services": {SERVICE: self._service},
-        }
+        install = list(self._project.install)
+        keys = {"kubernetes": {"install": install}, "faults": "all", "jobs": "auto"}
+        if self._setup:
+            keys["setup"] = self._setup
+        keys["services"] = {SERVICE: self._service}
         head = yaml.safe_dump(keys, sort_keys=False, default_flow_style=None, width=inf)
         steps = yaml.safe_dump([{"exec": each} for each in self.steps], width=inf)
         return f"{head}steps:\n{indent(steps, '  ')}"
@@ -110,44 +107,52 @@ class Draft:
         own = {it["metadata"].get("name") for it in of_kind([*installed, *objects], "Namespace")}
         own |= {"default", "kube-system", *(each["metadata"]["namespace"] for each in installed)}
         for name in sorted({str(each["metadata"]["namespace"]) for each in objects} - own):
-            if not self._failure(command := f"kubectl create namespace {shlex.quote(name)}"):
+            command = f"kubectl create namespace {shlex.quote(name)}"
+            if self._try_command(command) is None:
                 self._setup.append(command)
 
     def _add_steps(self) -> None:
         created = self._create_samples()
         for sample in created:
-            changes = changes_of(sample, self._project.manifests.objects)
-            if change := next((each for each in changes if not self._add(each.command)), None):
-                self.assumed.append(change.text)
+            for change in proposed_changes(sample, self._project.manifests.objects):
+                if self._add_if_successful(change.command) is None:
+                    self.assumed.append(change.text)
+                    break
             else:
                 self.notes.append(f"{sample.path} is not changed: each attempt was refused")
         for sample in reversed(created):
-            if failure := self._add(delete_command(sample), create_command(sample)):
+            if failure := self._add_if_successful(delete_command(sample), create_command(sample)):
                 self.notes.append(f"{sample.path} is not deleted and created again: {failure}")
 
     def _create_samples(self) -> list[Sample]:
         """A sample may need a later one, so each gets a second attempt."""
-        created, failures = list[Sample](), dict[str, str]()
-        for sample in (it for it in 2 * self._project.samples if it not in created):
-            failures[sample.path] = self._add(create_command(sample))
-            created += [] if failures[sample.path] else [sample]
+        created = list[Sample]()
+        failures = dict[str, str | None]()
+        for sample in 2 * self._project.samples:
+            if sample not in created:
+                failures[sample.path] = self._add_if_successful(create_command(sample))
+                if failures[sample.path] is None:
+                    created.append(sample)
         texts = [f"{path} cannot be created: {it}" for path, it in failures.items() if it]
         if not created:
             raise BadRequest(texts[0], hint="correct the sample, or name another with --sample")
         self.notes += texts
         return created
 
-    def _add(self, *commands: str) -> str:
+    def _add_if_successful(self, *commands: str) -> str | None:
         """Add steps if all succeed, or else return the failure."""
-        failure = next(filter(None, map(self._failure, commands)), "")
-        self.steps += () if failure else commands
-        return failure
+        for command in commands:
+            if failure := self._try_command(command):
+                return failure
+        self.steps += commands
+        return None
 
-    def _failure(self, command: str) -> str:
+    def _try_command(self, command: str) -> str | None:
+        """Return its failure, if it has one."""
         if not self._variables:
-            return ""
+            return None
         try:
             execute(shell_command(command), self._variables, STEP_S, lambda: False)
         except ExecFailed as error:
             return error.message
-        return ""
+        return None

@@ -45,9 +45,9 @@ class Project:
 
 
 def find_project(
-    install: Sequence[str], run: str, deployment: str, samples: Sequence[str]
+    install: Sequence[str], run: str | None, deployment: str | None, samples: Sequence[str]
 ) -> Project:
-    """Return the project in the working directory. Empty arguments get their usual values.
+    """Return the project in the working directory. Missing parts get their usual values.
 
     Raises:
         ClusterError: a part is missing, or cannot be read.
@@ -92,12 +92,11 @@ def _operator_among(objects: Sequence[Document]) -> Document:
     likely = [each for each in workloads if _name_of(each).endswith(OPERATOR_NAMES)] or workloads
     if len(likely) != 1:
         names = [_name_of(each) for each in of_kind(objects, *WORKLOADS)]
+        choose = f"add --deployment with one of: {', '.join(names)}"
         raise BadRequest(
             f"the manifests have {len(names)} Deployments, StatefulSets and DaemonSets, so the"
             " operator's is unknown",
-            hint=f"add --deployment with one of: {', '.join(names)}"
-            if names
-            else "add its manifest with another --install",
+            hint=choose if names else "add its manifest with another --install",
         )
     return likely[0]
 

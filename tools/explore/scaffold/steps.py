@@ -20,7 +20,7 @@ FieldPath = tuple[str | int, ...]
 """Names of fields, and indexes of lists."""
 
 
-class Change(NamedTuple):
+class Proposal(NamedTuple):
     """A command that changes one field."""
 
     command: str
@@ -44,7 +44,7 @@ def delete_command(sample: Sample) -> str:
     return f"kubectl delete {_words_for_all(sample)} --ignore-not-found"
 
 
-def changes_of(sample: Sample, installed: Sequence[Document]) -> Iterator[Change]:
+def proposed_changes(sample: Sample, installed: Sequence[Document]) -> Iterator[Proposal]:
     """Yield changes of the sample's custom resource, the most promising first."""
     document = max(sample.objects, key=lambda each: bool(_spec_schema(each, installed)))
     target = _words_for(document) if len(sample.objects) > 1 else _words_for_all(sample)
@@ -56,11 +56,13 @@ def changes_of(sample: Sample, installed: Sequence[Document]) -> Iterator[Change
             values.setdefault(("spec", name), schema.get("default", False))
         elif name == SCAFFOLD_FIELD:
             values.setdefault(("spec", name), name)
-    paths = sorted(values, key=lambda path: _rank(path, values[path]))
-    changes = [(path, new) for path in paths for new in _neighbours(values[path])][:CHANGES_MAX]
-    for path, new in (*changes, (("metadata", "annotations", "changed"), "yes")):
+    changes = list[tuple[FieldPath, int | str]]()
+    for path in sorted(values, key=lambda path: _rank(path, values[path])):
+        changes += ((path, new) for new in _neighbours(values[path]))
+    last_resort = ("metadata", "annotations", "changed"), "yes"
+    for path, new in (*changes[:CHANGES_MAX], last_resort):
         text = f"{title_of(document)} changes {'.'.join(map(str, path))} to {json.dumps(new)}"
-        yield Change(f"kubectl patch {target} {_patch(path, new)}", text)
+        yield Proposal(f"kubectl patch {target} {_patch(path, new)}", text)
 
 
 def _needs_name(sample: Sample) -> bool:
@@ -83,7 +85,9 @@ def _words_for_all(sample: Sample) -> str:
 
 def _spec_schema(document: Document, installed: Sequence[Document]) -> Document:
     for spec in (each["spec"] for each in of_kind(installed, DEFINITION)):
-        for version in spec["versions"] if spec["names"]["kind"] == document["kind"] else ():
+        if spec["names"]["kind"] != document["kind"]:
+            continue
+        for version in spec["versions"]:
             if document["apiVersion"] == f"{spec['group']}/{version['name']}":
                 fields = version["schema"]["openAPIV3Schema"].get("properties") or {}
                 return fields.get("spec") or {"type": "object"}
@@ -107,6 +111,7 @@ def _is_count(path: FieldPath, value: int | str) -> bool:
 
 
 def _rank(path: FieldPath, value: int | str) -> tuple[int, bool, bool, int]:
+    """Counts come first, then other numbers, booleans and texts."""
     is_bound = str(path[-1]).startswith(("min", "max"))  # a change of it may have no effect
     return (int, bool, str).index(type(value)), not _is_count(path, value), is_bound, len(path)
 
@@ -121,8 +126,9 @@ def _neighbours(value: int | str) -> list[int | str]:
 def _patch(path: FieldPath, value: object) -> str:
     """Return kubectl's options that set a field. A merge patch would replace a list whole."""
     if any(isinstance(key, int) for key in path):
+        kind = "json"
         pointer = "".join("/" + str(key).replace("~", "~0").replace("/", "~1") for key in path)
-        kind, value = "json", [{"op": "add", "path": pointer, "value": value}]
+        value = [{"op": "add", "path": pointer, "value": value}]
     else:
         kind = "merge"
         for key in reversed(path):
