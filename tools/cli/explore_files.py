@@ -16,9 +16,8 @@ import msgspec
 from conclave.tools.cli.drill_run import append_job_summary, writing
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.report.document import SearchReport
-from conclave.tools.explore.report.resume.digests import program_digest, scenario_digest
-from conclave.tools.explore.report.resume.earlier import Origin
-from conclave.tools.explore.report.resume.reports import earlier_rows
+from conclave.tools.explore.report.origin import earlier_rows, program_digest, scenario_digest
+from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.view.github import job_summary
 from conclave.tools.explore.report.view.junit import junit_xml
 from conclave.tools.explore.report.view.page import html_page

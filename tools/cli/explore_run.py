@@ -204,7 +204,7 @@ def publish(
 
 def annotate(session: Session, report: SearchReport, file: str | None) -> None:
     """Print annotations. GitHub reads them from both streams, and the session would disarm them."""
-    path = os.path.relpath(file, os.environ.get("GITHUB_WORKSPACE") or ".") if file else ""
+    path = os.path.relpath(file, os.environ.get("GITHUB_WORKSPACE") or ".") if file else None
     for line in annotation_lines(report, path):
         (write_error if session.json else write)(line)
 

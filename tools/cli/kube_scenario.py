@@ -70,7 +70,7 @@ def scenario_command(
         raise Failure(f"{file} already exists", code=Exit.USAGE, hint=other)
     if not os.access(file.parent, os.W_OK):
         raise Failure(f"{file.parent} is not a writable directory", code=Exit.USAGE, hint=other)
-    project = find_project(install, run or "", deployment or "", samples)
+    project = find_project(install, run, deployment, samples)
     draft = Draft(project, FileOptions(files, unmounted))
     if no_check:
         draft.guess_steps()

@@ -42,7 +42,7 @@ from conclave.tools.explore.report.document import (
 )
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.outcome import LIST, outcome_of, require_selections
-from conclave.tools.explore.report.resume.earlier import FRESH, Origin, hidden_row
+from conclave.tools.explore.report.resume import FRESH, Origin, hidden_row
 from conclave.tools.explore.report.tally import Listener, Tally
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.hidden import hidden_run

@@ -12,7 +12,7 @@ from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.model.result import Injection
 from conclave.tools.explore.plan.choice import read_choice
 from conclave.tools.explore.plan.scenario import with_entries
-from conclave.tools.explore.report.resume.earlier import Origin
+from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.run.kinds import FaultRun
 from conclave.tools.explore.search import Search

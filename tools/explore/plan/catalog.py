@@ -64,7 +64,7 @@ class Catalog:
             return []
         # A large transaction may have a selected key. Alone, it is no match.
         large = [it for it in self._possible if has_unknown_keys(self.record_of(it))]
-        found += self._fitting(dataclasses.replace(selection, key=""), large)
+        found += self._fitting(dataclasses.replace(selection, key=None), large)
         return list(dict.fromkeys(found))
 
     def has(self, planned: PlannedRun) -> bool:

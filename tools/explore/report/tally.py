@@ -18,7 +18,7 @@ from conclave.tools.explore.report.accept import Acceptance, proposed_entries, s
 from conclave.tools.explore.report.document import CoveredRuns, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.finding import Explanation
 from conclave.tools.explore.report.notes import Notes
-from conclave.tools.explore.report.resume.earlier import EarlierResults, Origin
+from conclave.tools.explore.report.resume import EarlierResults, Origin
 from conclave.tools.explore.report.symptom_pattern import pattern_of
 from conclave.tools.explore.verdict.confirm import Evidence, RunVerdict
 from conclave.tools.explore.verdict.schedule import Task
