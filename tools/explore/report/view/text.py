@@ -14,7 +14,7 @@ import msgspec
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.model.records import without_numbers
-from conclave.tools.explore.model.result import Panic, RunOutcome
+from conclave.tools.explore.model.result import Panic
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
