@@ -19,6 +19,7 @@ decision. "Outcomes" in docs/reference/searches.md has the same rules in words.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Generator, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias, TypeVar
@@ -42,6 +43,7 @@ from conclave.tools.explore.run.kinds import (
     RetryTest,
     RunKind,
     Survey,
+    Target,
     Wait,
 )
 from conclave.tools.explore.verdict.idle import IdleRuns, idle_like
@@ -150,6 +152,8 @@ class Rules:
         self.unrepeatable: tuple[FailedRetry, ...] = ()
         """As in `FaultRun`, for all later runs."""
         self._without_fault: list[Symptom | None] = []
+        self._with_fault = defaultdict[Target, list[Symptom | None]](list)
+        """The result of each run that has tested a fault, even if its confirmation began again."""
 
     def count_clean(self, run: RunResult) -> None:
         """Count a run without a fault as evidence."""
@@ -169,7 +173,7 @@ class Rules:
             return accepted
         if excused := (yield from self._by_reference(kind, run)):
             return excused
-        suspect = Suspect(kind, Evidence(run, injection, symptom, self._counts(symptom, [run])))
+        suspect = Suspect(kind, Evidence(run, injection, symptom, self._counts(kind, symptom)))
         if suspect.group not in self._groups:
             self._groups.add(suspect.group)
             self._idle_runs.foresee(self._likely_idle(suspect))
@@ -226,7 +230,7 @@ class Rules:
             return excused
         expected = _expected_symptom(suspect, run)
         if not (run.injection and run.symptom and run.symptom.repeats(expected)):
-            return None if runs[0].gave_up_early else _flaky(expected, runs)
+            return None if runs[0].gave_up_early else self._flaky(kind, expected, runs[0])
         if known := self._known(expected):
             return known
         second = suspect.evidence._replace(run=run, injection=run.injection, symptom=run.symptom)
@@ -244,7 +248,7 @@ class Rules:
         run = yield from self._try(kind, alone=True)
         runs.append(run)
         if not (run.injection and run.symptom and run.symptom.repeats(second.symptom)):
-            return _flaky(expected, runs)
+            return self._flaky(kind, expected, second.run)
         lasted_s = max(each.injection.lasted_s for each in runs if each.injection)
         idle = idle_like(survey, second.run, second.injection, lasted_s)
         # Each idle run with a resync has lasted for a long wait. Objects that were already wrong
@@ -253,7 +257,7 @@ class Rules:
         if not self._idle_runs.covers(least) and (failure := (yield from self._idle_run(idle))):
             text = f"{expected.text}, but in a clean run that idles as long, {failure.text}"
             return RunVerdict("flaky", text)
-        counts = self._counts(second.symptom, runs)
+        counts = self._counts(kind, second.symptom)
         return second._replace(counts=counts, repetitions=[second.symptom, run.symptom, expected])
 
     def _idle_run(self, own: Idle) -> Rule[Symptom | None]:
@@ -272,6 +276,8 @@ class Rules:
         """Ask for a run, and again if it has neither tested nor shown anything."""
         for _ in range(ATTEMPTS):
             run = yield Needed(kind, alone)
+            if _is_test(run):
+                self._with_fault[kind.target].append(run.symptom)
             if _is_test(run) or (run.symptom and run.symptom.kind != "unknown"):
                 break
         return run
@@ -335,10 +341,17 @@ class Rules:
         """Whether an idle run has since shown that time explains some of a run's differences."""
         return run.mismatch is not None and self._count_masked(run.mismatch) > run.mismatch.masked
 
-    def _counts(self, symptom: Symptom, failed: Sequence[RunResult]) -> RunCounts:
+    def _flaky(self, kind: FaultRun, symptom: Symptom, last_failed: RunResult) -> RunVerdict:
+        tests, revoked = self._with_fault[kind.target], last_failed.leases.revoked
+        counts = f"{_count_equal(symptom, tests)} of {len(tests)} runs"
+        after = f", after {revoked[0]}" if revoked else ""
+        return RunVerdict("flaky", f"{symptom.text} in {counts}{after}: {_last_line(symptom)}")
+
+    def _counts(self, kind: FaultRun, symptom: Symptom) -> RunCounts:
+        tests = self._with_fault[kind.target]
         return RunCounts(
-            failed_runs=len(failed),
-            fault_runs=len(failed),
+            failed_runs=sum(each is not None for each in tests),
+            fault_runs=len(tests),
             failed_clean_runs=_count_equal(symptom, self._without_fault),
             clean_runs=len(self._without_fault),
         )
@@ -366,14 +379,6 @@ def _explains(reference: RunResult, run: RunResult) -> bool:
         return run.symptom.kind == "fails" and run.symptom.identity == reference.symptom.identity
     own, usual = run.mismatch, reference.mismatch
     return own.step == usual.step and {*own.differences} <= {*usual.differences}
-
-
-def _flaky(symptom: Symptom, runs: Sequence[RunResult]) -> RunVerdict:
-    """The last of the runs has disagreed."""
-    tests, revoked = [it.symptom for it in runs if _is_test(it)], runs[-2].leases.revoked
-    counts = f"{_count_equal(symptom, tests)} of {len(tests)} runs"
-    after = f", after {revoked[0]}" if revoked else ""
-    return RunVerdict("flaky", f"{symptom.text} in {counts}{after}: {_last_line(symptom)}")
 
 
 def _is_test(run: RunResult) -> bool:

@@ -189,8 +189,9 @@ def test_evidence_is_counted_from_the_runs():
     rules = Rules(lambda _: 0)
     rules.count_clean(RESULTS["no-fault"])
     verdict_of("fails fails fails no-fault-fails no-fault-fails", rules)
+    other = replace(SURVEY, target=target_of("lost at app put b"))
 
-    counts = verdict_of(f"no-fault {CONFIRMED}", rules).evidence.counts
+    counts = play(decide(rules, other), f"no-fault {CONFIRMED}")[0].evidence.counts
 
     assert counts == RunCounts(failed_runs=3, fault_runs=3, failed_clean_runs=2, clean_runs=4)
 

@@ -20,8 +20,12 @@ class Played:
     def __init__(self, *, is_parallel=False, **scripts):
         self._scripts = {key: script.split() for key, script in scripts.items()}
         surveys = [replace(SURVEY, target=target_of(f"lost at app put {key}")) for key in scripts]
+        self.verdicts = []
         self.schedule = Schedule(
-            Rules(lambda _: 0), surveys, lambda _: None, is_parallel=is_parallel
+            Rules(lambda _: 0),
+            surveys,
+            lambda task: self.verdicts.append(task.verdict),
+            is_parallel=is_parallel,
         )
 
     def wanted(self, left_s=inf):
@@ -139,3 +143,29 @@ def test_step_that_was_given_up_early_joins_a_finding_only_after_its_own_long_wa
     played.finish()
 
     assert [each.verdict.finding for each in played.schedule.tasks] == [1, 2, 0, 1]
+
+
+@pytest.mark.parametrize(
+    ("script", "is_parallel", "counts"),
+    [
+        ("fails", False, (3, 3)),
+        ("fails passes fails", True, (4, 5)),
+        ("fails fails passes fails", True, (5, 6)),
+        ("gave-up passes fails", False, (4, 5)),
+        ("no-fault fails unknown fails", False, (3, 3)),
+    ],
+)
+def test_evidence_counts_each_run_that_has_tested_the_fault(script, is_parallel, counts):
+    played = Played(a=script, is_parallel=is_parallel)
+
+    played.finish()
+
+    assert played.verdicts[-1].evidence.counts[:2] == counts
+
+
+def test_note_of_a_flaky_run_counts_its_runs_beside_others_too():
+    played = Played(a="fails passes fails passes", is_parallel=True)
+
+    played.finish()
+
+    assert played.verdicts[-1].note == "step 1 fails in 2 of 4 runs: total 90"
