@@ -26,10 +26,18 @@ CONTEXT: Final = 24
 PAIRS_MAX: Final = 2_500
 """More objects with one title are paired in the order of their fields."""
 TRANSIENT: Final = re.compile(
-    r"status\.conditions\[type=(?:Progressing|Reconciling|Stalled|Degraded|\w*InProgress)\]"
+    r"status\.conditions\[type=(?:(?P<trouble>Stalled|Degraded)|Progressing|Reconciling"
+    r"|\w*InProgress)\]"
 )
 """Many controllers add such a condition only when it becomes true, and a run may skip that state.
-So a false one equals an absent one."""
+So a false one equals an absent one, unless it stands for a failure."""
+FINISHED: Final = re.compile(
+    r'"(?:Not?\w*(?:Progress|Progressing|Reconciling|Changes?|Needed|Required)'
+    r"|(?!No[nt]?[A-Z])(?:(?!Not|Un[a-z]|Fail|Error)\w)*(?:Completed?|Done|Finished|Succe[a-z]+"
+    r'|Ready|Available|Reconciled|Synced|AsExpected|UpToDate|Idle|Stable|Healthy|Deployed|Running))"'
+)
+"""The reasons for which work is not in progress because it is finished. Any other reason may be a
+failure, as `ProgressDeadlineExceeded` is."""
 
 
 class Difference(msgspec.Struct, frozen=True, order=True):
@@ -156,4 +164,8 @@ def _of_fields(title: str, found: Fields, clean: Fields) -> Iterator[Difference]
 def _is_of_skipped_state(path: str, *sides: Fields) -> bool:
     if (condition := TRANSIENT.match(path)) is None:
         return False
-    return {each.get(f"{condition[0]}.status") for each in sides} == {None, '"False"'}
+    present = [each for each in sides if f"{condition[0]}.status" in each]
+    if len(present) != 1 or present[0][f"{condition[0]}.status"] != '"False"':
+        return False
+    reason = present[0].get(f"{condition[0]}.reason", '""')
+    return bool(condition["trouble"] or reason == '""' or FINISHED.fullmatch(reason))
