@@ -11,7 +11,15 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from conclave.cluster.model.trace import CUT, FORBIDDEN, FROM_NOW, HTTP, LACKS_RULE, WATCH
+from conclave.cluster.model.trace import (
+    CUT,
+    FORBIDDEN,
+    FROM_NOW,
+    HTTP,
+    LACKS_RULE,
+    WATCH,
+    WITH_STATE,
+)
 from conclave.cluster.traffic.chain.describe import key_text, short_text
 from conclave.cluster.traffic.kubernetes.objects import Event, Summary, encoding_of, read_body
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
@@ -114,7 +122,7 @@ def _request_words(request: ApiRequest) -> Iterator[str]:
     yield request.option("fieldSelector")
     if request.verb == WATCH:
         yield f"from version {request.version}" if request.resumes else FROM_NOW
-        yield "with initial events" * request.has("sendInitialEvents")
+        yield WITH_STATE * request.has("sendInitialEvents")
     elif request.verb == "update":
         yield f"if version {sent}" if (sent := request.read_body().version) else ""
     elif request.verb == "patch":

@@ -6,7 +6,7 @@ from math import inf
 import pytest
 
 from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.etcd import EtcdBackend
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.model.result import Injection
@@ -33,7 +33,7 @@ class Scripted(Listener):
         scenario = with_entries(replace(scenario_of(self.text), source=self.source), accept)
         rows = [row for it in resume for row in (*it.runs, *it.other_runs) if row.outcome != "left"]
         return Search(
-            backend_for(scenario, Workspace(self._directory)),
+            EtcdBackend(scenario, Workspace(self._directory)),
             read_choice(only, faults, shard),
             str,
             self,

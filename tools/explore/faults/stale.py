@@ -13,7 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave.cluster.model.point import REPLAY_PAUSE_S, Point
-from conclave.cluster.model.trace import EVENT, WATCH, Record
+from conclave.cluster.model.trace import EVENT, WATCH, WITH_STATE, Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Wording
 from conclave.tools.explore.model.records import (
     allows_stale,
@@ -26,6 +26,7 @@ from conclave.tools.explore.model.waits import (
     REPLAY_MAX_S,
     RETRY_S,
 )
+from conclave.tools.explore.model.words import first_few
 
 STEPS_BACK: Final = 2
 """Deleting an object and creating it again takes two steps."""
@@ -65,6 +66,19 @@ class Stale(Fault):
                 for place, step in enumerate(steps, 1):
                     for first_unseen in reversed(steps[:place][-STEPS_BACK:]):
                         yield replace(point, step=step, as_of=clean.action_of(first_unseen - 1))
+
+    @classmethod
+    def note(cls, clean: RunResult, *, is_named: bool) -> str | None:
+        listed = {resource_of(each) for each in clean.records if allows_stale(each)}
+        watches = (each for each in clean.records if each.verb == WATCH)
+        streamed = {resource_of(each) for each in watches if WITH_STATE in each.request} - listed
+        if not streamed:
+            return None
+        return (
+            f"stale has no point at {', '.join(first_few(sorted(streamed)))}, because streaming lists"
+            " always show the current state; with client-go, give the service the variable"
+            " KUBE_FEATURE_WatchListClient=false to turn them off"
+        )
 
     @classmethod
     def wording(cls, point: Point, server: Server) -> Wording:

@@ -69,14 +69,15 @@ class Notes:
         self._added.append(text)
 
     def take_faults(self, catalog: Catalog) -> None:
-        """Note why a fault that the user has selected lacks runs."""
+        """Note why a fault lacks runs, if the user has asked for it, or for a whole search."""
         choice = self._choice
-        selected = (
-            choice.named_faults if choice.selections else choice.faults or choice.whole_faults
-        )
+        wanted = set(choice.named_faults)
+        if not (choice.selections or choice.faults):
+            without_point = (name for name, runs in catalog.untried_faults().items() if not runs)
+            wanted.update(choice.whole_faults, without_point)
         for name, fault in FAULTS.items():
             text = fault.note(catalog.clean, is_named=name in choice.all_named)
-            if text and name in selected:
+            if text and name in wanted:
                 self.add(text)
 
     def take_plan(self, points: Points, chosen: Sequence[PlannedRun]) -> None:

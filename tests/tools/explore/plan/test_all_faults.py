@@ -111,3 +111,31 @@ def test_fault_of_kubernetes_is_rejected_on_etcd(scripted):
 def test_unknown_fault_in_a_scenario_is_rejected():
     with pytest.raises(BadDrill, match="did you mean 'stale'"):
         scenario_of(APP + "faults: stal\nsteps: [exec: a]")
+
+
+@pytest.mark.parametrize(
+    ("only", "faults", "watch", "is_noted"),
+    [
+        ([], [], "from now, with initial events", True),
+        ([], ["stale"], "from now, with initial events", True),
+        ([], ["all"], "from now, with initial events", True),
+        (["stale during step 1"], [], "from now, with initial events", True),
+        ([], ["lost"], "from now, with initial events", False),
+        ([], ["all"], "from now", False),
+    ],
+)
+def test_streaming_lists_are_named_if_they_leave_stale_without_a_point(
+    scripted, only, faults, watch, is_noted
+):
+    kube = {"protocol": "kubernetes"}
+    scripted.text += "kubernetes: true"
+    scripted.records = [
+        record(5, "watch", "pods", request=watch, **kube),
+        record(6, "patch", "pods/a/b", **kube),
+    ]
+
+    notes = "\n".join(scripted(*only, faults=faults).notes)
+
+    assert (
+        "streaming lists" in notes and "KUBE_FEATURE_WatchListClient=false" in notes
+    ) == is_noted
