@@ -46,7 +46,7 @@ from conclave.tools.explore.report.resume import FRESH, Origin, hidden_row
 from conclave.tools.explore.report.tally import Listener, Tally
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.hidden import hidden_run
-from conclave.tools.explore.run.kinds import CleanRun, Reference, RunKind, Survey, Target
+from conclave.tools.explore.run.kinds import CleanRun, RunKind, Survey, Target
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
 from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, run_without_fault
@@ -161,8 +161,7 @@ class Search:
     def _perform_hidden(self, backend: Backend, kind: RunKind, control: RunControl) -> RunResult:
         """Each job has its own value of `${TMPDIR}`, so the job's scenario counts."""
         run = self._perform(backend, kind, control)
-        secrets = secrets_of(backend.scenario.drill)
-        return hidden_run(run, secrets, is_reference=isinstance(kind, Reference))
+        return hidden_run(run, secrets_of(backend.scenario.drill))
 
     def _end(self, outcome: SearchOutcome, **fields: Any) -> None:
         self._head = replace(self._head, outcome=outcome, exit_code=EXIT_CODES[outcome], **fields)

@@ -118,15 +118,24 @@ class Race(Fault):
 class DownDuringBothSteps(Race):
     """The fault of a race's reference run."""
 
+    _has_refused = False
+
     def set_trap(self, step: int) -> None:
         """It kills the service instead."""
-        if step == self._first and (restart := self.kill_service(self._kill)):
-            self.run.spawn(partial(self._restart_after_steps, restart))
+        if step == self._first:
+            refusals = self.run.kube.webhook_refusals()
+            if restart := self.kill_service(self._kill):
+                self.run.spawn(partial(self._restart_after_steps, restart, refusals))
 
     def after_step(self, step: int) -> None:
         if step == 0:  # the service could not be killed before its start
             self.set_trap(step)
         super().after_step(step)
+
+    def review(self, retries: Sequence[Retry]) -> None:
+        super().review(retries)
+        if self.run.injection:  # a step that may fail can be refused on purpose
+            self.run.injection.lacked_webhook = self._has_refused and bool(retries)
 
     def _kill(self, replica: str) -> Recover:
         """The steps may need the webhooks of a stand-in. So it is cut off now, and killed later."""
@@ -134,6 +143,7 @@ class DownDuringBothSteps(Race):
             return lambda: self.run.kill(replica)()
         return self.run.kill(replica)
 
-    def _restart_after_steps(self, restart: Recover) -> None:
+    def _restart_after_steps(self, restart: Recover, refusals: int) -> None:
         self._outlast_steps()
+        self._has_refused = self.run.kube.webhook_refusals() > refusals
         restart()

@@ -108,6 +108,8 @@ class Injection:
     """Why the run has not tested the planned fault."""
     shortfall: str | None = None
     """The fault was weaker than usual in this way."""
+    lacked_webhook: bool = False
+    """A step had to wait for the end of the fault, because a webhook refused its request."""
 
 
 class OwnExit(NamedTuple):

@@ -11,7 +11,7 @@ from conclave.tools.explore.model.result import RunResult, Symptom
 TEXTS: Final = ("text", "output", "hint", "facts", "short_facts")
 
 
-def hidden_run(run: RunResult, known: Secrets, *, is_reference: bool) -> RunResult:
+def hidden_run(run: RunResult, known: Secrets) -> RunResult:
     """Return a result without secrets, but with its exact `records` and `mismatch`. The search
     needs those, and hides the ones that it reports.
 
@@ -20,13 +20,11 @@ def hidden_run(run: RunResult, known: Secrets, *, is_reference: bool) -> RunResu
     """
     secrets = known | run.secrets
     hide = secrets.hide
-    # The retries of a reference run are never reported, and are searched for the server's words.
-    retries = run.retries if is_reference else [hidden_texts(it, hide) for it in run.retries]
     return replace(
         run,
         secrets=secrets,
         symptom=run.symptom and _hidden_symptom(run.symptom, secrets),
-        retries=retries,
+        retries=[hidden_texts(it, hide) for it in run.retries],
         failed_retries=[it._replace(output=hide(it.output)) for it in run.failed_retries],
         exits=[it._replace(reason=hide(it.reason), log=(*map(hide, it.log),)) for it in run.exits],
         panics=[hidden_texts(it, hide) for it in run.panics],

@@ -312,7 +312,7 @@ class Rules:
             return RunVerdict("flaky", note, is_tested=False, hint=reference.symptom.hint)
         if _explains(reference, run):
             return RunVerdict("passed", passed=run)
-        if any("webhook" in each.output for each in reference.retries):
+        if reference.injection and reference.injection.lacked_webhook:
             del self._references[place]
             note = f"{run.symptom.text}, but the steps of its reference run need a webhook"
             return RunVerdict("not-reached", note, is_tested=False)

@@ -35,7 +35,7 @@ FAILS = Symptom("fails", "step 2 fails", ("expect: total", "exit code 1"))
 def finding_of(name, records, *, clean=CLEAN, key="bank/a", at_ms=12.2, symptom=FAILS, **more):
     run, injection = run_of(records, (10, 20), **more), Injection("app", at_ms, key)
     run.symptom = symptom
-    run = hidden_run(run, secrets_of(SCENARIO.drill), is_reference=False)
+    run = hidden_run(run, secrets_of(SCENARIO.drill))
     explained = Explanation(
         SCENARIO, PlannedRun(*read_name(name)), run, injection, run_of(clean, (10, 20))
     )

@@ -39,6 +39,10 @@ from conclave.tools.kube.stand_in.namespaces import refusal
 
 CONFLICTS_MAX: Final = 20
 FAIL_OPEN: Final = re.compile(r'apiserver_admission_webhook_fail_open_count\{name="(.+?)".* (\d+)')
+REFUSALS: Final = re.compile(
+    r"(?m)^apiserver_(?:admission_webhook_rejection_count\{.*"
+    r'|conversion_webhook_request_total\{.*result="failure".*)\} (\S+)$'
+)
 
 
 class KubeCluster(RunCluster):
@@ -182,6 +186,10 @@ class KubeCluster(RunCluster):
             for name, count in FAIL_OPEN.findall(self._metrics()):
                 found[name] += int(count)
         return found
+
+    def webhook_refusals(self) -> int:
+        """Count the requests that webhooks have failed or denied since the API server's start."""
+        return round(sum(map(float, REFUSALS.findall(self._metrics()))))
 
     def _metrics(self) -> str:
         access = Access(self._client)
