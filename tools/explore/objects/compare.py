@@ -32,12 +32,15 @@ TRANSIENT: Final = re.compile(
 """Many controllers add such a condition only when it becomes true, and a run may skip that state.
 So a false one equals an absent one, unless it stands for a failure."""
 FINISHED: Final = re.compile(
-    r'"(?:Not?\w*(?:Progress|Progressing|Reconciling|Changes?|Needed|Required)'
-    r"|(?!No[nt]?[A-Z])(?:(?!Not|Un[a-z]|Fail|Error)\w)*(?:Completed?|Done|Finished|Succe[a-z]+"
-    r'|Ready|Available|Reconciled|Synced|AsExpected|UpToDate|Idle|Stable|Healthy|Deployed|Running))"'
+    r"(?:Completed?|Done|Finished|Succe[a-z]+|Ready|Available|Healthy|Running|Idle|Stable|Expected"
+    r"|UpToDate|Reconciled|Synced|Converged|Applied|Deployed|Installed|Created|Updated|Upgraded)$"
 )
-"""The reasons for which work is not in progress because it is finished. Any other reason may be a
-failure, as `ProgressDeadlineExceeded` is."""
+NOTHING_TO_DO: Final = re.compile(r"Not?\w*(?:Progress(?:ing)?|Reconciling|Changes?|Needed)")
+NEGATION: Final = re.compile(
+    r"No[nt]?[A-Z]|Un[a-z]|Cannot|Never|Fail|Error|Invalid|Missing|Insufficient|Partial|Time|Wait"
+)
+"""Work is also not in progress if it has failed, as with `ProgressDeadlineExceeded`. So only known
+reasons of success count as an absence."""
 
 
 class Difference(msgspec.Struct, frozen=True, order=True):
@@ -167,5 +170,7 @@ def _is_of_skipped_state(path: str, *sides: Fields) -> bool:
     present = [each for each in sides if f"{condition[0]}.status" in each]
     if len(present) != 1 or present[0][f"{condition[0]}.status"] != '"False"':
         return False
-    reason = present[0].get(f"{condition[0]}.reason", '""')
-    return bool(condition["trouble"] or reason == '""' or FINISHED.fullmatch(reason))
+    reason = present[0].get(f"{condition[0]}.reason", "").strip('"')
+    if condition["trouble"] or not reason or NOTHING_TO_DO.fullmatch(reason):
+        return True
+    return bool(FINISHED.search(reason)) and not NEGATION.search(reason)

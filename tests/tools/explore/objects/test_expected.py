@@ -501,6 +501,7 @@ def test_bare_kind_that_matches_in_one_group_has_no_note():
         ("Progressing False CompletedWithErrors", "", False),
         ("Progressing False NoNodesAvailable", "", False),
         ("Progressing False QuotaExhausted", "", False),
+        ("Progressing False TimeoutWaitingForReady", "", False),
         ("Progressing False", "", True),
         ("Progressing False AsExpected", "", True),
         ("Progressing False NewReplicaSetAvailable", "", True),
