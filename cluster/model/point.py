@@ -26,7 +26,7 @@ UNPASTABLE: Final = re.compile(
 )
 """The single quote, invisible letters and marks, and the last sign of a command for a CI system."""
 TrapFault: TypeAlias = Literal[
-    "crash", "lost", "reject", "delay", "gap", "pause", "late", "cut", "stale"
+    "crash", "lost", "reject", "delay", "gap", "pause", "late", "cut", "break", "stale"
 ]
 REPLAY_PAUSE_S: Final = 0.25
 """Time between two events that a watch replays after a stale list."""
@@ -58,6 +58,8 @@ class Effect(NamedTuple):
     holds_response: bool
     """False = it holds the request. A trap at an event always holds the event."""
     release: Release
+    breaks: bool = False
+    """A watch of Kubernetes ends with its connection, in the middle of its response."""
 
 
 EFFECTS: Final[Mapping[TrapFault, Effect]] = {
@@ -69,6 +71,7 @@ EFFECTS: Final[Mapping[TrapFault, Effect]] = {
     "gap": Effect(holds_response=False, release=Release.END_WATCH),
     "late": Effect(holds_response=False, release=Release.KEEP),
     "cut": Effect(holds_response=False, release=Release.CUT_WATCH),
+    "break": Effect(holds_response=False, release=Release.CUT_WATCH, breaks=True),
     "stale": Effect(holds_response=False, release=Release.REPLAY),
 }
 

@@ -57,6 +57,8 @@ class ServiceEnd(Stage):
         response = self._call.response
         if status == BROKEN or response.status == SWITCHING_PROTOCOLS:
             self._responder.on_disconnect = None
+            if self._call.injected and status == BROKEN and self._responder.transport is not None:
+                self._responder.transport.abort()  # as after a kill: TLS does not end regularly
         elif self._started:
             self._responder.end()
         else:

@@ -7,7 +7,7 @@ import time
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from http.client import HTTPSConnection
+from http.client import HTTPSConnection, IncompleteRead
 from itertools import count
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -666,6 +666,33 @@ def test_cut_closes_a_socket_watch_regularly(app, point):
     app.release()
 
     assert (watch.take(2), app.until("end").injected) == ([101, 1000], "cut")
+
+
+@pytest.mark.parametrize("point", [("watch",), ("event", "a")], ids=["watch", "event"])
+def test_break_ends_a_watch_in_the_middle_of_its_response(app, point):
+    start = app.listed()
+    app.make("a")
+    app.trap("break", *point)
+    watching = app.later(app.watch, start)
+    app.held()
+    app.release()
+
+    assert watching.result().status == 200
+    with pytest.raises((IncompleteRead, ConnectionResetError)):
+        watching.result().read()
+    end = app.until("end")
+    assert (end.outcome, end.injected) == ("broken", "break")
+
+
+def test_break_closes_a_socket_watch_without_a_close_frame(app):
+    start = app.listed()
+    app.make("a")
+    app.trap("break", "event", "a")
+    watch = app.socket_watch(start)
+    app.held()
+    app.release()
+
+    assert (watch.take(2), app.until("end").injected) == ([101, 1006], "break")
 
 
 def list_stale(app, *newer, **content):

@@ -279,11 +279,7 @@ class Search:
         runs = tally.earlier.due(rfc3339(datetime.now(UTC) - FRESH) if for_s < inf else None)
         planned = self.report  # masks and notes cannot be read while jobs run
         self._listener.changed(planned)
-        surveys = list[Survey]()
-        for run in runs:
-            record, match = tally.catalog.record_of(run), points.match(run.point)
-            target = Target(run, FAULTS[run.fault], record, match)
-            surveys.append(Survey(clean=clean, target=target))
+        surveys = [self._surveys_of(each, tally.catalog) for each in runs]
         writes = [each.point for each in points.seen if each.point.verb in CHANGES]
         trial = Trial(self._pool, clean, writes)
         is_parallel = self._can_use_jobs(trial, len(runs))
@@ -305,6 +301,13 @@ class Search:
             saving_s = self._capacity.saving_s(self._clock.now_s() - began_s, longest_s)
             self._head = replace(self._head, jobs_saving_ms=round(1e3 * saving_s))
         return {str(each.planned): each.verdict for each in schedule.tasks if each.verdict}
+
+    def _surveys_of(self, planned: PlannedRun, catalog: Catalog) -> list[Survey]:
+        record, match = catalog.record_of(planned), catalog.points.match(planned.point)
+        forms = FAULTS[planned.fault].forms(self._scenario.server)
+        return [
+            Survey(clean=self._clean, target=Target(planned, it, record, match)) for it in forms
+        ]
 
     def _can_use_jobs(self, trial: Trial, runs: int) -> bool:
         if min(runs, self._capacity.jobs_max) <= 1:

@@ -23,8 +23,6 @@ BLOCKING: Final = frozenset({"Lock/Lock", "Election/Campaign"})
 class EtcdHold(Hold):
     """The trap's stage of one call to a member."""
 
-    _cut_ending = DISCONNECTED.status, DISCONNECTED.text
-
     def __init__(self, call: Call, trapper: Trapper) -> None:
         self._method = call.method.name
         self._last_request: object = None
@@ -77,6 +75,9 @@ class EtcdHold(Hold):
 
     def _is_created(self, response: Message) -> bool:
         return self._method == WATCH and response.content is not None and response.content.created
+
+    def _cut_ending(self) -> tuple[int, str]:
+        return DISCONNECTED.status, DISCONNECTED.text
 
     def _cut_at_event(self) -> None:
         if self._response and (events := self._cut_events_in(self._response)):

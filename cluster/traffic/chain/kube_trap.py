@@ -4,7 +4,7 @@ TIME_OUT    the service gets 504 Timeout
 FAIL        the request gets 429, and its retries get 500: client-go repeats a 429 unnoticed
 END_WATCH   the watch gets an ERROR event with 410 Expired, and ends. The version stays expired
 KEEP        the service gets 504 Timeout
-CUT_WATCH   the watch ends without an error, as at its timeout
+CUT_WATCH   the watch ends without an error, as at its timeout, or its connection breaks
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final
 from uuid import uuid4
 
 from conclave.cluster.model.trace import WATCH
-from conclave.cluster.traffic.call import Message
+from conclave.cluster.traffic.call import BROKEN, Message
 from conclave.cluster.traffic.chain.expiry import Expiry
 from conclave.cluster.traffic.chain.kube_describe import describe_error, describe_key
 from conclave.cluster.traffic.chain.trap import Hold, Trapper
@@ -42,7 +42,6 @@ class KubeHold(Hold):
     """The trap's stage of one call to the API server."""
 
     _call: KubeCall
-    _cut_ending = SUCCESS, ""
 
     def __init__(self, call: KubeCall, trapper: Trapper) -> None:
         super().__init__(call, trapper, call.request.verb)
@@ -78,6 +77,10 @@ class KubeHold(Hold):
             self._expire(expiry)
         else:
             super()._send(message)
+
+    def _cut_ending(self) -> tuple[int, str]:
+        trap = self._trapper.trap
+        return (BROKEN, "the connection broke") if trap and trap.effect.breaks else (SUCCESS, "")
 
     def _key_of(self, message: Message) -> str:
         return describe_key(self._request.key)

@@ -149,9 +149,6 @@ class Hold(Stage, ABC):
         one_request: the call has one request, so its outcome is that of the request.
     """
 
-    _cut_ending: tuple[int, str]
-    """The status and the text with which `Release.CUT_WATCH` ends a stream."""
-
     def __init__(
         self,
         call: Call,
@@ -318,7 +315,7 @@ class Hold(Stage, ABC):
 
     def _cut(self, fault: str) -> None:
         self._ended, self._call.injected, self._call.remark = True, fault, WAS_CUT
-        self.refuse(*self._cut_ending)
+        self.refuse(*self._cut_ending())
         self.flush()
 
     def _settle(self, *, changed: bool) -> None:
@@ -403,6 +400,10 @@ class Hold(Stage, ABC):
     @abstractmethod
     def _is_created(self, response: Message) -> bool:
         """Whether a response confirms a new watch."""
+
+    @abstractmethod
+    def _cut_ending(self) -> tuple[int, str]:
+        """The status and the text with which `Release.CUT_WATCH` ends a stream."""
 
     @abstractmethod
     def _reject(self, *, again: bool) -> None:

@@ -1,13 +1,18 @@
 """Ends the stream of a watch, and keeps its history. The stream stalls first, so that there is a
 backlog.
+
+A client of Kubernetes has other code for a watch that times out than for a broken connection. Each
+ending has its own run, because the list after one ending would repair the damage of the other.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT, WATCH
 from conclave.tools.explore.faults.fault import Fault, Recover, Wording
-from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.model.server import API_SERVER, Server
 
 
 class Cut(Fault):
@@ -24,6 +29,11 @@ class Cut(Fault):
     drops_event = True
 
     @classmethod
+    def forms(cls, server: Server) -> Sequence[type[Fault]]:
+        """On etcd, a watch always ends with its connection."""
+        return (Cut, BrokenConnection) if server is API_SERVER else (Cut,)
+
+    @classmethod
     def wording(cls, point: Point, server: Server) -> Wording:
         if point.verb == WATCH:
             return Wording(
@@ -36,3 +46,25 @@ class Cut(Fault):
     def inject(self, replica: str) -> Recover:
         self.let_last()
         return self.run.cluster.release_trap
+
+
+class BrokenConnection(Cut):
+    """The watch ends as it does when the API server restarts."""
+
+    trap = "break"
+    cause = (
+        "The connection of a watch breaks whenever an API server or a load balancer restarts; the"
+        " usual fix is to catch that error, and to watch again."
+    )
+
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
+        if point.verb == WATCH:
+            return Wording(
+                "the connection of {owned} breaks as soon as it is created",
+                "delayed, created, then the connection broke",
+            )
+        return Wording(
+            "the connection of a watch of {service} breaks before {the}",
+            "the connection broke before the event arrived",
+        )

@@ -134,6 +134,11 @@ class Fault(ABC):
         return ()
 
     @classmethod
+    def forms(cls, server: Server) -> Sequence[type[Fault]]:
+        """Return the ways in which it happens. A planned run passes only if each of them does."""
+        return (cls,)
+
+    @classmethod
     def reference(cls) -> type[Fault] | None:
         """A failure does not count if a run with this other fault ends in the same way."""
         return None

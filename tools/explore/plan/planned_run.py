@@ -16,8 +16,8 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point, pastable
-from conclave.tools.explore.faults.fault import Wording
-from conclave.tools.explore.faults.table import FAULTS, FaultName, faults_at, read_fault
+from conclave.tools.explore.faults.fault import Fault, Wording
+from conclave.tools.explore.faults.table import FaultName, faults_at, read_fault
 from conclave.tools.explore.model.records import CHANGES, STEP
 from conclave.tools.explore.model.server import Server
 
@@ -44,8 +44,8 @@ class PlannedRun(NamedTuple):
         """The number of the step that is its point; 0 = the point is a request or an event."""
         return int(self.point.key) if self.point.verb == STEP else 0
 
-    def wording(self, replica: str, step_title: str, server: Server) -> Wording:
-        """Return the fault in the words of a finding. `step_title` names the run's step."""
+    def wording(self, fault: type[Fault], replica: str, step_title: str, server: Server) -> Wording:
+        """Return a form of its fault in the words of a finding. `step_title` names the run's step."""
         point = self.point
         noun = f"{point.verb} of {point.key}" if point.key else point.verb
         # The occurrence of replicas counts the requests of all, so it is not that replica's own.
@@ -60,7 +60,7 @@ class PlannedRun(NamedTuple):
             "owned": f"{replica}'s {noun}",
             "the": step_title if self.step else f"the {noun}",
         }
-        return Wording(*(it.format(**words) for it in FAULTS[self.fault].wording(point, server)))
+        return Wording(*(it.format(**words) for it in fault.wording(point, server)))
 
 
 def read_name(text: str) -> tuple[FaultName | None, Point]:

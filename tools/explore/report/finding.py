@@ -14,14 +14,13 @@ from conclave.cluster.model.trace import (
 )
 from conclave.tools.drill.plan.hiding import hidden_texts
 from conclave.tools.drill.run.service_trace import hidden
-from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.records import CHANGES, is_routine, missing_rules, without_numbers
 from conclave.tools.explore.model.result import Injection, RunResult, Symptom
 from conclave.tools.explore.model.scenario import Scenario
-from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.report.document import ExcerptLine, Finding, Trace, TraceMark
 from conclave.tools.explore.report.unsent import unsent_writes
+from conclave.tools.explore.run.kinds import Target
 from conclave.tools.explore.verdict.confirm import RunCounts
 from conclave.tools.terminal.view.trace_view import Repeated, folded, request_text, summary
 
@@ -47,24 +46,25 @@ class Explanation:
     def __init__(
         self,
         scenario: Scenario,
-        planned: PlannedRun,
+        target: Target,
         run: RunResult,
         injection: Injection,
         clean: RunResult,
         write: Record | None = None,
     ) -> None:
         self._scenario = scenario
-        self._planned = planned
+        self._planned = planned = target.planned
+        self._fault = target.fault
         self._run = run
         self._injection = injection
         self._clean = clean
         self._hide = (run.secrets | clean.secrets).hide
         """For the records and the differences. The other texts of a run are hidden already."""
         title = scenario.title_of(planned.step)
-        self._wording = planned.wording(injection.replica, title, scenario.server)
+        self._wording = planned.wording(self._fault, injection.replica, title, scenario.server)
         self._in_clean = write or self._record_at_point(clean)
         # The trace lacks an event that was not delivered. A later one has taken its number.
-        is_missing = planned.point.verb == EVENT and FAULTS[planned.fault].drops_event
+        is_missing = planned.point.verb == EVENT and self._fault.drops_event
         self._at_point = None if is_missing else self._record_at_point(run)
         if write is not None:
             self._at_point = self._held_write()
@@ -88,7 +88,7 @@ class Explanation:
             number=number,
             kind=symptom.kind,
             title=f"{symptom.text} if {self._wording.condition}",
-            cause=FAULTS[self._planned.fault].cause,
+            cause=self._fault.cause,
             run=str(self._planned),
             detail=tuple(map(self._hide, detail)),
             excerpt=tuple(self._excerpt()),
@@ -146,7 +146,7 @@ class Explanation:
         request = ""
         if self._at_point:
             record = hidden(self._at_point, self._hide)
-            shows_response = FAULTS[self._planned.fault].shows_response
+            shows_response = self._fault.shows_response
             request = summary(Repeated.once(record)) if shows_response else request_text(record)
         return ExcerptLine(
             role="point",
@@ -189,7 +189,7 @@ class Explanation:
         return pastable(escaped(self._hide(key)))
 
     def _never(self) -> list[Record]:
-        if not FAULTS[self._planned.fault].kills or self._in_clean is None:
+        if not self._fault.kills or self._in_clean is None:
             return []
         return [*unsent_writes(self._clean, self._in_clean, self._run, self._injection)][:NEVER_MAX]
 

@@ -24,7 +24,7 @@ from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points
 from conclave.tools.explore.report.document import RunRow
-from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind
+from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind, Target
 from conclave.tools.kube.errors import NOT_READY
 from conclave.tools.settings.quantity import format_measured
 
@@ -40,7 +40,7 @@ class Notes:
         self._scenario = backend.scenario
         self._choice = choice
         self._backend = backend
-        self._taken = set[PlannedRun]()
+        self._taken = set[Target]()
         self._added: list[str] = []
         self._unread: dict[tuple[str, str], Record] = {}
         """An example of undecoded traffic for each replica and verb."""
@@ -141,7 +141,7 @@ class Notes:
         if not isinstance(kind, FaultRun):
             self._take_clean(kind, run)
         elif run.injection and not isinstance(kind, Reference):
-            self._take_fault_run(kind.target.planned, run)
+            self._take_fault_run(kind.target, run)
 
     def _take_clean(self, kind: RunKind, run: RunResult) -> None:
         self._slow.update(run.longer_starts)
@@ -153,11 +153,12 @@ class Notes:
         for name, length_ms in run.two_leaders_ms.items():
             self._clean_two_leaders_ms[name] = max(self._clean_two_leaders_ms[name], length_ms)
 
-    def _take_fault_run(self, planned: PlannedRun, run: RunResult) -> None:
-        """Of the runs with the same fault, the first one counts."""
-        if planned in self._taken:
+    def _take_fault_run(self, target: Target, run: RunResult) -> None:
+        """Of the runs with the same form of a fault, the first one counts."""
+        if target in self._taken:
             return
-        self._taken.add(planned)
+        self._taken.add(target)
+        planned = target.planned
         for name in {self._scenario.owners[each.replica] for each in run.exits}:
             if self._scenario.drill.services[name].restart is None:
                 self._exits[name].append(str(planned))

@@ -108,7 +108,7 @@ class Tally:
             self._set_row(task, RunVerdict("suspect", note, symptom=symptom))
             if suspect.group not in self._shown:
                 self._shown.add(suspect.group)
-                self._listener.suspected(self._explain(task.planned, 0, suspect.evidence))
+                self._listener.suspected(self._explain(task, 0, suspect.evidence))
 
     def _text_of(self, symptom: Symptom) -> str:
         return symptom_text(symptom, self._directory)
@@ -128,23 +128,24 @@ class Tally:
         )
 
     def _take_verdict(self, task: Task, verdict: RunVerdict) -> None:
-        planned, retries = task.planned, verdict.passed.retries if verdict.passed else []
-        self._set_row(task, verdict, retries=tuple(retries))
-        if verdict.passed is not None:
-            self._notes.take_passed(planned, verdict.passed)
-            if task.discarded and task.discarded.outcome == "flaky":
-                self._notes.take_disturbed(planned, task.discarded.note)
-        elif verdict.evidence is not None:
+        planned = task.planned
+        retries = {each.identity: each for run in verdict.passed for each in run.retries}
+        self._set_row(task, verdict, retries=tuple(retries.values()))
+        for run in verdict.passed:
+            self._notes.take_passed(planned, run)
+        if verdict.passed and task.discarded and task.discarded.outcome == "flaky":
+            self._notes.take_disturbed(planned, task.discarded.note)
+        if verdict.evidence is not None:
             texts = map(self._text_of, verdict.evidence.repetitions)
             self._patterns[verdict.finding] = pattern_of(texts)
-            self._findings.append(self._explain(planned, verdict.finding, verdict.evidence))
+            self._findings.append(self._explain(task, verdict.finding, verdict.evidence))
             self._listener.found(self._findings[-1])
 
-    def _explain(self, planned: PlannedRun, number: int, evidence: Evidence) -> Finding:
-        catalog = self.catalog
+    def _explain(self, task: Task, number: int, evidence: Evidence) -> Finding:
+        catalog, planned = self.catalog, task.planned
         explanation = Explanation(
             catalog.scenario,
-            planned,
+            task.survey.target,
             evidence.run,
             evidence.injection,
             catalog.clean,

@@ -106,8 +106,8 @@ class RunVerdict(NamedTuple):
     """None = its finding, if it has one, is known already."""
     is_tested: bool = True
     """Whether the fault was injected, and conclave could check the result."""
-    passed: RunResult | None = None
-    """The run that has passed. It has a symptom if its reference run explains that."""
+    passed: Sequence[RunResult] = ()
+    """The runs that have passed. One has a symptom if its reference run explains that."""
     hint: str | None = None
     """How to make an untested run a test."""
     symptom: Symptom | None = None
@@ -166,7 +166,7 @@ class Rules:
         if injection is None or not _is_test(run):
             return _untested(run)
         if symptom is None:
-            return RunVerdict("passed", passed=run)
+            return RunVerdict("passed", passed=[run])
         if (yield from self._finds_unrepeatable(kind, run)):
             return (yield from self.survey(kind))
         if not run.gave_up_early and (accepted := self._accepted(kind, symptom)):
@@ -223,7 +223,9 @@ class Rules:
         runs.append(run)
         if _is_test(run):
             if run.symptom is None and run.recovery_s > SHORT_WAIT_S:
-                return RunVerdict("passed", f"the recovery took {run.recovery_s:.0f} s", passed=run)
+                return RunVerdict(
+                    "passed", f"the recovery took {run.recovery_s:.0f} s", passed=[run]
+                )
             if run.symptom and (accepted := self._accepted(kind, run.symptom)):
                 return accepted
         if excused := (yield from self._by_reference(kind, run)):
@@ -311,7 +313,7 @@ class Rules:
             note = f"{run.symptom.text}, but in its reference run, {reference.symptom.text}"
             return RunVerdict("flaky", note, is_tested=False, hint=reference.symptom.hint)
         if _explains(reference, run):
-            return RunVerdict("passed", passed=run)
+            return RunVerdict("passed", passed=[run])
         if reference.injection and reference.injection.lacked_webhook:
             del self._references[place]
             note = f"{run.symptom.text}, but the steps of its reference run need a webhook"

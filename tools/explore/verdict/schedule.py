@@ -12,7 +12,7 @@ A run that was flaky or not reached beside other runs begins again, alone. So jo
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import IntEnum, auto
 from statistics import median
 from typing import cast
@@ -30,6 +30,10 @@ class Task:
 
     place: int
     survey: Survey
+    later_forms: list[Survey] = field(default_factory=list)
+    """The other forms of its fault. The next one is tried when this one has not failed."""
+    earlier: RunVerdict | None = None
+    """That of the forms before this one."""
     rule: Rule[RunVerdict | Suspect] | None = None
     """None = it waits for its group, or is decided."""
     suspect: Suspect | None = None
@@ -80,6 +84,7 @@ class Schedule:
     """The tasks of one search.
 
     Args:
+        surveys: for each planned run, one for each form of its fault.
         on_change: is called when a task has become a suspect, or has its verdict.
         least: this many tasks begin even if the time is up.
     """
@@ -87,7 +92,7 @@ class Schedule:
     def __init__(
         self,
         rules: Rules,
-        surveys: Sequence[Survey],
+        surveys: Sequence[Sequence[Survey]],
         on_change: Callable[[Task], None],
         *,
         is_parallel: bool,
@@ -102,7 +107,7 @@ class Schedule:
         self._tried = set[Identity]()
         """The groups whose first suspect is decided. Jobs confirm the others side by side."""
         self._survey_times_s: list[float] = []
-        self.tasks = [Task(place, each) for place, each in enumerate(surveys)]
+        self.tasks = [Task(place, first, later) for place, (first, *later) in enumerate(surveys)]
         for task in self.tasks:
             self._begin(task, rules.survey(task.survey))
 
@@ -201,10 +206,24 @@ class Schedule:
             task.discarded = decision
             self._begin(task, self._rules.survey(task.survey))
             return
-        task.verdict = decision
+        decision = _of_both_forms(task.earlier, decision)
+        if task.later_forms and decision.outcome in ("passed", "accepted"):
+            task.earlier, task.survey = decision, task.later_forms.pop(0)
+            self._begin(task, self._rules.survey(task.survey))
+            return
+        task.earlier, task.verdict = None, decision
         self._on_change(task)
-        task.verdict = decision._replace(evidence=None, passed=None)  # traces need much memory
+        task.verdict = decision._replace(evidence=None, passed=())  # traces need much memory
 
     def _confirmations_s(self) -> float:
         """Each suspect may need a confirmation of its own."""
         return sum(self._rules.confirmation_s(it.suspect) for it in self.tasks if it.suspect)
+
+
+def _of_both_forms(earlier: RunVerdict | None, later: RunVerdict) -> RunVerdict:
+    """The worse verdict counts."""
+    if earlier is None or later.outcome != "passed":
+        return later
+    if earlier.outcome == "accepted":
+        return earlier
+    return later._replace(note=later.note or earlier.note, passed=(*earlier.passed, *later.passed))

@@ -22,7 +22,7 @@ from conclave.tools.explore.report.view.text import finding_lines, summary_lines
 from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.verdict.confirm import RunCounts
 from conclave.tools.terminal.view.trace_marks import Mark
-from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of
+from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of, target_of
 
 SCENARIO = scenario_of(
     "services: {app: {run: './app ${TOKEN}'}}\nsteps: [exec: move, expect: total]"
@@ -36,9 +36,7 @@ def finding_of(name, records, *, clean=CLEAN, key="bank/a", at_ms=12.2, symptom=
     run, injection = run_of(records, (10, 20), **more), Injection("app", at_ms, key)
     run.symptom = symptom
     run = hidden_run(run, secrets_of(SCENARIO.drill))
-    explained = Explanation(
-        SCENARIO, PlannedRun(*read_name(name)), run, injection, run_of(clean, (10, 20))
-    )
+    explained = Explanation(SCENARIO, target_of(name), run, injection, run_of(clean, (10, 20)))
     return explained.finding(1, run.symptom, RunCounts(3, 3, 0, 4), "conclave explore")
 
 

@@ -5,6 +5,8 @@ from math import inf
 
 import pytest
 
+from conclave.tools.explore.faults.cut import Cut
+from conclave.tools.explore.model.server import API_SERVER
 from conclave.tools.explore.run.kinds import FaultRun, Wait
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.schedule import Schedule
@@ -17,9 +19,14 @@ RUN_S = 10.0
 class Played:
     """The last result of a script repeats. Clean runs pass."""
 
-    def __init__(self, *, is_parallel=False, **scripts):
+    def __init__(self, *, is_parallel=False, faults=(), **scripts):
+        """`faults` has the fault of some keys, or its forms."""
         self._scripts = {key: script.split() for key, script in scripts.items()}
-        surveys = [replace(SURVEY, target=target_of(f"lost at app put {key}")) for key in scripts]
+        surveys = []
+        for key in scripts:
+            target = target_of(f"lost at app put {key}")
+            forms = dict(faults).get(key, [target.fault])
+            surveys.append([replace(SURVEY, target=target._replace(fault=it)) for it in forms])
         self.verdicts = []
         self.schedule = Schedule(
             Rules(lambda _: 0),
@@ -169,3 +176,19 @@ def test_note_of_a_flaky_run_counts_its_runs_beside_others_too():
     played.finish()
 
     assert played.verdicts[-1].note == "step 1 fails in 2 of 4 runs: total 90"
+
+
+@pytest.mark.parametrize(
+    ("script", "runs", "outcome", "note"),
+    [
+        ("passes", "a a", "passed", ""),
+        ("fails", "a a-long a-alone idle", "failed", "step 1 fails"),
+        ("passes fails", "a a a-long a-alone idle", "failed", "step 1 fails"),
+        ("fails recovers-late passes", "a a-long a", "passed", "the recovery took 25 s"),
+        ("passes no-fault", "a a a", "not-reached", "the fault was not injected in 2 runs"),
+    ],
+)
+def test_run_passes_only_if_each_form_of_its_fault_does(script, runs, outcome, note):
+    played = Played(a=script, faults={"a": Cut.forms(API_SERVER)})
+
+    assert (played.finish(), *played.verdicts[-1][:2]) == (runs, outcome, note)
