@@ -344,11 +344,12 @@ class SetTrap(Params, frozen=True):
     fault: TrapFault
     """`crash`, `pause` and `lost` hold the response, and the others the request. The release turns
     `lost` into a timeout and `reject` into an error. `gap` at an event closes its stream.
-    `late` becomes a timeout, and keeps the request for `trap.deliver`. `cut` ends a stream before
-    the held event, or when the held watch is created, and loses no history. On etcd, it also ends
-    the first new stream that repeats this event. `break` is a `cut` that also breaks the connection
-    to Kubernetes. `stale` gives an old `version` to a Kubernetes list with `resourceVersion=0`, and
-    holds the events of the watches from that version."""
+    `late` becomes a timeout, and keeps the request for `trap.deliver`, or until the service deletes
+    its Kubernetes object. `cut` ends a stream before the held event, or when the held watch is
+    created, and loses no history. On etcd, it also ends the first new stream that repeats this
+    event. `break` is a `cut` that also breaks the connection to Kubernetes. `stale` gives an old
+    `version` to a Kubernetes list with `resourceVersion=0`, and holds the events of the watches
+    from that version."""
     key: str = ""
     """As in `conclave explore --list`. `*` matches any text without a slash."""
     occurrence: Annotated[int, msgspec.Meta(ge=1, le=2**53)] = 1

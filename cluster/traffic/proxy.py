@@ -66,7 +66,7 @@ class Proxy:
             guard = Guard(order.permission, lambda why: report("refused", why=why))
         injector = Injector(self._faults, lambda fault: report("hit", fault=fault))
         scheme = "https" if order.tls else "http"
-        self._chain = Chain(Traces(), guard, Trapper(report), injector, scheme)
+        self._chain = Chain(Traces(), guard, Trapper(report, self._send_kept), injector, scheme)
         self._servers: dict[Place, asyncio.Server] = {}
         self._listening: dict[str, Member] = {}
         """The members that accept connections, as far as is known."""
@@ -106,8 +106,7 @@ class Proxy:
                 chain.plan = decode_plan(document)
                 chain.trapper.update(chain.plan.trap)
                 if chain.plan.deliveries != known.deliveries:
-                    kept, chain.trapper.kept = chain.trapper.kept, None
-                    self._tasks.spawn(self._deliver(chain.plan.deliveries, kept))
+                    self._tasks.spawn(self._deliver(chain.plan.deliveries))
                 if chain.plan.members != known.members:
                     chain.versions.forget()
                 if chain.guard is not None:
@@ -121,9 +120,11 @@ class Proxy:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.news.wait(), RETRY_S if waits else None)
 
-    async def _deliver(self, number: int, kept: Kept | None) -> None:
-        responded = kept is not None and await Delivery(kept, self._chain, self._contexts).run()
-        self._report("delivered", number=number, responded=responded)
+    async def _deliver(self, number: int) -> None:
+        self._report("delivered", number=number, responded=await self._chain.trapper.deliver())
+
+    def _send_kept(self, kept: Kept) -> asyncio.Task[bool]:
+        return self._tasks.spawn(Delivery(kept, self._chain, self._contexts).run())
 
     async def _flush(self, number: int) -> None:
         await self._chain.traces.flush(everything=True)

@@ -623,6 +623,22 @@ def test_late_write_gets_the_real_response_after_its_retry(app):
     assert late.response.endswith("(arrived late)")
 
 
+@pytest.mark.parametrize("deleted", ["/a", ""], ids=["object", "collection"])
+def test_late_create_arrives_before_the_deletion_of_its_object(app, deleted):
+    app.trap("late", "create", "a")
+    creating = app.later(app.create, "a")
+    app.held()
+    app.release()
+    assert (creating.result()[0], app.create("a")[0]) == (504, 201)
+
+    assert app.ask("DELETE", app.maps + deleted)[0] == 200
+
+    assert app.cluster.client.deliver_trap() == {"delivered": True}
+    assert app.direct.names(app.maps) == []
+    first, _, late = app.records("create")
+    assert ("delayed in the network" in first.response, late.response[:3]) == (True, "409")
+
+
 def test_late_write_outlives_its_client(app):
     app.trap("late", "create", "a")
     headers = {"Authorization": f"Bearer {app.token}", "Content-Type": JSON}

@@ -3,21 +3,23 @@
 TIME_OUT    the service gets 504 Timeout
 FAIL        the request gets 429, and its retries get 500: client-go repeats a 429 unnoticed
 END_WATCH   the watch gets an ERROR event with 410 Expired, and ends. The version stays expired
-KEEP        the service gets 504 Timeout
+KEEP        the service gets 504 Timeout. The request arrives before a deletion of its object
 CUT_WATCH   the watch ends without an error, as at its timeout, or its connection breaks
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 from uuid import uuid4
 
+from conclave.cluster.model.point import Release
 from conclave.cluster.model.trace import WATCH
 from conclave.cluster.traffic.call import BROKEN, Message
 from conclave.cluster.traffic.chain.expiry import Expiry
 from conclave.cluster.traffic.chain.kube_describe import describe_error, describe_key
-from conclave.cluster.traffic.chain.trap import Hold, Trapper
+from conclave.cluster.traffic.chain.trap import Hold, Kept, Trapper
 from conclave.cluster.traffic.kube_call import SUCCESS, KubeCall
 from conclave.cluster.traffic.kubernetes.objects import CHANGES, Event, read_event
 from conclave.cluster.traffic.kubernetes.request import LIST
@@ -26,6 +28,7 @@ from conclave.cluster.traffic.kubernetes.status import (
     SWITCHING_PROTOCOLS,
     Response,
     audited,
+    delayed,
     expired_event,
     rejection,
     timeout,
@@ -75,8 +78,24 @@ class KubeHold(Hold):
         expiry = self._trapper.expired.get(self._subject)
         if expiry and self._request.resumes and self._request.version < expiry.oldest:
             self._expire(expiry)
+        elif (kept := self._trapper.kept) and self._deletes_object_of(kept):
+            # No precondition could keep a late create from undoing this deletion.
+            self._inward = [partial(self.inner.request, message)]
+            self._trapper.send_kept(kept).add_done_callback(lambda _: self.go_on())
         else:
             super()._send(message)
+
+    def _deletes_object_of(self, kept: Kept) -> bool:
+        assert isinstance(kept.call, KubeCall)
+        own, late = self._request, kept.call.request
+        if not own.verb.startswith("delete") or own.is_dry_run or late.verb.startswith("delete"):
+            return False
+        if (own.group, own.resource, own.namespace) != (late.group, late.resource, late.namespace):
+            return False
+        if own.verb == "deletecollection" or own.name == late.name:
+            return True
+        prefix = late.read_body().generate_name if late.verb == "create" else ""
+        return bool(prefix) and own.name.startswith(prefix)
 
     def _cut_ending(self) -> tuple[int, str]:
         trap = self._trapper.trap
@@ -104,7 +123,8 @@ class KubeHold(Hold):
     def _lose(self) -> None:
         if self._request.verb != WATCH:
             self._call.lost = self._response
-            self._respond(timeout(self._request))
+            is_kept = self._release is Release.KEEP
+            self._respond(delayed(self._request) if is_kept else timeout(self._request))
 
     def _open_gap(self) -> None:
         """The initial events of a watch have old versions, in any order. So the service may know a

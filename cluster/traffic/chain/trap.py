@@ -73,10 +73,19 @@ class Holder(Protocol):
 
 
 class Trapper:
-    """The trap of the plan, and how far it has come. `report` sends a report to the supervisor."""
+    """The trap of the plan, and how far it has come.
 
-    def __init__(self, report: Callable[..., None]) -> None:
+    Args:
+        report: sends a report to the supervisor.
+        send: begins to send a kept request. The result is whether the server has responded.
+    """
+
+    def __init__(
+        self, report: Callable[..., None], send: Callable[[Kept], asyncio.Future[bool]]
+    ) -> None:
         self._report = report
+        self._send = send
+        self._delivery: asyncio.Future[bool] | None = None
         self.trap: Trap | None = None
         self._count: Count | None = None
         self._holder: Holder | None = None
@@ -86,7 +95,7 @@ class Trapper:
         self.expired: dict[object, Expiry] = {}
         """What a `gap` on Kubernetes has left behind, by replica and resource."""
         self.kept: Kept | None = None
-        """The request of `late`, from the release until its delivery."""
+        """The request of `late`, from the release until the end of `deliver`."""
         self.cut_event: CutEvent | None = None
         """Set until a new stream is cut before the same event."""
 
@@ -104,7 +113,7 @@ class Trapper:
             self._count = Count(trap) if trap else None
             self._held_replica, self._rejects_until_s, self._holder = "", 0.0, None
             self.expired.clear()
-            self.kept = self.cut_event = None
+            self.kept = self._delivery = self.cut_event = None
             if holder is not None:
                 holder.go_on()
         elif holder is not None and trap is not None and trap.released:
@@ -112,6 +121,21 @@ class Trapper:
             if trap.effect.release is Release.FAIL:
                 self._rejects_until_s = time.monotonic() + trap.reject_ms / 1e3
             holder.release()
+
+    def send_kept(self, kept: Kept) -> asyncio.Future[bool]:
+        """Send the kept request, unless that has begun already."""
+        if self._delivery is None:
+            self._delivery = self._send(kept)
+        return self._delivery
+
+    async def deliver(self) -> bool:
+        """Return whether the server has responded to the kept request; False = there is none."""
+        if (kept := self.kept) is None:
+            return False
+        responded = await self.send_kept(kept)
+        if self.kept is kept:
+            self.kept = self._delivery = None
+        return responded
 
     def has(self, trap: Trap) -> bool:
         """Whether a trap is still in the plan, released or not."""

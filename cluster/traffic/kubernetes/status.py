@@ -86,6 +86,13 @@ def timeout(request: ApiRequest) -> Response:
     return Response(READ_TIMEOUT.code, (NO_CACHE, PLAIN_TEXT), body)
 
 
+def delayed(request: ApiRequest) -> Response:
+    """Return the timeout of a write that is still in the network. It stands for the client's own
+    timeout, so its text is not the API server's."""
+    message = "Timeout: the request is delayed in the network"
+    return failure(request.accepted, TIMEOUT._replace(message=message))
+
+
 def too_old(version: int, oldest: int) -> str:
     """Return the message for a watch that cannot start. Source: storage/cacher."""
     return f"too old resource version: {version} ({oldest})"

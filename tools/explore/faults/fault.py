@@ -105,6 +105,8 @@ class Fault(ABC):
 
     has_own_findings: ClassVar[bool] = False
     """Its failures need another fix than equal ones of other faults."""
+    is_rare: ClassVar[bool] = False
+    """Its suspects are confirmed last, and its findings are listed after the others."""
     lists_panics: ClassVar[bool] = True
     kills: ClassVar[bool] = False
     drops_event: ClassVar[bool] = False

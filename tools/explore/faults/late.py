@@ -1,8 +1,10 @@
-"""Lets a write time out, and applies it after later writes.
+"""Delays a write in the network: it times out, and reaches the server after later writes.
 
 The fault is over with the timeout, so that the program and the steps go on. The write arrives in
 the step in which the service next changes one of its keys, after all those changes. Without any, it
-arrives after its own retry. It never waits longer than the server would.
+arrives after its own retry. It never waits longer than the server's timeout.
+
+A slow API server does not cause this: it drops an overtaken write after its own timeout.
 """
 
 from __future__ import annotations
@@ -32,12 +34,13 @@ class Late(Fault):
 
     name = "late"
     cause = (
-        "A write that has timed out can still wait in the network or in a slow server; the"
-        " usual fix is a transaction on the revision, or a precondition on the version."
+        "This is rare: the network has to delay a write until after its timeout and a later write;"
+        " the usual fix is a transaction on the revision, or a precondition on the version."
     )
     trap = "late"
     only_at = CHANGES
     is_default = False
+    is_rare = True
     outlives_program = True
 
     @classmethod
@@ -47,7 +50,8 @@ class Late(Fault):
     @classmethod
     def wording(cls, point: Point, server: Server) -> Wording:
         return Wording(
-            "{owned} times out, and is applied late", "the response is a timeout; applied later"
+            "{owned} times out in the network, and is applied late",
+            "delayed in the network, so it timed out; applied later",
         )
 
     def __init__(self, run: Actions) -> None:
@@ -65,7 +69,7 @@ class Late(Fault):
         changes = self.changes_in(clean.records)
         later = [each for each in changes if write.time_ms < each.time_ms < clean.ended_ms]
         if self.run.scenario.server.has_controllers:
-            # No precondition keeps a late create from undoing a deletion.
+            # The proxy sends the write before a deletion of its object.
             later = list(takewhile(lambda it: it.verb != "delete", later))
         timely = [it for it in later if it.time_ms < write.time_ms + 1e3 * self._limit_s]
         self._is_early = bool(later) and not timely

@@ -59,8 +59,8 @@ RETRY_S: Final = 5.0
 clean run. The program may not send it at all."""
 ETCD_WRITE_S: Final = 7.0
 API_SERVER_WRITE_S: Final = 30.0
-"""A late write is applied within the server's own timeout: by default 7 s in etcd, and 34 s in the
-API server."""
+"""The network delays a late write by less than the server's own timeout: by default 7 s in etcd,
+and 34 s in the API server."""
 REPLAY_MAX_S: Final = 15.0
 """The events of some resources never stop."""
 

@@ -45,7 +45,7 @@ class PlannedRun(NamedTuple):
         return int(self.point.key) if self.point.verb == STEP else 0
 
     def wording(self, fault: type[Fault], replica: str, step_title: str, server: Server) -> Wording:
-        """Return a form of its fault in the words of a finding. `step_title` names the run's step."""
+        """Return a form of its fault in the words of a finding. `step_title` names its step."""
         point = self.point
         noun = f"{point.verb} of {point.key}" if point.key else point.verb
         # The occurrence of replicas counts the requests of all, so it is not that replica's own.

@@ -11,6 +11,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
+from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.result import Identity, Symptom
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -81,11 +82,14 @@ class Tally:
         rows = tuple(self.rows.values())
         done = Counter(self._cells[run] for run, row in self.rows.items() if row.outcome != "left")
         whole = sorted(Counter(self._cells.values()).items())
+        # A time limit can make the schedule confirm a rare fault before another one.
+        rare = {row.name for row in rows if FAULTS[row.fault].is_rare}
+        findings = sorted(self._findings, key=lambda each: each.run in rare)
         return replace(
             report,
             runs=rows,
             other_runs=tuple(self.earlier.others),
-            findings=tuple(map(self._with_its_runs, self._findings)),
+            findings=tuple(map(self._with_its_runs, findings)),
             accepted=tuple(self._acceptance.results(rows)),
             covered=tuple(CoveredRuns(*cell, count, done[cell]) for cell, count in whole),
         )

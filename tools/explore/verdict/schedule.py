@@ -6,6 +6,9 @@
 The *survey* performs each planned run once. Suspects with the same symptom are a *group*, and its
 first run in the plan is confirmed. The others then join its finding, or are confirmed themselves.
 
+The suspects of a rare fault wait for all others. So they join a finding of a common fault if they
+can, and their own findings come last.
+
 A run that was flaky or not reached beside other runs begins again, alone. So jobs lose no finding.
 """
 
@@ -49,6 +52,11 @@ class Task:
     def planned(self) -> PlannedRun:
         """Its fault and its point."""
         return self.survey.target.planned
+
+    @property
+    def is_rare(self) -> bool:
+        """Whether its fault is."""
+        return self.survey.target.fault.is_rare
 
 
 @dataclass(eq=False)
@@ -107,6 +115,7 @@ class Schedule:
         self._tried = set[Identity]()
         """The groups whose first suspect is decided. Jobs confirm the others side by side."""
         self._survey_times_s: list[float] = []
+        self._confirms_rare = False
         self.tasks = [Task(place, first, later) for place, (first, *later) in enumerate(surveys)]
         for task in self.tasks:
             self._begin(task, rules.survey(task.survey))
@@ -122,6 +131,11 @@ class Schedule:
         may_begin = left_s > run_s
 
         due = [it for it in self._orders if may_begin or self._must_finish(it.task)]
+        if not self._confirms_rare and (is_short or not due):
+            self._confirms_rare = self._has_only_rare_suspects()
+            if self._confirms_rare:
+                self._begin_confirmations()
+                return self.wanted(left_s)
         return sorted(due, key=lambda it: (self._urgency(it, is_short=is_short), it.task.place))
 
     def _must_finish(self, task: Task) -> bool:
@@ -156,8 +170,15 @@ class Schedule:
         if order.task.suspect is None:
             self._survey_times_s.append(run.took_s)
         self._advance(order.task, run)
+        self._begin_confirmations()
+
+    def _begin_confirmations(self) -> None:
         while (task := next(self._confirmable(), None)) and task.suspect:
             self._begin_confirmation(task, task.suspect)
+
+    def _has_only_rare_suspects(self) -> bool:
+        suspects = [each for each in self.tasks if each.suspect]
+        return bool(suspects) and all(each.is_rare for each in suspects)
 
     def _confirmable(self) -> Iterator[Task]:
         """No suspect overtakes an earlier task, so any number of jobs confirms the same runs."""
@@ -165,7 +186,7 @@ class Schedule:
         for task in self.tasks:
             if task.suspect is None and task.verdict is None and task.discarded is None:
                 return
-            if task.suspect and task.rule is None:
+            if task.suspect and task.rule is None and (self._confirms_rare or not task.is_rare):
                 group = task.suspect.group
                 if group not in taken or (self._is_parallel and group in self._tried):
                     yield task

@@ -4,9 +4,10 @@ import pytest
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
-from conclave.tools.explore.faults.table import faults_at
+from conclave.tools.explore.faults.table import FAULTS, faults_at
 from conclave.tools.explore.model.server import ETCD
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
+from tests.tools.explore.recorded import target_of
 
 
 @pytest.mark.parametrize(
@@ -56,7 +57,9 @@ def test_wrong_name_is_refused(text, message):
     ],
 )
 def test_fault_is_a_clause(name, replica, clause):
-    assert PlannedRun(*read_name(name)).wording(replica, "the scenario", ETCD).condition == clause
+    planned, fault, *_ = target_of(name)
+
+    assert planned.wording(fault, replica, "the scenario", ETCD).condition == clause
 
 
 @pytest.mark.parametrize("verb", ["put", "range", "watch", "event", "step"])
@@ -64,4 +67,6 @@ def test_each_fault_of_a_verb_has_a_clause_of_its_own(verb):
     point = Point("app", verb, "1")
     runs = [PlannedRun(fault, point) for fault in faults_at(point)]
 
-    assert len({each.wording("app", "step 1", ETCD).condition for each in runs}) == len(runs)
+    clauses = {each.wording(FAULTS[each.fault], "app", "step 1", ETCD).condition for each in runs}
+
+    assert len(clauses) == len(runs)

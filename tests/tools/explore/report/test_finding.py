@@ -15,7 +15,7 @@ from conclave.tools.explore.model.result import (
     Symptom,
 )
 from conclave.tools.explore.model.words import LISTED_MAX
-from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
+from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
 from conclave.tools.explore.report.view.text import finding_lines, summary_lines
@@ -80,8 +80,8 @@ def never(clean, failed, *, waits=False, reached=2, ended_ms=1e9):
     run = run_of([FIRST, *failed], starts=[(15, "app")])
     usual = run_of([FIRST, *clean], ended_ms=ended_ms)
     run.steps, usual.steps = steps[:reached], steps
-    planned = PlannedRun(*read_name("crash at app put bank/a"))
-    explained = Explanation(SCENARIO, planned, run, Injection("app", 12.2, "bank/a"), usual)
+    target = target_of("crash at app put bank/a")
+    explained = Explanation(SCENARIO, target, run, Injection("app", 12.2, "bank/a"), usual)
     finding = explained.finding(1, FAILS, RunCounts(3, 3, 0, 4), "")
     return [key for role, _, key in roles(finding) if role == "never"]
 

@@ -6,6 +6,7 @@ from math import inf
 import pytest
 
 from conclave.tools.explore.faults.cut import Cut
+from conclave.tools.explore.faults.late import Late
 from conclave.tools.explore.model.server import API_SERVER
 from conclave.tools.explore.run.kinds import FaultRun, Wait
 from conclave.tools.explore.verdict.confirm import Rules
@@ -192,3 +193,21 @@ def test_run_passes_only_if_each_form_of_its_fault_does(script, runs, outcome, n
     played = Played(a=script, faults={"a": Cut.forms(API_SERVER)})
 
     assert (played.finish(), *played.verdicts[-1][:2]) == (runs, outcome, note)
+
+
+@pytest.mark.parametrize("is_parallel", [False, True])
+@pytest.mark.parametrize(("rare", "numbers"), [("hangs", [2, 0, 1]), ("fails", [1, 0, 1])])
+def test_rare_fault_is_confirmed_last_or_joins_another_finding(rare, numbers, is_parallel):
+    played = Played(a=rare, b="passes", c="fails", faults={"a": [Late]}, is_parallel=is_parallel)
+
+    runs = played.finish().split()
+
+    assert [each.verdict.finding for each in played.schedule.tasks] == numbers
+    assert ("a-long" in runs) == (rare == "hangs")
+
+
+@pytest.mark.parametrize(("for_s", "runs"), [(0, "a"), (6.5 * RUN_S, "a b c")])
+def test_rare_fault_is_confirmed_in_time_for_the_limit(for_s, runs):
+    played = Played(a="fails", **dict.fromkeys("bcdefg", "passes"), faults={"a": [Late]})
+
+    assert played.finish(for_s) == f"{runs} a-long a-alone idle"

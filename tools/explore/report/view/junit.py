@@ -50,7 +50,7 @@ def _run_case(report: SearchReport, row: RunRow) -> Case:
         case "passed":
             return case
         case "failed":
-            finding = report.findings[row.finding - 1]
+            finding = next(each for each in report.findings if each.number == row.finding)
             message = finding.title
             text = "\n".join(finding_lines(finding))
             if finding.run != row.name:
