@@ -101,6 +101,9 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     differ between runs: lease IDs, revisions, UUIDs and timestamps."""
     unchanged: bool = False
     """The write has succeeded, and has certainly changed nothing."""
+    finalized: bool = False
+    """The write has removed the last finalizer of a terminating object. Its `revision` may then be
+    that of the object's previous version."""
     undecoded: bool = False
     """The proxy could not decode the request, its response, or the event."""
     changes: str = ""

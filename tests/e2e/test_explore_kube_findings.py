@@ -7,6 +7,7 @@ plane, as with the fixture `conclave_kube`.
 from __future__ import annotations
 
 import os
+import shlex
 from pathlib import Path
 
 import pytest
@@ -202,6 +203,7 @@ def test_search_passes_a_correct_controller_that_loses_each_response(explore):
 NEEDS_NEW_KOPF = needs_installed(".cache/kopf-1.45.2")
 STALE = "stale at app list databases after step 3 as of step 1"
 CONFLICT = "conflict at app patch databases/default/mine"
+AT_DELETION = f"{CONFLICT} in step 2"
 
 
 @NEEDS_NEW_KOPF
@@ -248,8 +250,18 @@ def test_controller_with_a_stale_list_deletes_the_child_of_the_new_parent(explor
 
 
 @NEEDS_NEW_KOPF
+def test_controller_that_clears_all_finalizers_at_a_deletion_is_found(explore):
+    variables = {"DELETES": "all-finalizers"}
+    report = explore(
+        "recreated.yaml", steps=2, variables=variables, only=AT_DELETION, recovery=LONG
+    )
+
+    assert only_finding(report).title.startswith("app removes another client's finalizer from")
+
+
+@NEEDS_NEW_KOPF
 def test_controller_with_preconditions_survives_a_stale_list_and_a_conflict(explore):
-    names, variables = [STALE, CONFLICT], {"DELETES": "by-owner"}
+    names, variables = [STALE, CONFLICT, AT_DELETION], {"DELETES": "by-owner"}
     report = explore("recreated.yaml", steps=3, variables=variables, only=names, recovery=LONG)
 
     assert_passed(report, names)
@@ -271,3 +283,27 @@ def test_exit_after_a_fault_is_listed_with_its_last_lines(kube, words, is_listed
     panics = [(each.text, each.log[-1]) for each in report.runs[0].panics]
     assert panics == [("exits (exit code 3)", words)] * is_listed
     assert ("PANIC  app exits" in summary_of(report)) == is_listed
+
+
+@NEEDS_NEW_KOPF
+def test_watch_that_survives_only_a_regular_end_is_found(kube):
+    watch = "watch.Watch().stream(client.CoreV1Api().list_namespaced_secret, 'default')"
+    code = (
+        "import threading, time; from kubernetes import client, config, watch;"
+        f" config.load_kube_config(); threading.Thread(target=lambda: list({watch})).start();"
+        " time.sleep(600)"
+    )
+    program = shlex.join([str(ROOT / ".cache/kopf-1.45.2/bin/python"), "-c", code])
+
+    report = report_of(
+        kube,
+        program,
+        ["kubectl create secret generic a", "kubectl create secret generic b"],
+        only="cut at app event secrets/default/b",
+        recovery=SHORT,
+    )
+
+    assert only_finding(report).title == (
+        "app stops watching secrets if the connection of a watch of app breaks before the event of"
+        " secrets/default/b"
+    )

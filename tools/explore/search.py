@@ -304,7 +304,7 @@ class Search:
 
     def _surveys_of(self, planned: PlannedRun, catalog: Catalog) -> list[Survey]:
         record, match = catalog.record_of(planned), catalog.points.match(planned.point)
-        forms = FAULTS[planned.fault].forms(self._scenario.server)
+        forms = FAULTS[planned.fault].forms(self._scenario.server, self._clean, record)
         return [
             Survey(clean=self._clean, target=Target(planned, it, record, match)) for it in forms
         ]

@@ -111,6 +111,11 @@ class KubeRecording(Recorder):
             return not self._call.encoding and self._call.response.status != SWITCHING_PROTOCOLS
         return self._call.content.undecoded or (self._found is None and self._bytes > 0)
 
+    def _has_finalized(self) -> bool:
+        if self._request.verb not in ("update", "patch") or self._found is None:
+            return False
+        return self._found.deleting and not (self._found.has_finalizers or self._request.is_dry_run)
+
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
         injected = self._call.injected
         if self._exchange is None:
@@ -125,6 +130,7 @@ class KubeRecording(Recorder):
                 injected=injected,
                 revision=version,
                 unchanged=self._call.is_unchanged(self._found),
+                finalized=self._has_finalized(),
                 undecoded=self._is_undecoded(),
             )
         elif injected and not self._call.remark:

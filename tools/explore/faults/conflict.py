@@ -1,26 +1,34 @@
-"""Keeps another client's finalizer on an object until the held write, or its retry, is applied."""
+"""Lets another client add its finalizer to an object. The service must not remove it.
+
+    a live object          the write is held ──► the finalizer ──► the write, or its retry
+    a terminating object   the finalizer ──► the deletion ──► the service removes its own finalizer
+
+A terminating object accepts no new finalizer. So there, the other client acts before the deletion.
+"""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Sequence
+from contextlib import suppress
 
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.point import Point
-from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
+from conclave.cluster.model.trace import Record
+from conclave.tools.explore.backend.kube.writes import is_key_of, is_terminating
+from conclave.tools.explore.faults.fault import Actions, Fault, Site, Wording
 from conclave.tools.explore.model.records import (
     is_change,
     resource_of,
 )
-from conclave.tools.explore.model.result import Failed
+from conclave.tools.explore.model.result import Failed, RunResult
 from conclave.tools.explore.model.server import API_SERVER, Server
 from conclave.tools.explore.model.waits import (
     FAULT_QUIET_S,
     RETRY_S,
 )
+from conclave.tools.explore.objects.fields import OTHER_FINALIZER
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.kube.errors import Refused
-
-OTHER_FINALIZER: Final = "conclave.test/other-client"
 
 
 class Conflict(Fault):
@@ -40,8 +48,17 @@ class Conflict(Fault):
 
     @classmethod
     def is_planned(cls, site: Site) -> bool:
-        """The API server accepts no new finalizer for an object that is being deleted."""
-        return site.record is not None and site.record.revision in site.clean.live_updates
+        if site.record is None:
+            return False
+        if deletion := site.clean.deletions.get(site.record.revision):
+            return site.record.key.endswith(f"/{deletion.name}")  # a subresource has no finalizers
+        return site.record.revision in site.clean.live_updates
+
+    @classmethod
+    def forms(
+        cls, server: Server, clean: RunResult, record: Record | None
+    ) -> Sequence[type[Fault]]:
+        return (BeforeDeletion,) if record and record.revision in clean.deletions else (Conflict,)
 
     @classmethod
     def wording(cls, point: Point, server: Server) -> Wording:
@@ -51,36 +68,124 @@ class Conflict(Fault):
         )
 
     def at_held_call(self, held: Event) -> None:
-        self._path = held["path"]
-        super().at_held_call(held)
-
-    def inject(self, replica: str) -> Recover:
         run = self.run
+        if not run.begin(held["node"], held["key"], held["time_ms"]):
+            run.cluster.release_trap()
+            return
         try:
-            run.kube.set_finalizer(self._path, OTHER_FINALIZER, is_present=True)
+            run.kube.set_finalizer(held["path"], OTHER_FINALIZER, is_present=True)
         except Refused as error:
             run.miss(f"another client could not add its finalizer: {error.message}")
-            return run.cluster.release_trap
-        run.cluster.release_trap()
-        run.timeline.wait_until(self.count_changes, RETRY_S)
-        return self._end
-
-    def _end(self) -> None:
-        run = self.run
+            return
+        finally:
+            run.cluster.release_trap()
+        run.timeline.wait_until(self.changes_since_fault, RETRY_S)
         run.timeline.sleep(FAULT_QUIET_S)
-        writes = run.kube.store.writes()
-        revisions = {it.revision for it in writes if _has(it.before) and not _has(it.after)}
-        if any(map(_has, run.kube.store.snapshot().present)):
-            run.kube.set_finalizer(self._path, OTHER_FINALIZER, is_present=False)
-        # A step may remove it too, but has no record.
-        for write in filter(is_change, run.cluster.records()):
-            if write.revision in revisions:
-                service, resource = run.point.service, resource_of(write)
-                raise Failed(
-                    "finalizer",
-                    f"{service} removes another client's finalizer from {resource}",
-                    f"its {write.verb} of {write.key} has overwritten metadata.finalizers",
-                )
+        removal = self._removal()
+        if self._holders():
+            run.kube.set_finalizer(held["path"], OTHER_FINALIZER, is_present=False)
+        if removal:
+            raise self._failure(removal)
+
+    def _holders(self) -> list[Stored]:
+        return list(filter(_has, self.run.kube.store.snapshot().present))
+
+    def _removal(self) -> Record | None:
+        """Return the request that has removed it. A step may do that too, but has no record."""
+        changes = list(filter(is_change, self.run.cluster.records()))
+        for revision, before, after in self.run.kube.store.writes():
+            if before is None or not _has(before) or _has(after):
+                continue
+            for each in changes:
+                has_ended = after is None and each.finalized and is_key_of(each.key, before)
+                if has_ended or each.revision == revision:
+                    return each
+        return None
+
+    def _failure(self, removal: Record) -> Failed:
+        service = self.run.scenario.owners[removal.service]
+        return Failed(
+            "finalizer",
+            f"{service} removes another client's finalizer from {resource_of(removal)}",
+            f"its {removal.verb} of {removal.key} has overwritten metadata.finalizers",
+        )
+
+
+class BeforeDeletion(Conflict):
+    """The point is a write to a terminating object. No call is held."""
+
+    cause = (
+        "An object can have the finalizers of several controllers; the usual fix is to remove only"
+        " the controller's own entry from metadata.finalizers."
+    )
+
+    @classmethod
+    def wording(cls, point: Point, server: Server) -> Wording:
+        return Wording(
+            "the object has another client's finalizer at {owned}",
+            "another client has added its finalizer before the deletion",
+        )
+
+    def __init__(self, run: Actions) -> None:
+        super().__init__(run)
+        assert run.record is not None
+        self._write = run.record
+        self._deletion = run.clean.deletions[run.record.revision]
+        self._tried = set[str]()
+        """The UIDs of the objects that have got the finalizer, or have refused it."""
+
+    def before_step(self, step: int) -> None:
+        run = self.run
+        if step == run.clean.action_of(self._deletion.step):
+            self._add_finalizers()
+        is_due = step == run.clean.action_at(self._write.time_ms)
+        if is_due and run.begin(self._write.service, self._write.key):
+            run.spawn(self._outlast_deletion)
+
+    def _add_finalizers(self) -> None:
+        """A generated name may fit several objects."""
+        resource, point = resource_of(self._write), self.run.point
+        for each in self.run.kube.store.snapshot().present:
+            if each.kind != self._deletion.kind or each.uid in self._tried:
+                continue
+            key = "/".join(filter(None, (resource, each.namespace, each.name)))
+            if point.fits(point.verb, key):
+                self._tried.add(each.uid)
+                with suppress(Refused):  # it is terminating already
+                    self.run.kube.set_finalizer(
+                        each.path(resource), OTHER_FINALIZER, is_present=True
+                    )
+
+    def _outlast_deletion(self) -> None:
+        run = self.run
+        usual_s = run.clean.seconds_into_action(self._write.time_ms)
+        run.timeline.wait_until(self._is_decided, usual_s + RETRY_S)
+        run.timeline.sleep(FAULT_QUIET_S)
+        removal, holders, changes = self._removal(), self._holders(), self.changes_since_fault()
+        for each in holders:
+            path = each.path(resource_of(self._write))
+            run.kube.set_finalizer(path, OTHER_FINALIZER, is_present=False)
+        if not (removal or any(map(is_terminating, holders))):
+            run.miss("the object did not have the other finalizer at its deletion")
+        elif not (removal or changes):
+            run.miss(
+                f"{run.point.service} did not send this write while the other finalizer stayed"
+            )
+        elif run.injection:  # a finding shows this write as its point
+            write = removal or changes[-1]
+            run.injection.replica, run.injection.key = write.service, write.key
+            run.injection.time_ms = write.time_ms
+        if removal:
+            raise self._failure(removal)
+
+    def _is_decided(self) -> bool:
+        """Whether the finalizer is gone, or is the last one of a terminating object."""
+        self._add_finalizers()  # the step may create the object before it deletes it
+        terminating = list(filter(is_terminating, self._holders()))
+        is_last = all(each.finalizers == [OTHER_FINALIZER] for each in terminating)
+        if terminating and is_last and self.changes_since_fault():
+            return True
+        return self._removal() is not None
 
 
 def _has(stored: Stored | None) -> bool:

@@ -8,10 +8,12 @@ ending has its own run, because the list after one ending would repair the damag
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import ClassVar
 
-from conclave.cluster.model.point import Point
-from conclave.cluster.model.trace import EVENT, WATCH
+from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.trace import EVENT, WATCH, Record
 from conclave.tools.explore.faults.fault import Fault, Recover, Wording
+from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.server import API_SERVER, Server
 
 
@@ -23,13 +25,15 @@ class Cut(Fault):
         "A watch ends whenever a server or a load balancer restarts; the usual fix is to watch"
         " from the revision after the last read or event that was handled."
     )
-    trap = "cut"
+    trap: ClassVar[TrapFault] = "cut"
     only_at = (WATCH, EVENT)
     is_default = False
     drops_event = True
 
     @classmethod
-    def forms(cls, server: Server) -> Sequence[type[Fault]]:
+    def forms(
+        cls, server: Server, clean: RunResult, record: Record | None
+    ) -> Sequence[type[Fault]]:
         """On etcd, a watch always ends with its connection."""
         return (Cut, BrokenConnection) if server is API_SERVER else (Cut,)
 

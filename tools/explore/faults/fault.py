@@ -136,8 +136,10 @@ class Fault(ABC):
         return ()
 
     @classmethod
-    def forms(cls, server: Server) -> Sequence[type[Fault]]:
-        """Return the ways in which it happens. A planned run passes only if each of them does."""
+    def forms(
+        cls, server: Server, clean: RunResult, record: Record | None
+    ) -> Sequence[type[Fault]]:
+        """Return the ways in which it happens at a point. Each has a run, and each has to pass."""
         return (cls,)
 
     @classmethod
@@ -241,9 +243,9 @@ class Fault(ABC):
                 found.append(record)
         return found
 
-    def count_changes(self) -> int:
-        """Count those changes since the fault began, with the held request."""
+    def changes_since_fault(self) -> list[Record]:
+        """Return those of this run since the fault began, with the held request."""
         if (injection := self.run.injection) is None:
-            return 0
+            return []
         changes = self.changes_in(self.run.cluster.records())
-        return sum(each.ended_ms > injection.time_ms for each in changes)
+        return [each for each in changes if each.ended_ms > injection.time_ms]

@@ -111,8 +111,9 @@ class Late(Fault):
             )
 
     def _is_overtaken(self) -> bool:
-        has_exited = self.run.scenario.is_one_shot
-        return has_exited or self._is_sent or self.count_changes() >= len(self._overtaking)
+        if self.run.scenario.is_one_shot or self._is_sent:  # such a program has exited by now
+            return True
+        return len(self.changes_since_fault()) >= len(self._overtaking)
 
     def _send_at_limit(self) -> None:
         with suppress(ClusterError):  # the run has ended, or `review` notes the failure

@@ -16,6 +16,7 @@ from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.records import count_requests, without_numbers
 from conclave.tools.explore.model.start import Start
 from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.kinds import GroupKind
 from conclave.tools.terminal.view.trace_marks import Mark
 
 SymptomKind: TypeAlias = Literal[
@@ -141,6 +142,15 @@ class Mismatch(NamedTuple):
     """How many of the differences were in fields with a learned mask at that time."""
 
 
+class Deletion(NamedTuple):
+    """An object that has outlived its deletion for a time, usually because of a finalizer."""
+
+    kind: GroupKind
+    name: str
+    step: int
+    """The step that has deleted it, or one that waits for that step."""
+
+
 class StepBegin(NamedTuple):
     """The moment at which a step began."""
 
@@ -258,6 +268,8 @@ class RunResult:
     """Masked values that a step has changed or kept unlike in the clean runs, without damage."""
     live_updates: set[int] = field(default_factory=set)
     """Of a clean run: the revisions at which an object that is not being deleted has changed."""
+    deletions: dict[int, Deletion] = field(default_factory=dict)
+    """Of a clean run: the revisions at which a terminating object has changed or gone."""
 
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
+from urllib.parse import quote
 
 import msgspec
 
@@ -67,6 +68,13 @@ class Stored(NamedTuple):
     def finalizers(self) -> list[str]:
         """Its `metadata.finalizers`."""
         return list(msgspec.json.decode(self.text)["metadata"].get("finalizers") or ())
+
+    def path(self, resource: str) -> str:
+        """Return its path on the API server. `resource` is the plural of its kind."""
+        version = msgspec.json.decode(self.text)["apiVersion"]
+        root = "api" if self.kind.group == CORE else "apis"
+        scope = f"/namespaces/{self.namespace}" if self.namespace else ""
+        return quote(f"/{root}/{version}{scope}/{resource}/{self.name}")
 
     @property
     def is_definition(self) -> bool:

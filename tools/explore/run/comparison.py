@@ -17,6 +17,7 @@ from conclave.tools.explore.backend.kube.clean_runs import Watch
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.backend.kube.writes import (
     deleted_by_services,
+    deletions,
     live_updates,
     written_by_step,
 )
@@ -26,6 +27,7 @@ from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.history import has_template_with
 from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.whole import whole_text
 from conclave.tools.explore.run.activity import Activity
 from conclave.tools.explore.run.kinds import FaultRun, FirstRun, JobCheck, RunKind
@@ -80,7 +82,8 @@ class Comparison:
         self._mismatch: Mismatch | None = None
         self._creations: list[tuple[str, int, int]] = []
         self._deviations: list[Difference] = []
-        self._live_updates = set[int]()
+        self._writes: list[tuple[int, Write]] = []
+        """Of a clean run, each with its step."""
         self._secrets = Secrets()
 
     def with_share(self, result: RunResult) -> RunResult:
@@ -90,7 +93,8 @@ class Comparison:
             mismatch=self._mismatch,
             creations=self._creations,
             deviations=self._deviations,
-            live_updates=self._live_updates,
+            live_updates=live_updates(write for _, write in self._writes),
+            deletions=deletions(self._writes),
             secrets=result.secrets | self._secrets,
         )
 
@@ -157,7 +161,7 @@ class Comparison:
         clean.watches[step] = clean.watches.get(step, seen.watches) & seen.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), seen.active_s - seen.began_s)
         clean.written.setdefault(step, []).append(self._written())
-        self._live_updates |= live_updates(self._cluster.store.writes())
+        self._writes += ((step, each) for each in self._cluster.store.writes())
         return seen.snapshot
 
     def _check_job(self, step: int, kind: JobCheck) -> Snapshot:

@@ -1,4 +1,4 @@
-# The database is deleted, and created again. DELETES is by-name or by-owner.
+# The database is deleted, and created again. DELETES is by-owner, by-name or all-finalizers.
 kubernetes: {install: [crd.yaml]}
 faults: all
 services:

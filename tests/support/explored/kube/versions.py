@@ -1,7 +1,8 @@
 """A controller that lists from the API server's cache, and gives each write a precondition.
 
 It copies a database's size to its status. With an argument, it also creates a ConfigMap, which its
-finalizer deletes: `by-owner` checks the owner's UID, and `by-name` is the planted bug.
+finalizer deletes: `by-owner` checks the owner's UID. The planted bugs are `by-name`, and
+`all-finalizers`, which also removes the finalizers of other controllers.
 """
 
 import logging
@@ -42,7 +43,8 @@ def reconcile(database: dict) -> None:
 
     if "deletionTimestamp" in metadata:
         delete_child(name, namespace, metadata["uid"])
-        set_finalizers([each for each in finalizers if each != FINALIZER])
+        others = [each for each in finalizers if each != FINALIZER]
+        set_finalizers([] if DELETES == "all-finalizers" else others)
     elif DELETES and FINALIZER not in finalizers:
         set_finalizers([*finalizers, FINALIZER])
     else:

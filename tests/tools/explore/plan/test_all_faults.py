@@ -4,6 +4,8 @@ import pytest
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.tools.drill.errors import BadDrill
+from conclave.tools.explore.model.result import Deletion
+from conclave.tools.explore.objects.kinds import POD
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import read_choice
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
@@ -15,7 +17,7 @@ SCENARIO = scenario_of(APP + "kubernetes: true\nsteps: [exec: a, exec: b, exec: 
 STALE = "stale at app list pods after step {} as of step {}"
 
 
-def catalog_of(*only, faults=(), listed="version 0, limit 500"):
+def catalog_of(*only, faults=(), listed="version 0, limit 500", deletions=()):
     kube = {"protocol": "kubernetes"}
     records = [
         record(1, "list", "pods", request=listed, **kube),
@@ -25,7 +27,7 @@ def catalog_of(*only, faults=(), listed="version 0, limit 500"):
         record(31, "event", "pods/a/last", **kube),
         record(32, "patch", "pods/a/last", revision=9, **kube),
     ]
-    runs = [run_of(records, (10, 20, 30), live_updates={7})] * 3
+    runs = [run_of(records, (10, 20, 30), live_updates={7}, deletions=dict(deletions))] * 3
     choice = read_choice(only, faults).for_scenario(SCENARIO)
     return Catalog(SCENARIO, runs, find_points(runs, SCENARIO.owners, str), choice)
 
@@ -38,8 +40,15 @@ def test_race_needs_a_next_step():
     assert names(faults=["race"]) == [f"race at app {it} pods/a/first" for it in ("patch", "event")]
 
 
-def test_conflict_needs_an_object_that_is_not_being_deleted():
-    assert names(faults=["conflict"]) == ["conflict at app patch pods/a/first"]
+@pytest.mark.parametrize(
+    ("deleted", "keys"),
+    [("last", ["first", "last"]), ("a", ["first"])],
+    ids=["object", "subresource"],
+)
+def test_conflict_is_planned_at_a_live_object_and_at_a_terminating_one(deleted, keys):
+    planned = names(faults=["conflict"], deletions={9: Deletion(POD, deleted, 3)})
+
+    assert planned == [f"conflict at app patch pods/a/{each}" for each in keys]
 
 
 def test_stale_list_lacks_the_last_one_or_two_steps_that_change_its_resource():

@@ -3,9 +3,8 @@
 from conclave.cluster.model.trace import KUBERNETES
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.explore.plan.choice import Choice, choose_runs
-from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points
-from tests.tools.explore.recorded import APP, record, run_of, scenario_of
+from tests.tools.explore.recorded import APP, record, run_of, scenario_of, target_of
 
 LEASES = "coordination.k8s.io"
 SCENARIO = "kubernetes: true\n" + APP + "steps: [exec: a]"
@@ -89,7 +88,7 @@ def test_condition_names_the_api_server():
     server = scenario_of(SCENARIO).server
 
     sentences = [
-        PlannedRun(*read_name(name)).wording("app", "", server).condition
+        target_of(name).planned.wording(target_of(name).fault, "app", "", server).condition
         for name in ("reject at app list pods", "gap at app event pods/a/b")
     ]
 

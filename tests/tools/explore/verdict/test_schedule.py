@@ -5,9 +5,8 @@ from math import inf
 
 import pytest
 
-from conclave.tools.explore.faults.cut import Cut
+from conclave.tools.explore.faults.cut import BrokenConnection, Cut
 from conclave.tools.explore.faults.late import Late
-from conclave.tools.explore.model.server import API_SERVER
 from conclave.tools.explore.run.kinds import FaultRun, Wait
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.schedule import Schedule
@@ -190,7 +189,7 @@ def test_note_of_a_flaky_run_counts_its_runs_beside_others_too():
     ],
 )
 def test_run_passes_only_if_each_form_of_its_fault_does(script, runs, outcome, note):
-    played = Played(a=script, faults={"a": Cut.forms(API_SERVER)})
+    played = Played(a=script, faults={"a": [Cut, BrokenConnection]})
 
     assert (played.finish(), *played.verdicts[-1][:2]) == (runs, outcome, note)
 

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
 from conclave.tools.explore.model.records import is_change, is_lease
+from conclave.tools.explore.model.result import Deletion
 from conclave.tools.explore.objects.fields import Fields, stored_fields
 from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.stored import Stored
@@ -28,8 +29,8 @@ def written_by_step(writes: Iterable[Write], records: Sequence[Record]) -> Count
         if stored is None or not stored.is_compared or _fields(before) == _fields(after):
             continue
         has_owner = any(it.startswith("metadata.ownerReferences") for it in _fields(stored))
-        by_service = revision in revisions or any(_is_key_of(each, stored) for each in keys)
-        if not (by_service or has_owner or _is_terminating(before)):
+        by_service = revision in revisions or any(is_key_of(each, stored) for each in keys)
+        if not (by_service or has_owner or is_terminating(before)):
             found[stored.uid] = stored.kind.kind
     return Counter(found.values())
 
@@ -40,26 +41,39 @@ def deleted_by_services(
     """Yield each object whose deletion a request has begun, with that request."""
     sent = [each for each in records if each.verb.startswith("delete") and is_change(each)]
     for _, before, after in writes:
-        if before and not _is_terminating(before) and (after is None or _is_terminating(after)):
+        if before and not is_terminating(before) and (after is None or is_terminating(after)):
             for each in sent:
                 key = each.key if each.verb == "delete" else f"{each.key}/{before.name}"
-                if key.endswith(f"{before.namespace}/{before.name}") and _is_key_of(key, before):
+                if key.endswith(f"{before.namespace}/{before.name}") and is_key_of(key, before):
                     yield before, each
 
 
 def live_updates(writes: Iterable[Write]) -> set[int]:
     """Return the revisions at which an object that is not being deleted has changed."""
-    return {
-        it.revision for it in writes if it.before and it.after and not _is_terminating(it.after)
-    }
+    return {it.revision for it in writes if it.before and it.after and not is_terminating(it.after)}
 
 
-def _is_terminating(stored: Stored | None) -> bool:
+def deletions(writes: Iterable[tuple[int, Write]]) -> dict[int, Deletion]:
+    """Return the deletion of each terminating version, by its revision. A write has its step."""
+    by_uid, found = dict[str, Deletion](), dict[int, Deletion]()
+    for step, (revision, before, after) in writes:
+        if before is None:
+            continue
+        if is_terminating(after) and not is_terminating(before):
+            by_uid[before.uid] = Deletion(before.kind, before.name, step)
+        if before.uid in by_uid:
+            found[revision] = by_uid[before.uid]
+    return found
+
+
+def is_terminating(stored: Stored | None) -> bool:
+    """Whether an object exists, and has been deleted."""
     return "metadata.deletionTimestamp" in _fields(stored)
 
 
-def _is_key_of(key: str, stored: Stored) -> bool:
-    """A resource is the plural of its kind, whose last letter may change."""
+def is_key_of(key: str, stored: Stored) -> bool:
+    """Whether a request's key names an object. A resource is the plural of its kind, whose
+    last letter may change."""
     resource, *names = key.split("/")
     is_named = stored.name in names or stored.prefix in names
     return is_named and resource.startswith(stored.kind.kind.lower()[:-1])
