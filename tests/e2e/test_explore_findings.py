@@ -151,7 +151,10 @@ def test_late_put_overwrites_the_next_one(explore):
     report = explore(EXPLORED / "writer.yaml", "late at app put state", MODE="put", LIMIT=SHORT)
 
     finding = only_finding(report)
-    assert finding["title"] == "step 1 fails if app's put of state times out, and is applied late"
+    assert (
+        finding["title"]
+        == "step 1 fails if app's put of state times out in the network, and is applied late"
+    )
     assert "a transaction on the revision" in finding["cause"]
 
 
