@@ -22,7 +22,11 @@ OWN_TESTS = {"containers", "real-clusters"}
 """Pages that need containers or other hosts. Each is typed by a file of its own."""
 PAGES = [
     page
-    for page in (ROOT / "README.md", *sorted(ROOT.glob("docs/guide/*.md")))
+    for page in (
+        ROOT / "README.md",
+        *sorted(ROOT.glob("docs/guide/*.md")),
+        ROOT / "docs/reference/searches.md",
+    )
     if page.stem not in OWN_TESTS and any(typed_commands(page.read_text()))
 ]
 ALONE = {"drills", "explore", "services"}
