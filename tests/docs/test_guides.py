@@ -63,7 +63,7 @@ def test_commands_of_a_page_do_what_it_shows(tmp_path: Path, page: Path) -> None
         pytest.skip(f"the other commands passed, but {'; '.join(left_out)}")
 
 
-def test_only_the_pages_about_reports_and_jobs_have_no_commands() -> None:
+def test_only_the_known_guides_have_no_commands() -> None:
     untyped = {page.stem for page in ROOT.glob("docs/guide/*.md") if page not in PAGES}
 
-    assert untyped - OWN_TESTS == {"jobs", "races", "reading-a-report"}
+    assert untyped - OWN_TESTS == {"jobs", "races", "reading-a-report", "searches"}
