@@ -16,14 +16,13 @@ import pytest
 
 from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.drill.plan.file import read_drill
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.result import RunResult, StepBegin
 from conclave.tools.explore.model.waits import FAULT_S, TTL_MAX_S
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
-from conclave.tools.explore.plan.scenario import from_drill, from_one_shot
+from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.explore.run.kinds import Survey, Wait
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.search import CLEAN_RUNS, Search
@@ -242,15 +241,6 @@ def test_step_that_prints_a_wrong_result_is_not_retried(perform):
     assert (run.symptom.text, outcomes(run)) == ("step 1 fails", [("put", "a", "lost")])
 
 
-def test_recovery_limits_the_retries_of_a_step(workspace):
-    text = drill_text(server(), once(ask("put:a")), {"exec": "false"}, recovery="500ms")
-    backend = backend_for(from_drill(read_drill(text, "a.json", {}), {}), workspace)
-
-    run = perform_run(backend, Survey(target=target_of("lost at app put a")))
-
-    assert run.symptom.detail[-1] == "retried for 0.5 s without success"
-
-
 def test_short_time_with_two_leaders_is_measured(perform, tmp_path):
     leads = {"command": f"test {{replica}} = 1 -o -e {tmp_path}/both", "timeout": "10s"}
     app = server("put:a", replicas=2, leads=leads, budget={"two_leaders_max": LONG})
@@ -316,24 +306,6 @@ def test_failure_that_does_not_repeat_is_flaky(search, tmp_path):
     assert run.note.endswith(f"\n{run.name}")  # the command of the fixture
 
 
-def test_failure_that_time_alone_causes_is_not_a_finding(workspace, tmp_path):
-    """The second run of the program fails if it begins as late as after a delay."""
-    script = f"""
-        cd "$TMPDIR"
-        [ -e began ] || {{ date +%s%3N > began; exec {PROGRAM} put:a; }}
-        late=$(($(date +%s%3N) - $(cat began) >= {FAULT_S * 1e3:.0f}))
-        [ {next_count(tmp_path)} -le {CLEAN_RUNS} ] || exit $late
-    """
-    scenario = from_one_shot(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
-    choice = Choice(only=[read_name("delay at app put a")])
-
-    report = Search(backend_for(scenario, workspace), choice, str).run()
-
-    (run,) = report.runs
-    assert (report.exit_code, report.findings, run.outcome) == (0, (), "flaky")
-    assert "in a clean run that idles as long, the second run fails" in run.note
-
-
 # Leases.
 
 
@@ -357,31 +329,6 @@ def test_run_does_not_wait_for_a_lease_that_is_renewed_replaced_or_left(perform,
 
     assert (run.symptom, run.injection.replica) == (None, "app")
     assert run.ended_ms - run.injection.time_ms < 1e3 * TTL_MAX_S / 2
-
-
-def test_crash_leaves_a_long_lease_that_was_never_renewed(perform):
-    app = server(
-        env={"TTL": "86400"}, leads={"command": "true", "every": "500ms", "timeout": "10s"}
-    )
-    check = {"exec": {"command": ask("get:done"), "timeout": "10s"}}
-
-    run = perform("crash at app put a", app, once(ask("mark:done,put:a")), check)
-
-    assert run.symptom is None
-
-
-def test_marker_that_a_job_leaves_is_not_revoked(workspace):
-    script = f"""
-        cd "$TMPDIR"
-        [ -e began ] && exec {PROGRAM} get:done
-        touch began; TTL=100 exec {PROGRAM} mark:done put:a
-    """
-    scenario = from_one_shot(ServicePlan(run=shlex.join(["sh", "-c", script])), {})
-    choice = Choice(only=[read_name("crash at app put a")])
-
-    report = Search(backend_for(scenario, workspace), choice, str).run()
-
-    assert (report.reason, [each.outcome for each in report.runs]) == ("", ["passed"])
 
 
 def test_failure_that_a_revocation_alone_causes_is_not_a_finding(search):

@@ -180,19 +180,6 @@ def test_late_write_waits_for_a_change_of_any_of_its_keys(explore, tmp_path, fir
     assert only_finding(explore(tmp_path / "keys.yaml", only))["title"].startswith("step 2 fails")
 
 
-def test_late_write_that_cannot_wait_for_the_next_change_is_noted(explore, tmp_path):
-    run = "until etcdctl put a 1; do :; done; sleep 8; etcdctl put a 2; sleep 600"
-    steps = [{"expect": {"command": "etcdctl get a | grep -x 2", "timeout": LONG}}]
-    (tmp_path / "slow.yaml").write_text(
-        json.dumps({"services": {"app": {"run": run}}, "steps": steps})
-    )
-
-    report = explore(tmp_path / "slow.yaml", "late at app put a")
-
-    assert_passed(report)
-    assert "a late write had to arrive within 7 s" in str(report["notes"])
-
-
 def test_second_run_of_a_program_does_not_hide_a_late_write(explore, tmp_path):
     script = tmp_path / "once.sh"
     script.write_text("#!/bin/sh\nuntil etcdctl put a busy; do :; done; etcdctl put a ok\n")

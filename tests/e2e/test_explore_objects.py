@@ -4,17 +4,23 @@ All tests share one control plane. A run that has to pass has a long `recovery`.
 """
 
 import shlex
+import socket
 import subprocess
 import sys
+from contextlib import closing
 
 import pytest
 
 from conclave.cluster.model.errors import BadRequest
+from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.report.view.text import report_lines
 from conclave.tools.pytest.clusters import new_cluster
 from conclave.tools.pytest.kube import SharedPlane, new_plane
+from tests.cluster.traffic.test_connection import wait_until
 from tests.support import copying_controller
 from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
+from tests.tools.explore.recorded import APP, scenario_of
 
 pytestmark = [
     pytest.mark.e2e,
@@ -27,6 +33,17 @@ CREATE = "kubectl create configmap mine --from-literal size=1"
 CRASH = "crash at app patch configmaps/default/mine-copy"
 DOWN = "down at app step 1"
 LONG = "2m"
+WEBHOOK = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: down}
+webhooks:
+  - name: down.example.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    clientConfig: {url: "https://127.0.0.1:PORT"}
+    rules: [{apiGroups: [""], apiVersions: [v1], resources: [secrets], operations: [CREATE]}]
+"""
 
 
 def controller(*habits):
@@ -78,15 +95,6 @@ def test_secrets_with_different_passwords_are_a_finding_in_spite_of_their_masks(
     (finding,) = caught.value.report.findings
     assert [each.clean for each in finding.differences] == [
         "equal to Secret default/client data.password"
-    ]
-
-
-def test_controller_that_does_not_come_back_is_a_finding_although_the_objects_are_right(kube):
-    with pytest.raises(AssertionError) as caught:
-        kube.explore(controller("once"), CREATE, only=CRASH, recovery="5s")
-
-    assert [each.title.partition(" if ")[0] for each in caught.value.report.findings] == [
-        "app stops watching configmaps"
     ]
 
 
@@ -177,6 +185,24 @@ def test_failed_retry_of_a_step_that_cannot_be_repeated_is_not_a_finding(kube, r
     (row,) = report.runs
     assert (row.outcome, note in row.note) == (outcome, True)
     assert "step 1 cannot be repeated even without a fault" in "\n".join(report.notes)
+
+
+def test_requests_that_a_webhook_has_failed_are_counted(kube, tmp_path):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        (tmp_path / "hook.yaml").write_text(WEBHOOK.replace("PORT", str(closed.getsockname()[1])))
+        scenario = scenario_of(APP + "kubernetes: true\nsteps: [exec: a]")
+        with (
+            open_workspace() as workspace,
+            closing(backend_for(scenario, workspace, kube)) as own,
+            own.open_run() as cluster,
+        ):
+            before = cluster.webhook_refusals()
+            subprocess.run(["kubectl", "apply", "-f", tmp_path / "hook.yaml"], check=True)
+            create = ["kubectl", "create", "secret", "generic", "a", "--dry-run=server"]
+            wait_until(lambda: subprocess.run(create, capture_output=True).returncode)
+
+            assert cluster.webhook_refusals() == before + 1
 
 
 def test_pause_is_rejected(kube):

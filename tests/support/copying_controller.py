@@ -8,7 +8,6 @@ Each word on its command line adds a habit:
     replace  at a start, it deletes the copy and creates it again
     lease    it begins when it has created a Lease, which it never takes over
     pair     it creates two Secrets with the same new password, unless they exist
-    once     it exits at each start but the first
     invalid  it tries to create an object with an invalid name
     slow     it sleeps before its first request, and before its second
     login    at a start, it gives the Secret `login` a new password
@@ -87,8 +86,6 @@ async def start(client, habits):
     for name in ("client", "server") * ("pair" in habits):
         with suppress(KubeError):
             await client.create(SECRETS, {"metadata": {"name": name}, "stringData": password})
-    if "once" in habits:
-        await client.create(MAPS, {"metadata": {"name": "started"}})
     if "lease" in habits:
         lease = {"metadata": {"name": "copier"}, "spec": {"leaseDurationSeconds": 100}}
         await create_when_gone(client, LEASES, lease)

@@ -9,7 +9,6 @@ A request is `GET /put:a,put:b`.
     get:KEY      fail unless it exists
     at:REVISION  read at a revision
     lease:KEY    write it with a lease that a thread keeps alive, until it has expired
-    mark:KEY     write it with a lease that is never renewed
     renew:KEY    write it with a lease that is renewed once
     watch:KEY    follow a key on a thread, until the watch ends
 
@@ -97,7 +96,6 @@ COMMANDS = {
     "get": get,
     "at": lambda revision: call("kv/range", key=encoded("any"), revision=revision),
     "lease": lease,
-    "mark": mark,
     "renew": lambda key: call("lease/keepalive", ID=mark(key)),
     "watch": watch,
 }

@@ -11,6 +11,7 @@ The `run` of a service and the command of a step are words with `;` between them
                 first …, again …        only in the replica's first process, or in later ones
                 app-2 …                 only in that replica
     steps       sleep S, fail TEXT, has KEY, lacks KEY, set KEY VALUE, create KEY
+                needs-app TEXT          fails while no service runs; so does `needs-webhook`
                 ask …                   the first service does that, and reports its error
 
 A service retries a failed request, unless its `env` has ON_ERROR: exit or ON_ERROR: ignore.
@@ -109,7 +110,7 @@ class ScriptedCluster(RunCluster):
         self._records, self._events, self._answers, self._works = [], [], [], []
         self._trap = self._kept = None
         self._held, self._released, self._closed = Event(), Event(), Event()
-        self._rejects_until_s = 0.0
+        self._rejects_until_s, self._refusals = 0.0, 0
         for name in (it for it in scenario.owners if scenario.plan_of(it).leads):
             self._spawn(self._check_leads, self._replicas[name])
 
@@ -223,6 +224,10 @@ class ScriptedCluster(RunCluster):
             match words.split():
                 case ["sleep", seconds]:
                     self._sleep(killed, float(seconds))
+                case ["needs-app" | "needs-webhook" as verb, *text]:
+                    if all(each.state != "running" for each in self._replicas.values()):
+                        self._refusals += verb == "needs-webhook"
+                        raise ExecFailed(f"exit code 1: {' '.join(text)}")
                 case ["set", key, value]:
                     self._write(key, value)
                 case ["create", key] if self._read(key) is None:
@@ -428,6 +433,9 @@ class ScriptedKube(ScriptedCluster, KubeCluster):
 
     def cut_off(self, replica):
         return False
+
+    def webhook_refusals(self):
+        return self._refusals
 
     def _metrics(self):
         return ""

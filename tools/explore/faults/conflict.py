@@ -122,7 +122,7 @@ class BeforeDeletion(Conflict):
     @classmethod
     def wording(cls, point: Point, server: Server) -> Wording:
         return Wording(
-            "the object has another client's finalizer at {owned}",
+            "another client adds a finalizer before the deletion that leads to {owned}",
             "another client has added its finalizer before the deletion",
         )
 

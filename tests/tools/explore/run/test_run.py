@@ -402,6 +402,25 @@ def test_race_holds_a_write_through_the_next_step(search, program, outcome):
     assert outcomes(report) == [outcome]
 
 
+@pytest.mark.parametrize(
+    ("needs", "outcome"),
+    [("needs-webhook refused", "not-reached"), ("needs-app failed calling webhook", "failed")],
+)
+def test_race_is_not_reached_only_if_a_webhook_refuses_its_reference_run(search, needs, outcome):
+    app = "watch maps; again copy a b; copy-slowly a b"
+
+    report = search(scenario(app, f"set a 1 | {needs}; set a 2", kubernetes=True), RACE)
+
+    assert outcomes(report) == [outcome]
+
+
+def test_late_write_that_cannot_wait_for_the_next_change_is_noted(search):
+    report = search(scenario("put a 1; sleep 8; put a 2; put b", "?has b"), "late at app put a")
+
+    assert outcomes(report) == ["passed"]
+    assert "a late write had to arrive within 7 s" in str(report.notes)
+
+
 def test_late_write_arrives_after_the_next_change_of_its_key(search):
     steps = "ask put a 1 | ask put a 2 | ask range a"
 
