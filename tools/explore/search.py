@@ -35,11 +35,7 @@ from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import find_points
-from conclave.tools.explore.report.document import (
-    EXIT_CODES,
-    SearchOutcome,
-    SearchReport,
-)
+from conclave.tools.explore.report.document import EXIT_CODES, SearchOutcome, SearchReport
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.outcome import LIST, outcome_of, require_selections
 from conclave.tools.explore.report.resume import FRESH, Origin, hidden_row

@@ -16,24 +16,16 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.backend.kube.writes import is_key_of, is_terminating
 from conclave.tools.explore.faults.fault import Actions, Fault, Site, Wording
-from conclave.tools.explore.model.records import (
-    is_change,
-    resource_of,
-)
+from conclave.tools.explore.model.records import is_change, resource_of
 from conclave.tools.explore.model.result import Failed, RunResult
 from conclave.tools.explore.model.server import API_SERVER, Server
-from conclave.tools.explore.model.waits import (
-    FAULT_QUIET_S,
-    RETRY_S,
-)
+from conclave.tools.explore.model.waits import FAULT_QUIET_S, RETRY_S
 from conclave.tools.explore.objects.fields import OTHER_FINALIZER
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.kube.errors import Refused
 
 
 class Conflict(Fault):
-    """The fault `conflict`."""
-
     name = "conflict"
     cause = (
         "Other controllers add their finalizers at any time; the usual fix is a precondition on"

@@ -8,16 +8,11 @@ from __future__ import annotations
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import (
-    CHANGES,
-    STEP,
-)
+from conclave.tools.explore.model.records import CHANGES, STEP
 from conclave.tools.explore.model.server import Server
 
 
 class Crash(Fault):
-    """The fault `crash`."""
-
     name = "crash"
     cause = (
         "A process can be killed between any two requests; the usual fix is a transaction, or"

@@ -18,8 +18,6 @@ from conclave.tools.explore.model.server import API_SERVER, Server
 
 
 class Cut(Fault):
-    """The fault `cut`."""
-
     name = "cut"
     cause = (
         "A watch ends whenever a server or a load balancer restarts; the usual fix is to watch"

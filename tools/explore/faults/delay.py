@@ -5,15 +5,11 @@ from __future__ import annotations
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import (
-    STEP,
-)
+from conclave.tools.explore.model.records import STEP
 from conclave.tools.explore.model.server import Server
 
 
 class Delay(Fault):
-    """The fault `delay`."""
-
     name = "delay"
     cause = (
         "A busy server or network delays requests and events; the usual fix is a precondition"

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from conclave.cluster.model.point import Point
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import (
-    STEP,
-)
+from conclave.tools.explore.model.records import STEP
 from conclave.tools.explore.model.scenario import is_action
 from conclave.tools.explore.model.server import Server
 
 
 class Down(Fault):
-    """The fault `down`."""
-
     name = "down"
     cause = (
         "A service is down during each upgrade or eviction; the usual fix is to compare the"

@@ -9,8 +9,6 @@ from conclave.tools.explore.model.server import Server
 
 
 class Gap(Fault):
-    """The fault `gap`."""
-
     name = "gap"
     cause = (
         "The server discards old history while a client is disconnected; the usual fix is to"

@@ -18,20 +18,13 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import (
-    CHANGES,
-    is_change,
-)
+from conclave.tools.explore.model.records import CHANGES, is_change
 from conclave.tools.explore.model.result import Retry
 from conclave.tools.explore.model.server import Server
-from conclave.tools.explore.model.waits import (
-    RETRY_S,
-)
+from conclave.tools.explore.model.waits import RETRY_S
 
 
 class Late(Fault):
-    """The fault `late`."""
-
     name = "late"
     cause = (
         "This is rare: the network has to delay a write until after its timeout and a later write;"

@@ -7,15 +7,11 @@ from __future__ import annotations
 
 from conclave.cluster.model.point import Point
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import (
-    WRITES,
-)
+from conclave.tools.explore.model.records import WRITES
 from conclave.tools.explore.model.server import Server
 
 
 class Lost(Fault):
-    """The fault `lost`."""
-
     name = "lost"
     cause = (
         "A response can time out after the server has applied the write; the usual fix is a"

@@ -17,22 +17,14 @@ from functools import partial
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT, KUBERNETES_WRITES
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
-from conclave.tools.explore.model.records import (
-    is_routine,
-)
+from conclave.tools.explore.model.records import is_routine
 from conclave.tools.explore.model.result import Retry
 from conclave.tools.explore.model.server import API_SERVER, Server
 from conclave.tools.explore.model.timeline import Phase
-from conclave.tools.explore.model.waits import (
-    FAULT_QUIET_S,
-    RETRY_S,
-    STEP_GRACE_S,
-)
+from conclave.tools.explore.model.waits import FAULT_QUIET_S, RETRY_S, STEP_GRACE_S
 
 
 class Race(Fault):
-    """The fault `race`."""
-
     name = "race"
     cause = (
         "A user can change or replace an object while the controller is still at work; the"

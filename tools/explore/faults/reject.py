@@ -5,15 +5,11 @@ from __future__ import annotations
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT
 from conclave.tools.explore.faults.fault import Fault, Recover, Wording
-from conclave.tools.explore.model.records import (
-    STEP,
-)
+from conclave.tools.explore.model.records import STEP
 from conclave.tools.explore.model.server import Server
 
 
 class Reject(Fault):
-    """The fault `reject`."""
-
     name = "reject"
     cause = (
         "An overloaded or leaderless server rejects requests for seconds; the usual fix is to"

@@ -15,17 +15,11 @@ from msgspec.structs import replace
 from conclave.cluster.model.point import REPLAY_PAUSE_S, Point
 from conclave.cluster.model.trace import EVENT, WATCH, WITH_STATE, Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Wording
-from conclave.tools.explore.model.records import (
-    allows_stale,
-    resource_of,
-)
+from conclave.tools.explore.model.records import allows_stale, resource_of
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.server import API_SERVER, Server
-from conclave.tools.explore.model.waits import (
-    REPLAY_MAX_S,
-    RETRY_S,
-)
+from conclave.tools.explore.model.waits import REPLAY_MAX_S, RETRY_S
 from conclave.tools.explore.model.words import first_few
 
 STEPS_BACK: Final = 2
@@ -33,8 +27,6 @@ STEPS_BACK: Final = 2
 
 
 class Stale(Fault):
-    """The fault `stale`."""
-
     name = "stale"
     cause = (
         "A restarted controller can reach an API server whose cache is behind; the usual fix is"

@@ -32,12 +32,16 @@ TRANSIENT: Final = re.compile(
 """Many controllers add such a condition only when it becomes true, and a run may skip that state.
 So a false one equals an absent one, unless it stands for a failure."""
 FINISHED: Final = re.compile(
-    r"(?:Completed?|Done|Finished|Succe[a-z]+|Ready|Available|Healthy|Running|Idle|Stable|Expected"
-    r"|UpToDate|Reconciled|Synced|Converged|Applied|Deployed|Installed|Created|Updated|Upgraded)$"
+    r"(?:Completed?|Done|Finished|Succe[a-z]+|OK|Ok|Ready|Available|Healthy|Running|Idle|Stable"
+    r"|Steady(?:State)?|Expected|UpToDate|InSync|Reconciled|Synced|Converged|Applied|Deployed"
+    r"|Installed|Provisioned|Created|Updated|Upgraded)$"
 )
-NOTHING_TO_DO: Final = re.compile(r"Not?\w*(?:Progress(?:ing)?|Reconciling|Changes?|Needed)")
+NOTHING_TO_DO: Final = re.compile(
+    r"Not?\w*(?:Progress(?:ing)?|Reconciling|Changes?|Needed)|NoErrors?"
+)
 NEGATION: Final = re.compile(
-    r"No[nt]?[A-Z]|Un[a-z]|Cannot|Never|Fail|Error|Invalid|Missing|Insufficient|Partial|Time|Wait"
+    r"No[nt]?[A-Z]|Un[a-z]|Cannot|Never|Fail(?!over)|Error|Invalid|Missing|Insufficient|Partial"
+    r"|Time|Wait|Roll(?:ed)?[Bb]ack"
 )
 """Work is also not in progress if it has failed, as with `ProgressDeadlineExceeded`. So only known
 reasons of success count as an absence."""
@@ -170,7 +174,13 @@ def _is_of_skipped_state(path: str, *sides: Fields) -> bool:
     present = [each for each in sides if f"{condition[0]}.status" in each]
     if len(present) != 1 or present[0][f"{condition[0]}.status"] != '"False"':
         return False
-    reason = present[0].get(f"{condition[0]}.reason", "").strip('"')
-    if condition["trouble"] or not reason or NOTHING_TO_DO.fullmatch(reason):
+    if condition["trouble"]:  # a false one is good news, whatever its reason
+        return True
+    reason, message = (
+        present[0].get(f"{condition[0]}.{key}", "").strip('"') for key in ("reason", "message")
+    )
+    if not reason:  # a message alone may report a failure
+        return not message
+    if NOTHING_TO_DO.fullmatch(reason):
         return True
     return bool(FINISHED.search(reason)) and not NEGATION.search(reason)

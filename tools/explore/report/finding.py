@@ -7,11 +7,7 @@ from operator import itemgetter
 from typing import Final, Literal
 
 from conclave.cluster.model.point import escaped, pastable
-from conclave.cluster.model.trace import (
-    CUT,
-    EVENT,
-    Record,
-)
+from conclave.cluster.model.trace import CUT, EVENT, Record
 from conclave.tools.drill.plan.hiding import hidden_texts
 from conclave.tools.drill.run.service_trace import hidden
 from conclave.tools.explore.model.records import CHANGES, is_routine, missing_rules, without_numbers

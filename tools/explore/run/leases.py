@@ -17,12 +17,7 @@ from typing import Final
 from conclave.cluster.model.trace import KEEP_ALIVE, Record
 from conclave.tools.explore.backend.cluster import Lease
 from conclave.tools.explore.model.result import LongLeases
-from conclave.tools.explore.model.waits import (
-    ADOPT_S,
-    LATE_EXPIRY_S,
-    SHORT_TTL_S,
-    TTL_MAX_S,
-)
+from conclave.tools.explore.model.waits import ADOPT_S, LATE_EXPIRY_S, SHORT_TTL_S, TTL_MAX_S
 from conclave.tools.explore.run.kinds import RunKind, Wait
 from conclave.tools.explore.run.services import Services
 

@@ -502,7 +502,11 @@ def test_bare_kind_that_matches_in_one_group_has_no_note():
         ("Progressing False NoNodesAvailable", "", False),
         ("Progressing False QuotaExhausted", "", False),
         ("Progressing False TimeoutWaitingForReady", "", False),
+        ("Progressing False RollbackSucceeded", "", False),
+        ("Progressing False  failed", "", False),
         ("Progressing False", "", True),
+        ("Progressing False FailoverCompleted", "", True),
+        ("Progressing False NoErrors", "", True),
         ("Progressing False AsExpected", "", True),
         ("Progressing False NewReplicaSetAvailable", "", True),
         ("Progressing False NotProgressing", "", True),
@@ -514,7 +518,9 @@ def test_bare_kind_that_matches_in_one_group_has_no_note():
 )
 def test_false_condition_of_a_transient_state_equals_an_absent_one(first, second, is_equal):
     def database(words):
-        condition = dict(zip(("type", "status", "reason"), words.split(), strict=False))
+        condition = dict(
+            zip(("type", "status", "reason", "message"), words.split(" "), strict=False)
+        )
         return thing("Database", "mine", status={"conditions": [condition] if words else []})
 
     for clean, found in ((first, second), (second, first)):
