@@ -3,7 +3,16 @@
     ("node.faults", "node.faults"): "targets=effects",
     ("node", "node.lease"): "lease_expiry=expiry"     node.lease_expiry is now node.lease.expiry
 
-Each key has the old and the present package. A module without `=` has kept its name.
+Each key has the old and the present package. A module without `=` has kept its name. A moved
+package needs a row for itself, and one for each of its modules.
+
+A module that was split has the row of the module with most of its names. `MOVED_NAMES` lists the
+other names, and those that were renamed:
+
+    "node.old.Timer": "node.clock"                    node.old.Timer is now node.clock.Timer
+    "node.old.tick": "node.clock:advance"             node.old.tick is now node.clock.advance
+
+If the old module still exists, its `__getattr__` has to call `old_names.moved_name`.
 """
 
 from __future__ import annotations
@@ -52,6 +61,7 @@ _PACKAGES = {
     ("cluster.engine", "cluster.engine"): "entry=child_main",
     ("cluster.engine", "cluster.services"): "service_relay=relay",
     ("cluster.engine", "cluster.traffic"): "conduit=relay_connection relay relay_connection",
+    ("cluster.traffic.kubernetes", "cluster.traffic"): "call=kube_call",
     ("node", "node.auth"): "jwt_tokens passwords tokens",
     ("node", "node.client"): "client=etcd_client client_link=connection",
     ("node", "node.corruption"): "chain=running_digest consistency=state_check",
@@ -86,6 +96,12 @@ _PACKAGES = {
         "click_types cluster_options quantity service_declaration shell_command yaml_tree"
     ),
     ("tools", "tools.terminal"): "gauge=progress_bar prepare progress_bar signals streams top view",
+    ("tools.cluster_options", "tools.settings.cluster_options"): "config limits tls",
+    ("tools.top", "tools.terminal.top"): "app cell dialog feed",
+    ("tools.view", "tools.terminal.view"): (
+        "colour event_view fault_view health_view kv_view log_view reach_view service_view "
+        "status_view table"
+    ),
     ("tools.bench", "tools.bench"): "place=endpoint",
     ("tools.cli", "tools.settings"): "duration=click_types",
     ("tools.cli", "tools.cli"): "doctor=machine_check progress=launch_progress",
@@ -97,6 +113,10 @@ _PACKAGES = {
         "tools.cli",
         "tools.cli.framework",
     ): "completion exit session settings target=chosen_cluster verb=command",
+    ("tools.cli.commands", "tools.cli.commands"): (
+        "kill=nodes pause=nodes promote=nodes remove=nodes replace=nodes restart=nodes "
+        "resume=nodes start=nodes stop=nodes"
+    ),
     ("tools.cli.framework", "tools.cli.framework"): "target=chosen_cluster",
     ("tools.cli", "tools.cli.options"): "connection tls_options user_options",
     ("tools.cli", "tools.settings.cluster_options"): "limit_options=limits",
@@ -124,7 +144,8 @@ _PACKAGES = {
         "crew=clients ending=final_read link=connection mix=operations pace=rate"
     ),
     ("tools.explore.plan", "tools.explore.plan"): "trial=planned_run trials=choice",
-    ("tools.explore.run", "tools.explore.run"): "fault=injector patience=limits runs=backend",
+    ("tools.explore.run", "tools.explore.run"): "patience=limits runs=backend",
+    ("tools.explore.run", "tools.explore.run.inject"): "fault=injector",
     ("tools.explore.run", "tools.explore.backend.kube"): (
         "activity client comparison control_plane elections store wait"
     ),
@@ -152,7 +173,7 @@ MOVED_NAMES = {
     "cluster.model.service_settings.read_check": "tools.settings.service_declaration",
     "cluster.model.service_settings.shell_command": "tools.settings.shell_command",
 }
-"""Classes and functions that have left a module, with their present one."""
+"""Classes and functions that have left a module, with their present module and name."""
 for (_before, _now), _names in _PACKAGES.items():
     for _name in _names.split():
         _old, _, _new = _name.partition("=")

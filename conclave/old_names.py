@@ -25,7 +25,22 @@ from conclave.moved import MOVED, MOVED_NAMES
 OURS = "conclave."
 
 
-class OldPackage(ModuleType):
+class SplitModule(ModuleType):
+    """Stands for a module whose names went to several modules, or were renamed."""
+
+    def __getattr__(self, name: str) -> object:
+        if name.startswith("__") and name != "__all__":
+            raise AttributeError(name)
+        if f"{self.__name__.removeprefix(OURS)}.{name}" in MOVED_NAMES:
+            return moved_name(self.__name__, name)
+        present = import_module(new_name(self.__name__))
+        if name == "__all__" and not hasattr(present, name):  # for `import *`
+            public = (each for each in vars(present) if not each.startswith("_"))
+            return [*public, *_below(self.__name__, MOVED_NAMES)]
+        return getattr(present, name)
+
+
+class OldPackage(SplitModule):
     """Stands for a package under its old name. The empty path leaves its modules to `find_spec`."""
 
     def __init__(self, name: str) -> None:
@@ -35,10 +50,13 @@ class OldPackage(ModuleType):
     def __getattr__(self, name: str) -> object:
         if name.startswith("__") and name != "__all__":
             raise AttributeError(name)
+        child = f"{self.__name__}.{name}"
+        if child.removeprefix(OURS) in MOVED:  # the present package may have another of that name
+            return import_module(child)
         try:
-            return getattr(import_module(new_name(self.__name__)), name)
+            return super().__getattr__(name)
         except AttributeError:
-            find_spec(f"{self.__name__}.{name}")  # withdraws this package, unless that is a module
+            find_spec(child)  # withdraws this package, unless that is a module
             raise
 
 
@@ -47,11 +65,13 @@ class OldNameLoader:
 
     def create_module(self, spec: ModuleSpec) -> ModuleType | None:
         """A package gets an object of its own, because its modules may have moved."""
-        return OldPackage(spec.name) if spec.submodule_search_locations is not None else None
+        if spec.submodule_search_locations is not None:
+            return OldPackage(spec.name)
+        return SplitModule(spec.name) if _below(spec.name, MOVED_NAMES) else None
 
     def exec_module(self, module: ModuleType) -> None:
-        """A module is the same object under both names."""
-        if isinstance(module, OldPackage):
+        """A module that moved as a whole is the same object under both names."""
+        if isinstance(module, SplitModule):
             return
         old_name = module.__name__
         present = sys.modules[old_name] = import_module(new_name(old_name))
@@ -73,8 +93,9 @@ class OldNameLoader:
 def find_spec(name: str) -> ModuleSpec | None:
     """Find a module by its old name, unless its parent is a package of the user's."""
     if name.startswith(OURS):  # it was moved within the package `conclave`
-        is_moved = name.removeprefix(OURS) in MOVED
-        return ModuleSpec(name, OldNameLoader()) if is_moved else None  # type: ignore[arg-type]
+        if name.removeprefix(OURS) not in MOVED:
+            return None
+        return ModuleSpec(name, OldNameLoader(), is_package=bool(_below(name, MOVED)))  # type: ignore[arg-type]
     parent = sys.modules.get(name.rpartition(".")[0])
     # A folder without `__init__.py` has no file. It may share its name with our old package.
     if getattr(parent, "__file__", None) is not None:
@@ -95,20 +116,27 @@ def withdraw(name: str) -> None:
     top = name.partition(".")[0]
     for key, module in list(sys.modules.items()):
         if key.partition(".")[0] == top and (
-            isinstance(module, OldPackage) or getattr(module, "__name__", "").startswith(OURS)
+            isinstance(module, SplitModule) or getattr(module, "__name__", "").startswith(OURS)
         ):
             del sys.modules[key]
 
 
 def moved_name(module: str, name: str) -> object:
-    """A class or function that has left a module which still exists, for its `__getattr__`."""
+    """A class or function that has left a module, for the `__getattr__` of that module."""
     home = MOVED_NAMES.get(f"{module.removeprefix(OURS)}.{name}")
     if home is None:
         raise AttributeError(f"module {module!r} has no attribute {name!r}")
-    return getattr(import_module(f"{OURS}{home}"), name)
+    home, _, renamed = home.partition(":")
+    return getattr(import_module(f"{OURS}{home}"), renamed or name)
 
 
 def new_name(name: str) -> str:
     """The present name of a module."""
     name = name.removeprefix(OURS)
     return f"{OURS}{MOVED.get(name, name)}"
+
+
+def _below(module: str, rows: dict[str, str]) -> list[str]:
+    """The names directly within an old module or package that have a row."""
+    parts = (row.rpartition(".") for row in rows)
+    return [name for parent, _, name in parts if parent == module.removeprefix(OURS)]

@@ -1,4 +1,4 @@
-"""Imports by the names that modules had before the package `conclave`, as a user's program does."""
+"""Imports by the names that modules had in earlier releases, as a user's program does."""
 
 from __future__ import annotations
 
@@ -7,6 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
+
+from conclave.moved import MOVED, MOVED_NAMES
+from tests.generators.released_modules import released_names
 
 SAME = """
 import conclave, conclave.cluster.config, conclave.cluster.client.client
@@ -23,12 +26,87 @@ assert everything["Cluster"] is conclave.Cluster
 assert cluster.config is conclave.cluster.config
 assert cluster.client is conclave.cluster.client.client
 """
+IMPORT_EACH = """
+import sys
+from importlib import import_module, util
+from conclave.old_names import SplitModule, new_name
+
+for name in sys.argv[1:]:
+    try:
+        if new_name(name).endswith(("__main__", "child_main")):  # an import would run the program
+            assert util.find_spec(name).loader.get_code(name)
+            continue
+        module = import_module(name)
+        if isinstance(module, SplitModule):
+            import_module(new_name(name))
+        else:
+            path = module.__file__.removesuffix(".py").removesuffix("/__init__")
+            assert path.endswith(module.__name__.replace(".", "/")), "a second copy of a module"
+    except Exception as error:
+        print(name, repr(error))
+"""
+SPLIT = """
+from conclave.moved import MOVED, MOVED_NAMES
+MOVED["old"] = "tools.settings"
+MOVED["old.quantity"] = "percentile"
+MOVED["old.split"] = "spelling"
+MOVED_NAMES["old.split.Cluster"] = "tools.api.cluster"
+MOVED_NAMES["old.split.Config"] = "cluster.settings.config:ClusterConfig"
+import conclave, conclave.percentile, conclave.spelling, conclave.tools.settings.quantity
+"""
 
 
 def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Run Python in a project's folder, outside of this repository."""
     command = [sys.executable, *arguments]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+
+
+def test_each_module_of_each_release_can_be_imported(tmp_path: Path) -> None:
+    result = run(tmp_path, "-c", IMPORT_EACH, *released_names())
+
+    assert (result.stdout, result.stderr) == ("", "")
+
+
+def test_each_row_of_a_module_leads_to_a_module(tmp_path: Path) -> None:
+    present = [f"conclave.{name}" for name in MOVED.values()]
+    old = [name if name == "conclave_pytest" else f"conclave.{name}" for name in MOVED]
+
+    result = run(tmp_path, "-c", IMPORT_EACH, *present, *old)
+
+    assert (result.stdout, result.stderr) == ("", "")
+
+
+def test_each_row_of_a_class_or_function_leads_to_it(tmp_path: Path) -> None:
+    lines = []
+    for row, place in MOVED_NAMES.items():
+        (module, _, name), (home, _, renamed) = row.rpartition("."), place.partition(":")
+        lines += [
+            f"from conclave.{module} import {name} as old",
+            f"from conclave.{home} import {renamed or name} as present",
+            f"assert old is present, {row!r}",
+        ]
+
+    result = run(tmp_path, "-c", "\n".join(lines))
+
+    assert result.stderr == ""
+
+
+@pytest.mark.parametrize(
+    "check",
+    [
+        "from conclave.old.split import Cluster; assert Cluster is conclave.Cluster",
+        "from conclave.old.split import Config; assert Config is conclave.ClusterConfig",
+        "from conclave.old.split import re; assert re is conclave.spelling.re",
+        "from conclave.old.split import *; Config, re",
+        "from conclave.old import split; assert not hasattr(split, 'ClusterConfig')",
+        "from conclave.old import quantity; assert quantity is conclave.percentile",
+    ],
+)
+def test_rows_can_split_a_module_and_rename_its_names(check: str, tmp_path: Path) -> None:
+    result = run(tmp_path, "-c", SPLIT + check)
+
+    assert result.stderr == ""
 
 
 def test_old_names_give_the_same_objects(tmp_path: Path) -> None:
