@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 # In the order of their names: tests of whole clusters come first, and short ones fill up the end.
-PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder $(SKIPS:%=--allowed-skips=%)
+PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder $(SKIPS:%=--allowed-skips=%) $(TIMES:%=--times=%)
 JOBS ?= 4
 # Otherwise each process of a test run would compile the tests again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -17,11 +17,18 @@ INSTALL_ETCDCTL = @$(BIN)/pip install --quiet --disable-pip-version-check --retr
 	|| echo "note: etcdctl could not be installed; use conclave kv, or see docs/install.md" >&2
 # Compiled beforehand: where the environment forbids it later, every start would compile again.
 compile: .venv/installed ; $(BIN)/python -m compileall -q conclave conclave/*/
-# Each test is in `test`, `test-rest` or `test-languages`. docs/test-suites.md explains the marks.
-test: check compile ; $(PYTEST) -n 3 -m "smoke or not (e2e or slow)"
-test-rest: compile
-	$(PYTEST) -n $(JOBS) -m "(e2e or slow) and not (smoke or quiet)"; parallel=$$?; \
-	$(PYTEST) -n 2 --dist worksteal -m quiet && exit $$parallel
+# Each test is in `test`, in one of these groups, or in `test-languages`. See docs/test-suites.md.
+TEST_GROUPS := clusters drills searches pages kubernetes containers simulations
+.PHONY: $(TEST_GROUPS:%=test-%)
+test: check compile ; $(PYTEST) -n 3 --group=quick
+$(TEST_GROUPS:%=test-%): test-%: compile ; $(call SLOW_TESTS,$*)
+# One run for all groups keeps the CPUs busier than one run for each.
+test-rest: compile ; $(call SLOW_TESTS,$(TEST_GROUPS))
+# The quiet tests run last. Exit code 5 means that a group has none.
+SLOW_TESTS = $(PYTEST) -n $(JOBS) $(SPREAD) $(1:%=--group=%) -m "not quiet"; parallel=$$?; \
+	$(PYTEST) -n 2 --dist worksteal $(1:%=--group=%) -m quiet || [ $$? = 5 ] && exit $$parallel
+# Most pages are in one file, and they share no cluster.
+test-pages: SPREAD = --dist worksteal
 test-all: test test-rest
 test-fast: compile ; $(PYTEST) -n 2 -m "not (e2e or slow)"
 test-languages: compile

@@ -16,7 +16,13 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 # Python's default of 700 suits small programs. The suite has millions of objects.
 gc.set_threshold(50_000, 20, 100)
 
-pytest_plugins = ["tests.support.marks", "tests.support.skips", "tests.support.time_limit"]
+pytest_plugins = [
+    "tests.support.groups",
+    "tests.support.marks",
+    "tests.support.skips",
+    "tests.support.time_limit",
+    "tests.support.times",
+]
 
 collect_ignore = ["languages"]  # `make test-languages` builds the programs for these tests
 

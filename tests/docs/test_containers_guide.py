@@ -17,7 +17,7 @@ from tests.support.containers import BASE, SETTINGS, Podman, need_podman
 from tests.support.guide import NO_TEST_HAS, ROOT, newcomer_in, search_path, typed_commands
 from tests.support.other_host import own_network
 
-pytestmark = [pytest.mark.e2e, pytest.mark.quiet]
+pytestmark = [pytest.mark.e2e, pytest.mark.needs_containers, pytest.mark.quiet]
 DOCKER = """#!/bin/sh
 echo "This is podman under another name." >&2
 [ "$1" = compose ] && shift && exec docker-compose "$@"

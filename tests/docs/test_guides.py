@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import shutil
+import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from tests.support.control_plane import needs
 from tests.support.guide import (
     IN_OWN_NETWORK,
     NO_TEST_HAS,
@@ -38,17 +39,28 @@ PAGE_NEEDS = {
 }
 
 
+def test_page_that_types_commands_of_kubernetes_says_that_it_needs_it() -> None:
+    using = {
+        page.stem
+        for page in PAGES
+        for typed in typed_commands(page.read_text())
+        if re.search("kube|helm|kopf", " ".join([typed.command, *typed.needs]))
+        and not NO_TEST_HAS.keys() & typed.needs
+    }
+
+    assert using == PAGE_NEEDS.keys()
+
+
+def marks_of(page: Path) -> list[pytest.MarkDecorator]:
+    marks = [pytest.mark.quiet] if page.stem in ALONE else []
+    return [*marks, needs(PAGE_NEEDS[page.stem])] if page.stem in PAGE_NEEDS else marks
+
+
 @pytest.mark.e2e
-@pytest.mark.parametrize(
-    "page",
-    [pytest.param(p, marks=[pytest.mark.quiet] if p.stem in ALONE else []) for p in PAGES],
-    ids=lambda page: page.stem,
-)
+@pytest.mark.parametrize("page", [pytest.param(p, marks=marks_of(p), id=p.stem) for p in PAGES])
 def test_commands_of_a_page_do_what_it_shows(tmp_path: Path, page: Path) -> None:
     if subprocess.run([*IN_OWN_NETWORK, "true"], capture_output=True).returncode:
         pytest.skip("this machine allows no own network")
-    if (program := PAGE_NEEDS.get(page.stem)) and not shutil.which(program, path=search_path()):
-        pytest.skip(f"needs {program} in KUBE_BIN")
 
     with newcomer_in(tmp_path) as newcomer:
         trouble = newcomer.try_page(page.read_text())

@@ -36,6 +36,7 @@ def test_readme_shows_the_same_three_commands():
 
 
 @pytest.mark.e2e
+@pytest.mark.needs_kubernetes
 @pytest.mark.skipif(not shutil.which("micromamba"), reason="needs micromamba")
 def test_three_commands_lead_to_kubectl(tmp_path):
     if subprocess.run([*IN_OWN_NETWORK, "true"], capture_output=True).returncode:

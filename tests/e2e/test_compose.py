@@ -16,7 +16,7 @@ from tests.support.etcdctl import Etcdctl
 from tests.support.other_host import own_network
 from tests.support.polling import until
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs_containers]
 HOST = Etcdctl(["127.0.0.1:2379"])
 ROOT_USER = "--user=root:s3cret: $x"
 

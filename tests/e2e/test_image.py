@@ -17,7 +17,7 @@ from tests.support.etcdctl import BINARY, Etcdctl
 from tests.support.polling import until
 from tests.support.ports import free_block
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs_containers]
 MEMBERS = 3
 USER = "1000"
 TERMINATED = 128 + signal.SIGTERM

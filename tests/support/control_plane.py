@@ -39,11 +39,9 @@ SEARCH_PATH = os.pathsep.join(map(str, PLACES))
 
 
 def needs(*programs: str) -> pytest.MarkDecorator:
-    """Skip a test where one of these programs is missing."""
+    """Put a slow test into the group `kubernetes`. Skip it if one of the programs is missing."""
     missing = [name for name in programs if not find(name, PLACES)]
-    return pytest.mark.skipif(
-        bool(missing), reason=f"needs {', '.join(missing)} on PATH or in KUBE_BIN"
-    )
+    return pytest.mark.needs_kubernetes(missing=missing)
 
 
 NEEDS_BOTH = needs(APISERVER.program, CONTROLLER_MANAGER.program)

@@ -4,6 +4,9 @@ e2e      The test starts a cluster, a server or a container. A fixture that does
          fixture `clusters`, which gives the mark to all its tests. A test that starts one without
          the mark fails.
 smoke    One of the few tests with the mark `e2e` that `make test` runs.
+
+An `e2e` test also fails if it runs a container without the mark `needs_containers`, or a program
+of Kubernetes without the mark `needs_kubernetes`.
 """
 
 from __future__ import annotations
@@ -27,8 +30,14 @@ STARTS_CLUSTER = re.compile(
     re.VERBOSE,
 )
 """Matches a command line."""
+NEEDS = {
+    "needs_containers": re.compile(r"\bpodman (run|create|build)\b"),
+    "needs_kubernetes": re.compile(r"^(\S*/)?(kubectl|helm|kube-[a-z-]+)( |$)"),
+}
+"""The command lines that require each mark."""
 
 _started: list[str] = []
+_needed: dict[str, str] = {}
 
 
 @pytest.fixture(scope="session")
@@ -45,6 +54,7 @@ def _note_cluster(event: str, details: tuple[Any, ...]) -> None:
         line = " ".join(map(os.fsdecode, details[1]))
         if STARTS_CLUSTER.search(line) and "--help" not in line:
             _started.append(line)
+        _needed.update({mark: line for mark, pattern in NEEDS.items() if pattern.search(line)})
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
@@ -52,6 +62,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if "clusters" in getattr(item, "fixturenames", ()):
             item.add_marker("e2e")
+        for mark in list(item.iter_markers("needs_kubernetes")):
+            if missing := ", ".join(mark.kwargs.get("missing", ())):
+                item.add_marker(pytest.mark.skip(f"needs {missing} on PATH or in KUBE_BIN"))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -65,5 +78,10 @@ def pytest_runtest_makereport(
             f"This test starts a cluster: {_started[0]}\n"
             "Let its fixture request `clusters`, or give it the mark `e2e`."
         )
+    for mark, line in _needed.items():
+        if report.passed and item.get_closest_marker("e2e") and not item.get_closest_marker(mark):
+            report.outcome = "failed"
+            report.longrepr = f"This test runs: {line}\nGive it the mark `{mark}`."
     _started.clear()
+    _needed.clear()
     return report

@@ -26,7 +26,7 @@ from tests.support.polling import until
 from tests.support.ports import free_block
 from tests.support.process_end import end_all, wait_ended
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs_containers]
 URL = "http://127.0.0.1:{port}/"
 SERVE = ("python3", "-u", "-m", "http.server", "8000")
 ASK = """
