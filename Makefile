@@ -47,6 +47,8 @@ bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tool
 bench-commands: compile ; $(BENCH_COMMANDS)
 BENCH_COMMANDS = $(BIN)/python -m tests.bench.commands $(BASELINE:%=--baseline %)
 bench-proxy: compile ; $(BENCH_PROXY)
+.PHONY: bench-transparency
+bench-transparency: compile ; $(BIN)/python -m tests.bench.transparency
 bench-explore: compile ; $(BENCH_EXPLORE) && $(BIN)/python -m tests.bench.searches $(BASELINE:%=--baseline %) $(SEARCHES:%=--search %) $(MODES:%=--mode %)
 BENCH_HEAVY = $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.heavy_requests $(ETCD:%=--etcd %)
 BENCH_EXPLORE = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.explore

@@ -1,6 +1,7 @@
-"""A traced client sees what an untraced one sees: the same outcome, in about the same time.
+"""A traced client sees what an untraced one sees: the same outcome.
 
 Each test runs one client at a member's own endpoint, and at that of the proxy.
+`make bench-transparency` compares the durations.
 """
 
 from __future__ import annotations
@@ -11,128 +12,59 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass, replace
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-import grpc
 import pytest
 
 from conclave.cluster.settings.tls import ClusterTls, prepare
-from conclave.node.api.json_message import encode
 from conclave.node.api.wrong_answers import ERRORS
 from conclave.node.client.connection import Address
 from conclave.node.proto import rpc
-from conclave.transport.grpc import CallEnded, GrpcClient, Status
-from conclave.transport.http2.limits import Limits
 from conclave.transport.tls import ClientFiles
-from conclave.transport.tls.context import client_context
-from tests.cluster.traffic.test_connection import Peer, accepts, wait_until
-from tests.e2e.conftest import ENGINES, cluster_name
+from tests.cluster.traffic.test_connection import accepts, wait_until
+from tests.e2e.conftest import cluster_name
 from tests.support.api_client import ApiClient
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import DEADLINE_S, LiveCluster, running_cluster
 from tests.support.other_host import ONLY_ROOT, OtherHost, own_network
+from tests.support.port_clients import (
+    BAD_LINKS,
+    LARGE,
+    MEDIUM,
+    OK,
+    OPTIONS,
+    ROW,
+    SMALL_WINDOW_BYTES,
+    TIMEOUT,
+    WINDOWS,
+    Client,
+    Port,
+    by_grpc,
+    by_gzip,
+    by_json,
+    by_small_window,
+    ports_of,
+    put_rows,
+)
 
 pytestmark = pytest.mark.e2e
 
-OPTIONS = {"conclave": (), "etcd": (*ENGINES["etcd"], "--client-links")}
-SLOWER_MAX, ATTEMPTS = 1.5, 6
-PROXY_WORK_S = 0.5
-"""The proxy's own TLS handshakes take 20 ms of CPU, and ten times as long on a busy machine."""
 SHORT_S = 0.3
 """The time limit of a call that cannot get a response."""
-ROWS, ROW = 6, b"x" * 1_000_000
 PUT, GET = rpc.PutRequest(key=b"k", value=b"v"), rpc.RangeRequest(key=b"k")
 HANDSHAKE = "import ssl, sys; ssl.get_server_certificate(tuple(sys.argv[1:]))"
-OK, TIMEOUT = "ok", "timeout"
-
-
-@dataclass(frozen=True)
-class Port:
-    """An endpoint, and how a client uses it."""
-
-    endpoint: str
-    tls: ClientFiles | None
-    token: str = ""
-    timeout_s: float = DEADLINE_S
-
-    @property
-    def address(self) -> str:
-        return self.endpoint.removeprefix("https://")
-
-    def http(self) -> closing[HTTPConnection]:
-        if self.tls is None:
-            return closing(HTTPConnection(self.address, timeout=self.timeout_s))
-        context = client_context(self.tls)
-        context.set_alpn_protocols(["http/1.1"])
-        return closing(HTTPSConnection(self.address, timeout=self.timeout_s, context=context))
-
-
-def ports_of(cluster: LiveCluster, **settings: Any) -> list[Port]:
-    """The port of n1, and the proxy's port for it."""
-    traced = cluster.client.open_trace("app")["variables"]["ETCDCTL_ENDPOINTS"].split(",")[0]
-    return [
-        replace(Port(each, cluster.tls), **settings) for each in (cluster.endpoint("n1"), traced)
-    ]
-
-
-def by_grpc(request: Any, port: Port, compression: grpc.Compression | None = None) -> str:
-    method = type(request).__name__.removesuffix("Request")
-    metadata = [("token", port.token)] if port.token else []
-    with ApiClient(port.address, port.tls) as client:
-        call = client.channel.unary_unary(f"/etcdserverpb.KV/{method}")
-        try:
-            call(request.SerializeToString(), port.timeout_s, metadata, compression=compression)
-        except grpc.RpcError as error:
-            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-                return TIMEOUT
-            # The rest of grpcio's own text has the address.
-            return f"{error.code().name}: {error.details().partition('; last error')[0]}"
-    return OK
-
-
-def by_gzip(request: Any, port: Port) -> str:
-    return by_grpc(request, port, grpc.Compression.Gzip)
-
-
-def by_json(request: Any, port: Port) -> str:
-    method = type(request).__name__.removesuffix("Request").lower()
-    headers = {"Authorization": port.token} if port.token else {}
-    with port.http() as http:
-        try:
-            http.request("POST", f"/v3/kv/{method}", encode(request), headers)
-            response = http.getresponse()
-            body = response.read()
-        except TimeoutError:
-            return TIMEOUT
-        except (OSError, HTTPException) as error:
-            return type(error).__name__
-    return OK if response.status == 200 else f"{response.status}: {body.decode()}"
-
-
-Client = Callable[[Any, Port], str]
 each_protocol = pytest.mark.parametrize("client", [by_grpc, by_json])
 
 
 def outcome(ports: list[Port], client: Client, request: Any) -> str:
-    """Return the outcome at both ports. Noise only adds time, so a slow attempt is repeated. A
-    different outcome is not."""
-    times = []
-    for _ in range(ATTEMPTS):
-        (direct, direct_s), (traced, traced_s) = (timed(client, request, each) for each in ports)
-        assert traced == direct
-        if traced_s <= SLOWER_MAX * direct_s + PROXY_WORK_S:
-            return direct
-        times.append(f"{traced_s:.2f} s instead of {direct_s:.2f} s")
-    raise AssertionError(f"slower through the proxy: {times}")
-
-
-def timed(client: Client, request: Any, port: Port) -> tuple[str, float]:
-    began = time.monotonic()
-    return client(request, port), time.monotonic() - began
+    """Return the outcome, which has to be the same at both ports."""
+    direct, traced = (client(request, each) for each in ports)
+    assert traced == direct
+    return direct
 
 
 @contextmanager
@@ -157,9 +89,7 @@ def shared(
     """One member of each engine, with a few large values."""
     directory, options = tmp_path_factory.mktemp("shared"), OPTIONS[request.param]
     with running_cluster(directory, cluster_name(request), 1, *options) as cluster:
-        with cluster.api("n1") as api:
-            for number in range(ROWS):
-                api.put(b"row/%d" % number, ROW)
+        put_rows(cluster)
         yield cluster
 
 
@@ -237,44 +167,35 @@ def test_silent_member_causes_a_timeout(cluster: LiveCluster, client: Client, wa
 
 
 @each_protocol
-@pytest.mark.parametrize(
-    "fault",
-    [{"delay_ms": 50}, {"jitter_ms": 20}, {"loss": 0.002}, {"rate_bytes": 300_000}],
-    ids=lambda fault: next(iter(fault)),
-)
-def test_bad_link_is_as_slow(cluster: LiveCluster, client: Client, fault: dict[str, Any]) -> None:
+@pytest.mark.parametrize("fault", BAD_LINKS, ids=lambda fault: next(iter(fault)))
+def test_bad_link_fails_no_request(
+    cluster: LiveCluster, client: Client, fault: dict[str, Any]
+) -> None:
     cluster.client.link(["client-n1"], **fault)
 
-    assert outcome(ports_of(cluster), client, rpc.PutRequest(key=b"l", value=ROW[:50_000])) == OK
+    assert outcome(ports_of(cluster), client, MEDIUM) == OK
 
 
 @each_protocol
-@pytest.mark.parametrize(
-    "large",
-    [rpc.RangeRequest(key=b"row/", range_end=b"row0"), rpc.PutRequest(key=b"l", value=ROW)],
-    ids=["response", "request"],
-)
-def test_large_message_is_as_slow_under_delay(
-    cluster: LiveCluster, client: Client, large: Any
+@pytest.mark.parametrize("large", LARGE)
+def test_large_message_arrives_under_delay(
+    cluster: LiveCluster, client: Client, large: str
 ) -> None:
     cluster.client.link(["client-n1"], delay_ms=50)
 
-    assert outcome(ports_of(cluster), client, large) == OK
+    assert outcome(ports_of(cluster), client, LARGE[large]) == OK
 
 
-@pytest.mark.parametrize("window", ["stream_window_bytes", "connection_window_bytes"])
+@pytest.mark.parametrize("window", WINDOWS)
 def test_small_window_limits_the_bytes_per_round_trip(cluster: LiveCluster, window: str) -> None:
-    """npm's etcd3 has such windows. Noise only adds time, so the lower bound is exact."""
-    window_bytes, delay_ms = 1 << 16, 20
-    least_s = len(ROW) // window_bytes * 2 * delay_ms / 1000
+    """Noise only adds time, so the lower bound is exact."""
+    delay_ms = 20
+    least_s = len(ROW) // SMALL_WINDOW_BYTES * 2 * delay_ms / 1000
     ports, row = ports_of(cluster), rpc.RangeRequest(key=b"row/0")
 
     def read(request: Any, port: Port) -> str:
         began = time.monotonic()
-        with Address.parse(port.endpoint).connect(DEADLINE_S) as connected:
-            service = Peer(GrpcClient("a", limits=Limits(**{window: window_bytes})), connected)
-            service.codec.unary("/etcdserverpb.KV/Range", request.SerializeToString())
-            assert service.until(CallEnded).status == Status.OK
+        assert by_small_window(window, request, port) == OK
         return OK if time.monotonic() - began >= least_s else "too fast"
 
     cluster.client.link(["client-n1"], delay_ms=delay_ms)
