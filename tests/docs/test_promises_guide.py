@@ -28,7 +28,9 @@ def run(tmp_path, file, services, url_of):
     shutil.copytree((EXAMPLES / file).parent, tmp_path / "example")
     drill = tmp_path / "example" / Path(file).name
     lines = drill.read_text().splitlines(keepends=True)
-    drill.write_text(PATIENT + "".join(line for line in lines if not line.startswith("steady:")))
+    text = PATIENT + "".join(line for line in lines if not line.startswith("steady:"))
+    # No load of the machine can excuse stale data if none is allowed.
+    drill.write_text(text.replace("stale_max: 4s", "stale_max: 0s"))
     with running_cluster(tmp_path, "guide", 3, "--timeout", "55s", "--leader-loss", "etcd") as c:
         ran = c.home.start_shell(
             f"cd {quote(str(drill.parent))} && conclave drill run {drill.name}"
@@ -67,6 +69,6 @@ def test_traefik_serves_old_routes_while_its_member_has_no_leader(tmp_path):
 
     (gate,) = report.services
     assert [line.name for line in report.budget if not line.kept] == ["gate.stale_max"]
-    assert code == Exit.BUDGET or report.reasons[0].startswith("the machine was too busy")
+    assert code == Exit.BUDGET, report.reasons
     assert gate.stale_max_ms > 4_000
     assert loop.unchanged_ms(report) > 4_000

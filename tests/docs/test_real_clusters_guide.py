@@ -11,6 +11,7 @@ from markdown_it import MarkdownIt
 
 from conclave.tools.drill.target.file import read_target
 from tests.support.guide import ROOT, newcomer_in
+from tests.support.patient_drill import patient
 from tests.support.staging import Staging, missing_rights
 from tests.support.target_drill import STEADY, WORKLOAD, unharmed
 
@@ -35,7 +36,7 @@ def test_commands_of_the_page_work_on_real_members(tmp_path: Path) -> None:
     home = tmp_path / "home"
     home.mkdir()
     drill = yaml.safe_load((ROOT / "tools" / "drill" / "library" / "leader-kill.yaml").read_text())
-    short = drill | {"repeat": 1, "workload": WORKLOAD, "steady": STEADY}
+    short = patient(drill) | {"repeat": 1, "workload": WORKLOAD, "steady": STEADY}
     (home / "leader-kill.json").write_text(json.dumps(short))
     before, after = PAGE.replace("run leader-kill", "run leader-kill.json").split(COMPARISON)
     shown = read_target(blocks("yaml")[0], "staging.yaml", {}).members["c"]
@@ -50,7 +51,8 @@ def test_commands_of_the_page_work_on_real_members(tmp_path: Path) -> None:
             for action in ("check", "kill")
         }
         staging.target(dict.fromkeys("c", own)).rename(home / "staging.yaml")
-        (home / "defrag.py").write_text(blocks("python")[0])
+        light = f"@drill(workload={WORKLOAD}, steady={STEADY}, "
+        (home / "defrag.py").write_text(blocks("python")[0].replace("@drill(", light))
 
         trouble = newcomer.try_page(f"{before}```")
         reports = json.loads("\n".join(newcomer.type("conclave drill reports --json")[1]))

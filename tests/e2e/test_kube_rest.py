@@ -109,11 +109,8 @@ def test_wait_names_the_object_that_keeps_changing(kube):
     try:
         assert wrote.wait(DEADLINE_S)
         assert not kube.is_at_rest()
-        for timeout in (0.5, 5, 60):
-            with pytest.raises(WaitTimeout, match="controller-manager is paused") as caught:
-                kube.wait_at_rest(timeout=timeout)
-            if "changing" in caught.value.message:
-                break
+        with pytest.raises(WaitTimeout, match="controller-manager is paused") as caught:
+            kube.wait_at_rest(timeout=5)
     finally:
         done.set()
         writer.join()

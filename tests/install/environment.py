@@ -83,12 +83,8 @@ def run(
     timeout_s: float,
     directory: Path | None = None,
     variables: Mapping[str, str] | None = None,
-    accepted: Sequence[int] = (0,),
 ) -> str:
     """Run a command outside of the checkout's environment; returns what it printed.
-
-    Args:
-        accepted: exit codes that are no failure.
 
     Raises:
         Failed: it failed or took longer than `timeout_s`.
@@ -107,6 +103,6 @@ def run(
         )
     except subprocess.TimeoutExpired as error:
         raise Failed(f"{words}: no end after {timeout_s:.0f} s") from error
-    if done.returncode not in accepted:
+    if done.returncode:
         raise Failed(f"{words}: exit code {done.returncode}\n{done.stdout}")
     return done.stdout

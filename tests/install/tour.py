@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
 import psutil
 
-from conclave.tools.cli.framework.exit import Exit
 from tests.install import names
 from tests.install.environment import Environment, Failed, run, variables_of_user
 from tests.support.terminal import Terminal
@@ -17,7 +15,7 @@ from tests.support.terminal import Terminal
 COMMAND_S = 300.0
 """Only ends a hang, also on a busy machine."""
 DRILL = """
-workload: {rate: 50/s}
+workload: {rate: 50/s, linearizable: 20/s, serializable: 10/s, timeout: 5s}
 steady: {for: 0s, operations_min: 1/s, patience: 1m}
 steps: [{sleep: 500ms}]
 """
@@ -88,9 +86,8 @@ class Tour:
         served = f"{python} -m http.server {{port}}"
         self._conclave(environment, "service", "add", "web", "--run", served)
         (self.home / "short.yaml").write_text(DRILL)
-        drill = ("drill", "run", "short.yaml")
-        text = self._conclave(environment, *drill, accepted=(Exit.DONE, Exit.VOID))
-        if "PASSED" not in text and "the machine was too busy" not in text:
+        text = self._conclave(environment, "drill", "run", "short.yaml")
+        if "PASSED" not in text:
             raise Failed(f"the drill did not pass:\n{text}")
         self._conclave(environment, "service", "rm", "web")
 
@@ -113,15 +110,12 @@ class Tour:
         if found != f"value of {key}":
             raise Failed(f"conclave kv get {key} printed {found!r}")
 
-    def _conclave(
-        self, environment: Environment, *arguments: str, accepted: Sequence[int] = (0,)
-    ) -> str:
+    def _conclave(self, environment: Environment, *arguments: str) -> str:
         return run(
             [environment.program("conclave"), *arguments],
             timeout_s=COMMAND_S,
             directory=self.home,
             variables=self.variables,
-            accepted=accepted,
         )
 
     def _end_processes(self) -> list[str]:

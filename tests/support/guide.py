@@ -5,8 +5,8 @@ r"""Types the commands of a documentation page like a newcomer, and compares wha
     …                               any lines, or any text within a line
 
 A command must succeed, unless the page shows an error or another verdict. All commands share one
-shell. A drill may take longer than its budget allows, because that depends on the machine. The rest
-of its output has to be as the page shows it.
+shell. A verdict has to be the one on the page. Durations depend on the machine, so drills get
+limits that no load changes: see `patient_drill`, `EXAMPLES` and `REPLACED`.
 
 `<!-- needs jq -->` before a block leaves it out on machines without this program. The page's test
 then names the block in a skip. `NO_TEST_HAS` lists the needs that no machine meets.
@@ -27,10 +27,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 import psutil
+import yaml
 from markdown_it import MarkdownIt
 
 from conclave.tools.cli.framework.exit import Exit
+from tests.support.control_plane import SEARCH_PATH
 from tests.support.live_cluster import processes_in
+from tests.support.patient_drill import LIGHT, LONG, patient
 from tests.support.process_end import end_all
 
 DEADLINE_S = 240
@@ -49,8 +52,15 @@ NO_TEST_HAS = {
 }
 SETTINGS = {"NO_COLOR": "1", "CONCLAVE_DOWN_YES": "1", "CONCLAVE_DRILL_SERVICE_FAULTS": "pause"}
 """The newcomer says yes to questions, and is in a hurry."""
-HURRIED = re.compile(r"(?<=\s)(kube-)?leader-kill(?!\S)")
-"""Drills that run with short waits where the page does not show their output."""
+BUILT_IN = re.compile(r"(?<=\s)(kube-)?leader-kill(?!\S)")
+"""The built-in drills that the pages run."""
+EXAMPLES = {"members/dead-leader.yaml": LONG, "shop/shop.yaml": LONG, "frozen-leader.yaml": "0s"}
+"""The drill files that the pages run, with their limit. Each outage exceeds 0 s."""
+REPLACED = {
+    "--budget unavailable_max=3s": f"--budget unavailable_max={LONG}",
+    # Two runs on a busy machine can differ significantly.
+    "compare --fail baseline new": "compare --fail new new",
+}
 OWN_TEST = """
 import os
 
@@ -58,7 +68,6 @@ import os
 def test_cluster_is_there():
     assert os.environ["ETCDCTL_ENDPOINTS"]
 """
-VERDICT = re.compile(r"\S+\s+(✓ PASSED|✗ OVER BUDGET|\? INCONCLUSIVE)")
 CODES = {
     "VIOLATED": Exit.VIOLATED,
     "(1 finding)": Exit.VIOLATED,
@@ -66,8 +75,6 @@ CODES = {
     "OVER BUDGET": Exit.BUDGET,
     "FOUND": Exit.BUDGET,
 }
-LIMIT = re.compile(r"the limit is (\S+)")
-DURATION = re.compile(r"([\d.]+(ms|s|m))+")
 NEEDS = re.compile(r"<!-- needs (.+?) -->")
 LOOP = r"""
 exec 3<&0 </dev/null 2>&1
@@ -158,14 +165,6 @@ def difference(expected: list[str], found: list[str]) -> list[str]:
     return missing + [f"+ {line}" for line in left if whole or missing]
 
 
-def is_only_slow(code: int, lines: list[str]) -> bool:
-    """Return whether a drill, or a comparison of two, failed by nothing but durations."""
-    text = " ".join(" ".join(lines).split())
-    if code == Exit.VOID:
-        return "the machine was too busy" in text
-    return code == Exit.BUDGET and all(map(DURATION.match, LIMIT.findall(text)))
-
-
 def codes_shown(output: list[str]) -> Container[int]:
     """Return the exit codes that fit the output that a page shows."""
     text = "\n".join(output)
@@ -178,36 +177,34 @@ def codes_shown(output: list[str]) -> Container[int]:
 
 def stumbles(typed: Typed, code: int, lines: list[str]) -> list[str]:
     """Return what is wrong with the result of a command; [] = it is what the page shows."""
-    whole, slow = lines or ["no output"], is_only_slow(code, lines)
+    whole = lines or ["no output"]
     if HANGS in lines:
         return whole
     if all(line.strip() in ("", "…") for line in typed.output):
         stopped = code == ENDED_BY_TIMEOUT and typed.command.startswith("timeout ")
-        return [] if code == Exit.DONE or slow or stopped else whole
-    if not slow and code not in codes_shown(typed.output):
-        return whole
-    differs = difference(typed.output, lines)
-    if differs and slow and any(map(VERDICT.match, typed.output)):
-        # The verdict and its reasons take the place of the first line.
-        expected = ["…", *(line for line in typed.output if not VERDICT.match(line))]
-        return difference(expected, [re.sub(r"(≤ \S+) ✗", r"\1 ✓", line) for line in lines])
-    return differs
+        return [] if code == Exit.DONE or stopped else whole
+    return difference(typed.output, lines) if code in codes_shown(typed.output) else whole
 
 
-def hurried(command: str, folder: Path) -> str:
-    """Return the command with a copy of its drill in `folder`, whose waits are short."""
+def adapted(typed: Typed, folder: Path) -> str:
+    """Return the command to type. It names a copy of its built-in drill in `folder`, which has
+    long limits and short waits."""
 
     def copy(name: re.Match[str]) -> str:
-        drill = (ROOT / "tools" / "drill" / "library" / f"{name[0]}.yaml").read_text()
+        text = (ROOT / "tools" / "drill" / "library" / f"{name[0]}.yaml").read_text()
+        drill = patient(yaml.safe_load(re.sub(r"sleep: \d+s", "sleep: 100ms", text)))
         if name[1]:  # each round rolls out a deployment
-            drill = re.sub(r"(?m)^repeat: \d+$", "repeat: 1", drill)
-        else:
-            drill = re.sub(r"sleep: \d+s", "sleep: 100ms", drill)
+            drill["repeat"] = 1
+        if not typed.output:  # a page's output counts operations that only a full load has
+            drill.setdefault("workload", LIGHT)
         folder.mkdir(exist_ok=True)
-        (folder / f"{name[0]}.yaml").write_text(drill)
+        (folder / f"{name[0]}.yaml").write_text(yaml.safe_dump(drill, sort_keys=False))
         return f"{folder}/{name[0]}.yaml"
 
-    return HURRIED.sub(copy, command) if re.match(r"conclave (drill )?run ", command) else command
+    command = typed.command
+    for shown, replacement in REPLACED.items():
+        command = command.replace(shown, replacement)
+    return BUILT_IN.sub(copy, command) if re.match(r"conclave (drill )?run ", command) else command
 
 
 def lacking(typed: Typed, path: str) -> list[str]:
@@ -257,10 +254,7 @@ class Newcomer:
         commands = [typed for typed in typed_commands(page) if not lacking(typed, self._path)]
         trouble = [] if commands else ["the page has no command that can be typed here"]
         for typed in commands:
-            quick = self._directory / "hurried"
-            code, lines = self.type(
-                typed.command if typed.output else hurried(typed.command, quick)
-            )
+            code, lines = self.type(adapted(typed, self._directory / "adapted"))
             if shown := "\n".join(stumbles(typed, code, lines)):
                 trouble.append(f"line {typed.line}: {typed.command}\nexit code {code}\n{shown}\n")
         return trouble
@@ -273,8 +267,8 @@ class Newcomer:
 
 def search_path() -> str:
     """Return the newcomer's PATH."""
-    folders = [f"{sys.prefix}/bin", os.environ["PATH"], os.environ.get("KUBE_BIN")]
-    return os.pathsep.join(filter(None, folders))
+    folders = [f"{sys.prefix}/bin", os.environ["PATH"], SEARCH_PATH]
+    return os.pathsep.join(folders)
 
 
 @contextmanager
@@ -285,6 +279,10 @@ def newcomer_in(
     for name in ("Makefile", "setup.cfg", "pyproject.toml"):
         shutil.copyfile(ROOT / name, home / name)
     shutil.copytree(ROOT / "docs", home / "docs")
+    for name, limit in EXAMPLES.items():
+        file = home / "docs" / "guide" / "examples" / name
+        drill = patient(yaml.safe_load(file.read_text()), limit)
+        file.write_text(yaml.safe_dump(drill, sort_keys=False))
     (home / ".venv").mkdir()
     (home / ".venv" / "bin").symlink_to(Path(sys.prefix) / "bin")
     for mark in {"installed", *(path.name for path in Path(sys.prefix).glob("installed*"))}:

@@ -1,30 +1,31 @@
-"""What the newcomer of the guides' tests excuses, and what not."""
+"""The newcomer of the guides' tests accepts only the verdict that a page shows."""
 
 import pytest
+import yaml
 
 from conclave.tools.cli.framework.exit import Exit
-from tests.support.guide import HANGS, Newcomer, Typed, hurried, stumbles
+from tests.support.guide import HANGS, REPLACED, ROOT, Newcomer, Typed, adapted, stumbles
 
 PASSED = "mine  ✓ PASSED  seed 9  5 faults"
 BUSY = "mine  ? INCONCLUSIVE  the machine was too busy: load 18 on 2 CPUs"
 SLOW = "mine  ✗ OVER BUDGET  unavailable_max was 5.2s, the limit is 4s"
 COST = "unavailable  35 ms  max ≤ 4s ✓"
-OVER = "unavailable  5.2 s  max ≤ 4s ✗"
 CHECKS = "checks  revision ✓ · watch ✓"
 SHOWN = Typed(1, "conclave drill run mine", [PASSED, COST, CHECKS], [])
 NOT_SHOWN = SHOWN._replace(output=[])
 
 
 @pytest.mark.parametrize("typed", [SHOWN, NOT_SHOWN])
-@pytest.mark.parametrize(("code", "verdict"), [(Exit.VOID, BUSY), (Exit.BUDGET, SLOW)])
-def test_long_duration_is_excused(typed, code, verdict):
-    assert not stumbles(typed, code, [verdict, "  seed 9  5 faults", OVER, CHECKS])
+def test_verdict_of_the_page_is_accepted(typed):
+    assert not stumbles(typed, Exit.DONE, [PASSED, COST, CHECKS])
 
 
 @pytest.mark.parametrize("typed", [SHOWN, NOT_SHOWN])
 @pytest.mark.parametrize(
     ("code", "verdict"),
     [
+        (Exit.VOID, BUSY),
+        (Exit.BUDGET, SLOW),
         (Exit.VIOLATED, "mine  ✗ VIOLATED  service shop: no answer; the machine was too busy"),
         (Exit.ABORTED, "mine  ! ABORTED  the machine was too busy"),
         (Exit.VOID, "mine  ? INCONCLUSIVE  the final state is not known"),
@@ -34,10 +35,6 @@ def test_long_duration_is_excused(typed, code, verdict):
 )
 def test_other_verdict_is_not_excused(typed, code, verdict):
     assert stumbles(typed, code, [verdict, COST, CHECKS])
-
-
-def test_busy_machine_excuses_no_other_line():
-    assert f"- {CHECKS}" in stumbles(SHOWN, Exit.VOID, [BUSY, OVER, "checks  revision ✓ · watch ?"])
 
 
 def test_broken_promise_is_not_hidden_by_an_ellipsis():
@@ -92,10 +89,23 @@ def test_page_that_types_nothing_is_trouble(tmp_path):
     assert trouble == ["the page has no command that can be typed here"]
 
 
-def test_hurried_drill_keeps_its_faults(tmp_path):
-    command = hurried("conclave drill run leader-kill  # five times", tmp_path)
+def test_adapted_drill_keeps_its_faults_and_the_names_of_its_limits(tmp_path):
+    typed = NOT_SHOWN._replace(command="conclave drill run leader-kill  # five times")
+
+    command = adapted(typed, tmp_path)
 
     assert command == f"conclave drill run {tmp_path}/leader-kill.yaml  # five times"
-    drill = (tmp_path / "leader-kill.yaml").read_text()
-    assert "repeat: 5" in drill
-    assert "sleep: 1s" not in drill
+    drill = yaml.safe_load((tmp_path / "leader-kill.yaml").read_text())
+    assert (drill["repeat"], drill["steps"][0]) == (5, {"kill": "leader"})
+    assert {"sleep": "1s"} not in drill["steps"]
+    assert drill["budget"] == {
+        "unavailable_max": "5m",
+        "unavailable_p50": "5m",
+        "elections_max": 100,
+        "recover_max": "5m",
+    }
+
+
+@pytest.mark.parametrize("shown", REPLACED)
+def test_replaced_text_is_on_a_page(shown):
+    assert any(shown in page.read_text() for page in ROOT.glob("docs/guide/*.md"))

@@ -10,16 +10,16 @@ from conclave.tools.bench.etcd import free_ports
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.etcd_process import running_etcd
-from tests.support.timing import assert_passed
 
 
 @pytest.mark.e2e
+@pytest.mark.quiet  # below 100 operations per second, a check is inconclusive
 def test_check_finds_a_real_etcd_in_order(run: RunConclave, tmp_path: Path) -> None:
     with running_etcd(tmp_path) as etcd:
-        result = run("check", "--for", "1s", "--endpoints", etcd.address, "--json")
+        result = run("check", "--for", "2s", "--endpoints", etcd.address, "--json")
 
     report = document_of(result)
-    assert_passed(result.exit_code, report["reasons"])
+    assert result.exit_code == Exit.DONE, report["reasons"]
     assert {check["result"] for check in report["checks"]} == {"ok"}
     assert report["operations"]["acked"] > 0
 

@@ -22,13 +22,17 @@ from tests.support.live_cluster import processes_in
 from tests.support.ports import free_block
 from tests.support.process_end import wait_ended
 from tests.support.terminal import Terminal
-from tests.support.timing import assert_passed
 
 pytestmark = pytest.mark.e2e
 
 ECHO = Path(__file__).parents[3] / "cluster" / "services" / "echo_service.py"
 TRAP = "trap 'etcdctl put k heard >&2; exit 7' {}; echo hearing; while :; do sleep 0.02; done"
 """Hears a signal, finds its cluster still there, and leaves by a code of its own."""
+SHORT_DRILL = """
+workload: {rate: 50/s, linearizable: 20/s, serializable: 10/s, timeout: 5s}
+steady: {for: 0s, operations_min: 1/s, patience: 1m}
+steps: [heal]
+"""
 
 
 @pytest.fixture
@@ -155,7 +159,7 @@ def test_command_that_exits_before_the_first_fault_is_not_tested(home: ConclaveH
 @pytest.mark.parametrize("service", [False, True])
 def test_trace_beside_a_drill_has_only_the_command(home: ConclaveHome, service: bool) -> None:
     drill = home.directory / "short.yaml"
-    drill.write_text("steady: {for: 0s, operations_min: 1/s, patience: 1m}\nsteps: [heal]\n")
+    drill.write_text(SHORT_DRILL)
     put = "etcdctl --command-timeout=60s put mine 1 && touch done"
     options = ("--probe", "test -e done") if service else ()
     command = f"{put} && sleep 600" if service else put
@@ -165,14 +169,14 @@ def test_trace_beside_a_drill_has_only_the_command(home: ConclaveHome, service: 
     )
 
     (path,) = home.directory.glob("data/conclave/drills/*-short")
-    assert_passed(result.returncode, load_report(path).reasons)
+    assert result.returncode == Exit.DONE, load_report(path).reasons
     requests = re.findall(r"(?m)^[\d:.]{12}  cmd  n1  (\S+)", result.stderr)
     assert [verb for verb in requests if "connect" not in verb] == ["put"]
 
 
 def test_run_ends_a_service_after_its_drill(home: ConclaveHome) -> None:
     drill = home.directory / "short.yaml"
-    drill.write_text("steady: {for: 0s, operations_min: 1/s, patience: 1m}\nsteps: [heal]\n")
+    drill.write_text(SHORT_DRILL)
 
     process = home.start(
         "run", "-n", "1", "--drill", str(drill), "--", sys.executable, str(ECHO), "{port}"
@@ -182,8 +186,7 @@ def test_run_ends_a_service_after_its_drill(home: ConclaveHome) -> None:
 
     report = load_report(path)
     (service,) = report.services
-    assert process.returncode == report.exit_code, err
-    assert_passed(report.exit_code, report.reasons)
+    assert process.returncode == report.exit_code == Exit.DONE, err
     assert (service.name, service.outcome, service.probes > 0) == ("cmd", "passed", True)
 
 
