@@ -143,11 +143,43 @@ _PACKAGES = {
     ("tools.drill.probe", "tools.drill.probe"): (
         "crew=clients ending=final_read link=connection mix=operations pace=rate"
     ),
-    ("tools.explore.plan", "tools.explore.plan"): "trial=planned_run trials=choice",
-    ("tools.explore.run", "tools.explore.run"): "patience=limits runs=backend",
-    ("tools.explore.run", "tools.explore.run.inject"): "fault=injector",
+    ("tools.explore", "tools.explore.model"): "denied=records records result server start waits",
+    ("tools.explore", "tools.explore.report"): (
+        "accept finding notes outcome resume tally unsent view"
+    ),
+    ("tools.explore", "tools.explore.run"): "spec=kinds",
+    ("tools.explore", "tools.explore.verdict"): (
+        "baseline confirm doubt=baseline idle reference=confirm schedule"
+    ),
+    ("tools.explore.backend.kube", "tools.explore.backend.kube"): (
+        "client=control_plane elections=cluster finalizer=cluster "
+        "step_writes=writes webhooks=cluster"
+    ),
+    ("tools.explore.backend.kube", "tools.explore.objects"): "store",
+    ("tools.explore.backend.kube", "tools.explore.run"): "activity comparison wait=activity",
+    ("tools.explore.plan", "tools.explore.faults"): "stale",
+    ("tools.explore.plan", "tools.explore.plan"): (
+        "entry=scenario parts=scenario similar=patterns trial=planned_run trials=choice "
+        "unused=scenario"
+    ),
+    ("tools.explore.plan", "tools.explore.report"): "symptom_pattern",
+    ("tools.explore.resume", "tools.explore.report"): (
+        "digests=origin reports=origin takeover=resume"
+    ),
+    ("tools.explore.run", "tools.explore"): "inject=faults",
+    ("tools.explore.run", "tools.explore.backend"): (
+        "attempt backend cpu=processes files held=processes runs=backend trace=cluster workspace"
+    ),
     ("tools.explore.run", "tools.explore.backend.kube"): (
-        "activity client comparison control_plane elections store wait"
+        "client=control_plane control_plane elections=cluster"
+    ),
+    ("tools.explore.run", "tools.explore.objects"): "store",
+    ("tools.explore.run", "tools.explore.run"): "fault=injector panics=services wait=activity",
+    ("tools.explore.run", "tools.explore.run.rules"): "limits patience=limits retries=step",
+    ("tools.explore.run.inject", "tools.explore.faults"): "choose=table conflict late race stale",
+    ("tools.explore.run.inject", "tools.explore.run"): "injector",
+    ("tools.explore.view", "tools.explore.report.view"): (
+        "entries=text extent github junit page text traces=page"
     ),
     (
         "tools.etcd",
@@ -172,6 +204,7 @@ MOVED_NAMES = {
     "cluster.model.service_settings.build_settings": "tools.settings.service_declaration",
     "cluster.model.service_settings.read_check": "tools.settings.service_declaration",
     "cluster.model.service_settings.shell_command": "tools.settings.shell_command",
+    "tools.explore.resume.takeover.Takeover": "tools.explore.report.resume:EarlierResults",
 }
 """Classes and functions that have left a module, with their present module and name."""
 for (_before, _now), _names in _PACKAGES.items():
