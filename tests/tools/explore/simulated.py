@@ -306,7 +306,9 @@ class ScriptedCluster(RunCluster):
         while True:
             value = self._read(key)
             is_due = value != (self._read(other) if how == "copy" else seen)
-            if is_due and self._act(replica, ended, ["put", other, value]):
+            if is_due and (
+                self._act(replica, ended, ["put", other, value]) or not self._retries(replica)
+            ):
                 seen = self._read(key) if how == "copy-slowly" else value
             self._sleep(ended, TICK_S / 2)
 

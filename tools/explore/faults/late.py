@@ -80,17 +80,30 @@ class Late(Fault):
         run, began_s = self.run, self.run.timeline.clock.now_s()
         last_ms = self._overtaking[-1].time_ms if self._overtaking else 0.0
         due_step = run.clean.action_at(last_ms)
-        if step < due_step or self._is_sent:
+        if self._is_sent:
             return
-        if step == due_step:
-            usual_s = run.clean.seconds_into_action(last_ms)
-            run.timeline.wait_until(self._is_overtaken, usual_s + RETRY_S)
+        if step < due_step:
+            self._await_retry(step)
+        else:
+            if step == due_step:
+                usual_s = run.clean.seconds_into_action(last_ms)
+                run.timeline.wait_until(self._is_overtaken, usual_s + RETRY_S)
+            if run.injection is not None:
+                run.await_end()
+                run.settle()
+                self._send()
+                run.settle()
         if run.injection is not None:
-            run.await_end()
-            run.settle()
-            self._send()
-            run.settle()
             run.injection.lasted_s += run.timeline.clock.now_s() - began_s
+
+    def _await_retry(self, step: int) -> None:
+        """The objects may lack only the write that is still on its way. That is no failure yet."""
+        run, write = self.run, self._overtaking[0]
+        if run.scenario.server.has_controllers and step == run.clean.action_at(write.time_ms):
+            usual_s = run.clean.seconds_into_action(write.time_ms)
+            if run.timeline.clock.wait(run.timeline.injected, usual_s + RETRY_S):
+                most_s = self._limit_s + RETRY_S
+                run.timeline.wait_until(lambda: self._is_sent or self.changes_since_fault(), most_s)
 
     def review(self, retries: Sequence[Retry]) -> None:
         with self._sending:

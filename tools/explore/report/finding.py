@@ -79,7 +79,9 @@ class Explanation:
         mismatch = self._run.mismatch if symptom.kind == "objects" else None
         differences = mismatch.differences[:DIFFERENCES_MAX] if mismatch else ()
         denied = missing_rules(self._run.records, self._clean.records)
-        detail = *list(leases)[:LEASES_MAX], *repeated, *denied, *symptom.detail
+        detail = [*list(leases)[:LEASES_MAX], *repeated, *denied, *symptom.detail]
+        if self._injection.missed:  # the failure is real, but the title may not be its cause
+            detail.insert(0, self._injection.missed)
         return Finding(
             number=number,
             kind=symptom.kind,

@@ -421,6 +421,24 @@ def test_late_write_that_cannot_wait_for_the_next_change_is_noted(search):
     assert "a late write had to arrive within 7 s" in str(report.notes)
 
 
+def test_late_write_that_is_never_retried_arrives_before_the_objects_have_to_be_right(search):
+    app = {"run": "watch maps; copy-changes a b", "env": {"ON_ERROR": "ignore"}}
+    steps = "set a 1 | set a 2"
+
+    report = search(scenario(app, steps, kubernetes=True, recovery="3s"), "late during step 1")
+
+    assert outcomes(report) == ["passed"]
+    assert "a late write had to arrive within 30 s" in str(report.notes)
+
+
+def test_finding_says_if_the_late_write_had_not_arrived(search):
+    app = {"run": "put a 1; sleep 3; put a 2", **EXITS, **NEVER}
+
+    (finding,) = search(scenario(app, [{"sleep": "5s"}]), "late at app put a").findings
+
+    assert "the run ended before the write was applied" in finding.detail
+
+
 def test_late_write_arrives_after_the_next_change_of_its_key(search):
     steps = "ask put a 1 | ask put a 2 | ask range a"
 
