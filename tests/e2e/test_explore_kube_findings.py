@@ -250,8 +250,9 @@ def test_controller_with_a_stale_list_deletes_the_child_of_the_new_parent(explor
 
 
 @NEEDS_NEW_KOPF
-def test_controller_that_clears_all_finalizers_at_a_deletion_is_found(explore):
-    variables = {"DELETES": "all-finalizers"}
+@pytest.mark.parametrize("bug", ["all-finalizers", "first-finalizer"])
+def test_controller_that_removes_another_finalizer_at_a_deletion_is_found(explore, bug):
+    variables = {"DELETES": bug}
     report = explore(
         "recreated.yaml", steps=2, variables=variables, only=AT_DELETION, recovery=LONG
     )

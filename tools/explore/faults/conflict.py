@@ -20,7 +20,11 @@ from conclave.tools.explore.model.records import is_change, resource_of
 from conclave.tools.explore.model.result import Failed, RunResult
 from conclave.tools.explore.model.server import API_SERVER, Server
 from conclave.tools.explore.model.waits import FAULT_QUIET_S, RETRY_S
-from conclave.tools.explore.objects.fields import OTHER_FINALIZER
+from conclave.tools.explore.objects.fields import (
+    EARLIER_FINALIZER,
+    INJECTED_FINALIZERS,
+    OTHER_FINALIZER,
+)
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.kube.errors import Refused
 
@@ -65,7 +69,7 @@ class Conflict(Fault):
             run.cluster.release_trap()
             return
         try:
-            run.kube.set_finalizer(held["path"], OTHER_FINALIZER, is_present=True)
+            run.kube.set_finalizers(held["path"], [], [OTHER_FINALIZER])
         except Refused as error:
             run.miss(f"another client could not add its finalizer: {error.message}")
             return
@@ -75,18 +79,18 @@ class Conflict(Fault):
         run.timeline.sleep(FAULT_QUIET_S)
         removal = self._removal()
         if self._holders():
-            run.kube.set_finalizer(held["path"], OTHER_FINALIZER, is_present=False)
+            run.kube.set_finalizers(held["path"], [], [])
         if removal:
             raise self._failure(removal)
 
     def _holders(self) -> list[Stored]:
-        return list(filter(_has, self.run.kube.store.snapshot().present))
+        return list(filter(_count_injected, self.run.kube.store.snapshot().present))
 
     def _removal(self) -> Record | None:
         """Return the request that has removed it. A step may do that too, but has no record."""
         changes = list(filter(is_change, self.run.cluster.records()))
         for revision, before, after in self.run.kube.store.writes():
-            if before is None or not _has(before) or _has(after):
+            if before is None or _count_injected(after) >= _count_injected(before):
                 continue
             for each in changes:
                 has_ended = after is None and each.finalized and is_key_of(each.key, before)
@@ -135,7 +139,8 @@ class BeforeDeletion(Conflict):
             run.spawn(self._outlast_deletion)
 
     def _add_finalizers(self) -> None:
-        """A generated name may fit several objects."""
+        """A generated name may fit several objects. The service may remove an entry by its index,
+        so there is one before its own, and one after it."""
         resource, point = resource_of(self._write), self.run.point
         for each in self.run.kube.store.snapshot().present:
             if each.kind != self._deletion.kind or each.uid in self._tried:
@@ -143,10 +148,9 @@ class BeforeDeletion(Conflict):
             key = "/".join(filter(None, (resource, each.namespace, each.name)))
             if point.fits(point.verb, key):
                 self._tried.add(each.uid)
+                path = each.path(resource)
                 with suppress(Refused):  # it is terminating already
-                    self.run.kube.set_finalizer(
-                        each.path(resource), OTHER_FINALIZER, is_present=True
-                    )
+                    self.run.kube.set_finalizers(path, [EARLIER_FINALIZER], [OTHER_FINALIZER])
 
     def _outlast_deletion(self) -> None:
         run = self.run
@@ -155,8 +159,7 @@ class BeforeDeletion(Conflict):
         run.timeline.sleep(FAULT_QUIET_S)
         removal, holders, changes = self._removal(), self._holders(), self.changes_since_fault()
         for each in holders:
-            path = each.path(resource_of(self._write))
-            run.kube.set_finalizer(path, OTHER_FINALIZER, is_present=False)
+            run.kube.set_finalizers(each.path(resource_of(self._write)), [], [])
         if not (removal or any(map(is_terminating, holders))):
             run.miss("the object did not have the other finalizer at its deletion")
         elif not (removal or changes):
@@ -171,17 +174,16 @@ class BeforeDeletion(Conflict):
             raise self._failure(removal)
 
     def _is_decided(self) -> bool:
-        """Whether the finalizer is gone, or is the last one of a terminating object."""
+        """Whether a finalizer is gone, or a terminating object has no others."""
         self._add_finalizers()  # the step may create the object before it deletes it
         terminating = list(filter(is_terminating, self._holders()))
-        is_last = all(each.finalizers == [OTHER_FINALIZER] for each in terminating)
+        is_last = all(INJECTED_FINALIZERS.issuperset(each.finalizers) for each in terminating)
         if terminating and is_last and self.changes_since_fault():
             return True
         return self._removal() is not None
 
 
-def _has(stored: Stored | None) -> bool:
-    """Most objects need not be parsed."""
-    if stored is None or OTHER_FINALIZER not in stored.text:
-        return False
-    return OTHER_FINALIZER in stored.finalizers
+def _count_injected(stored: Stored | None) -> int:
+    if stored is None or not any(each in stored.text for each in INJECTED_FINALIZERS):
+        return 0  # most objects need not be parsed
+    return len(INJECTED_FINALIZERS.intersection(stored.finalizers))

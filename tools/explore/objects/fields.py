@@ -72,8 +72,10 @@ MASKED: Final[Mapping[GroupKind, Sequence[str]]] = {
     CLAIM: ("metadata.annotations[volume.kubernetes.io/selected-node]",),
 }
 """These fields say where a pod runs, or by which way a state was reached."""
+EARLIER_FINALIZER: Final = "conclave.test/earlier-client"
 OTHER_FINALIZER: Final = "conclave.test/other-client"
-"""That of the fault `conflict`. It may stay on an object for several steps."""
+INJECTED_FINALIZERS: Final = frozenset({EARLIER_FINALIZER, OTHER_FINALIZER})
+"""Those of the fault `conflict`. They may stay on an object for several steps."""
 RANDOM_PORTS: Final = frozenset({"nodePort", "healthCheckNodePort"})
 
 
@@ -118,8 +120,9 @@ def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
         document["data"] = _digests(document.get("data"), _keyed_digest)
     elif kind == DEFINITION:  # too large to show
         document["spec"] = _digests(document.get("spec"), _digest)
-    if OTHER_FINALIZER in (document["metadata"].get("finalizers") or ()):
-        document["metadata"]["finalizers"].remove(OTHER_FINALIZER)
+    if finalizers := document["metadata"].get("finalizers"):
+        own = [each for each in finalizers if each not in INJECTED_FINALIZERS]
+        document["metadata"]["finalizers"] = own
     masked = frozenset((*ALWAYS_MASKED, *MASKED.get(kind, ())))
     if release_prefix(kind, document["metadata"].get("name", "")):
         masked |= {*REVISION_FIELDS}

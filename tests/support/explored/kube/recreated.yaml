@@ -1,4 +1,4 @@
-# The database is deleted, and created again. DELETES is by-owner, by-name or all-finalizers.
+# The database is deleted, and created again. DELETES is by-owner, or a bug of versions.py.
 kubernetes: {install: [crd.yaml]}
 faults: all
 services:

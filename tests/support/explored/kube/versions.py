@@ -2,7 +2,7 @@
 
 It copies a database's size to its status. With an argument, it also creates a ConfigMap, which its
 finalizer deletes: `by-owner` checks the owner's UID. The planted bugs are `by-name`, and
-`all-finalizers`, which also removes the finalizers of other controllers.
+`all-finalizers` and `first-finalizer`, which remove the finalizers of other controllers.
 """
 
 import logging
@@ -44,7 +44,9 @@ def reconcile(database: dict) -> None:
     if "deletionTimestamp" in metadata:
         delete_child(name, namespace, metadata["uid"])
         others = [each for each in finalizers if each != FINALIZER]
-        set_finalizers([] if DELETES == "all-finalizers" else others)
+        set_finalizers(
+            {"all-finalizers": [], "first-finalizer": finalizers[1:]}.get(DELETES, others)
+        )
     elif DELETES and FINALIZER not in finalizers:
         set_finalizers([*finalizers, FINALIZER])
     else:

@@ -6,7 +6,7 @@ import asyncio
 import json
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -28,6 +28,7 @@ from conclave.tools.explore.backend.kube.writes import leases_of
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.waits import TTL_MAX_S
 from conclave.tools.explore.objects.expected import OwnValues
+from conclave.tools.explore.objects.fields import INJECTED_FINALIZERS
 from conclave.tools.explore.objects.store import Store
 from conclave.tools.kube.client import MERGE, KubeClient
 from conclave.tools.kube.control_plane.files import CUT_OFF, PlaneFiles
@@ -133,8 +134,8 @@ class KubeCluster(RunCluster):
         for key, text in self.store.new_objects().items():
             self._kv.txn(when={key: text}, put={key: text})
 
-    def set_finalizer(self, path: str, name: str, *, is_present: bool) -> None:
-        """Add or remove a finalizer through the API server, as any controller does.
+    def set_finalizers(self, path: str, first: Sequence[str], last: Sequence[str]) -> None:
+        """Replace an object's `INJECTED_FINALIZERS`, through the API server as any controller does.
 
         Raises:
             Refused: the API server has refused that.
@@ -142,9 +143,8 @@ class KubeCluster(RunCluster):
 
         async def write(api: KubeClient) -> None:
             found = (await api.get(path))["metadata"]
-            finalizers = [each for each in found.get("finalizers", ()) if each != name]
-            if is_present:
-                finalizers.append(name)
+            others = [it for it in found.get("finalizers", ()) if it not in INJECTED_FINALIZERS]
+            finalizers = [*first, *others, *last]
             metadata = {"resourceVersion": found["resourceVersion"], "finalizers": finalizers}
             await api.patch(path, {"metadata": metadata}, MERGE)
 
