@@ -32,8 +32,8 @@ from conclave.tools.kube.errors import Refused
 class Conflict(Fault):
     name = "conflict"
     cause = (
-        "Other controllers add their finalizers at any time; the usual fix is a precondition on"
-        " the resourceVersion, and a retry after a conflict."
+        "Other controllers add their finalizers at any time; the usual fix is to add and remove"
+        " only the controller's own, with a precondition on the resourceVersion."
     )
     trap = "delay"
     only_on = API_SERVER
@@ -109,11 +109,6 @@ class Conflict(Fault):
 
 class BeforeDeletion(Conflict):
     """The point is a write to a terminating object. No call is held."""
-
-    cause = (
-        "An object can have the finalizers of several controllers; the usual fix is to remove only"
-        " the controller's own entry from metadata.finalizers."
-    )
 
     @classmethod
     def wording(cls, point: Point, server: Server) -> Wording:
