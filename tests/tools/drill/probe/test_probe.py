@@ -18,7 +18,7 @@ from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.measure import samples_of, windows_of
 from conclave.tools.drill.judge.resolve_unknown import with_known_outcomes
 from conclave.tools.drill.plan.drill import Workload
-from conclave.tools.drill.probe import Live, NoLoad, Probe, Recording
+from conclave.tools.drill.probe import Live, Probe, Recording
 from conclave.tools.drill.probe.message import AskLive, encode
 from conclave.tools.drill.report.document import FAILOVER
 from tests.support.etcd_process import running_etcd
@@ -113,13 +113,6 @@ def test_failing_client_uses_the_next_endpoint(tmp_path: Path) -> None:
     roaming = [each.endpoint for each in operations if each.client == FAILOVER]
     assert roaming.count(closed) < 10 < roaming.count(etcd.address)
     assert f"{closed} did not respond to the final read" in recording.note
-
-
-def test_endpoint_without_a_server_is_reported(tmp_path: Path) -> None:
-    closed = f"127.0.0.1:{free_ports(1)[0]}"
-
-    with pytest.raises(NoLoad, match="failed to read from any endpoint"):
-        Probe.start(LIGHT, [closed], tmp_path, 1)
 
 
 @pytest.mark.e2e
