@@ -18,7 +18,7 @@ INSTALL_ETCDCTL = @$(BIN)/pip install --quiet --disable-pip-version-check --retr
 # Compiled beforehand: where the environment forbids it later, every start would compile again.
 compile: .venv/installed ; $(BIN)/python -m compileall -q conclave conclave/*/
 # Each test is in `test`, in one of these groups, or in `test-languages`. See docs/test-suites.md.
-TEST_GROUPS := clusters drills searches pages kubernetes containers simulations
+TEST_GROUPS := clusters drills searches pages kubernetes kubernetes-searches containers simulations
 .PHONY: $(TEST_GROUPS:%=test-%)
 test: check compile ; $(PYTEST) -n 3 --group=quick
 $(TEST_GROUPS:%=test-%): test-%: compile ; $(call SLOW_TESTS,$*)

@@ -1,7 +1,8 @@
 """A pytest plug-in that puts each test into one group. `--group NAME` selects a group.
 
 `make test` runs the group `quick`, and `make test-NAME` each of the others. What a test needs
-decides before where it is, so only one group needs containers, and only one needs Kubernetes.
+decides before where it is, so no other group needs containers or Kubernetes than those that
+are named after them.
 """
 
 from __future__ import annotations
@@ -12,27 +13,28 @@ from collections.abc import Container
 import pytest
 
 QUICK = "quick"
-BY_MARK = {
-    "containers": "needs_containers",
-    "kubernetes": "needs_kubernetes",
-    "simulations": "slow",
+SLOW_GROUPS = {
+    "containers": ("needs_containers", ""),
+    "kubernetes-searches": ("needs_kubernetes", "explore|stand_in"),
+    "kubernetes": ("needs_kubernetes", ""),
+    "simulations": ("slow", ""),
+    "pages": ("e2e", "^tests/docs/"),
+    "searches": ("e2e", "explore"),
+    "drills": ("e2e", "drill|/test_(target|weakness|planted_bugs)"),
+    "clusters": ("e2e", ""),
 }
-BY_PATH = {
-    "pages": re.compile(r"^tests/docs/"),
-    "searches": re.compile(r"explore"),
-    "drills": re.compile(r"drill|/test_(target|weakness|planted_bugs)"),
-}
-OTHERS = "clusters"
-SLOW_GROUPS = (*BY_MARK, *BY_PATH, OTHERS)
+"""Each group with the mark of its tests, and a pattern for the paths of their files."""
 
 
 def group_of(path: str, marks: Container[str]) -> str:
     """Return the first group that fits a test with these marks, in the file `path`."""
     if "smoke" in marks or not ("e2e" in marks or "slow" in marks):
         return QUICK
-    fitting = [group for group, mark in BY_MARK.items() if mark in marks]
-    fitting += [group for group, pattern in BY_PATH.items() if pattern.search(path)]
-    return fitting[0] if fitting else OTHERS
+    return next(
+        group
+        for group, (mark, pattern) in SLOW_GROUPS.items()
+        if mark in marks and re.search(pattern, path)
+    )
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import os
 import re
 import subprocess
 import sys
@@ -68,6 +69,7 @@ def run(directory: Path, *options: str) -> dict[str, str]:
     ended = subprocess.run(
         [sys.executable, "-m", "pytest", "-v", *(f"-p{x}" for x in plugins), *options, directory],
         cwd=ROOT,
+        env=os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},  # they take seconds to load
         capture_output=True,
         text=True,
     )
@@ -77,7 +79,7 @@ def run(directory: Path, *options: str) -> dict[str, str]:
 def groups_of_target(target: str) -> list[list[str]]:
     """Return the groups of each run of pytest that a target starts."""
     planned = subprocess.check_output(["make", "--dry-run", target], cwd=ROOT, text=True)
-    return [re.findall(r"--group=(\w+)", run) for run in planned.split("/pytest ")[1:]]
+    return [re.findall(r"--group=(\S+)", run) for run in planned.split("/pytest ")[1:]]
 
 
 def test_groups_divide_the_tests(tmp_path: Path) -> None:
@@ -105,7 +107,7 @@ def test_groups_divide_the_tests(tmp_path: Path) -> None:
 )
 def test_needs_decide_before_the_path(path: str, group: str) -> None:
     assert group_of(path, {"e2e"}) == group
-    assert group_of(path, {"e2e", "slow", "needs_kubernetes"}) == "kubernetes"
+    assert group_of(path, {"e2e", "slow", "needs_kubernetes"}).startswith("kubernetes")
     assert group_of(path, {"e2e", "slow", "needs_containers"}) == "containers"
 
 
@@ -141,7 +143,7 @@ def test_times_of_several_runs_are_in_one_file(tmp_path: Path) -> None:
     file = tmp_path / "times"
 
     run(tmp_path, f"--times={file}", "--group=quick")
-    run(tmp_path, f"--times={file}", "--group=simulations", "-n", "1")
+    run(tmp_path, f"--times={file}", "--group=simulations", "-pxdist.plugin", "-n1")
 
     sums = {tuple(line.split()[1:]) for line in list(summary(file.read_text().splitlines()))[-2:]}
     assert sums == {("quick", "tests:", "2"), ("simulations", "tests:", "1")}

@@ -58,17 +58,17 @@ def summary(recorded: Iterable[str]) -> Iterator[str]:
         group_of[test] = group
 
     yield f"== the {min(TESTS_SHOWN, len(tests))} slowest tests, in seconds"
-    yield f"{'total':>8} {'setup':>8} {'call':>8} {'teardown':>8}  {'group':<12} test"
+    yield f"{'total':>8} {'setup':>8} {'call':>8} {'teardown':>8}  {'group':<19} test"
     for test, seconds in tests.most_common(TESTS_SHOWN):
         parts = " ".join(f"{phases[test][phase]:8.1f}" for phase in PHASES)
-        yield f"{seconds:8.1f} {parts}  {group_of[test]:<12} {test}"
+        yield f"{seconds:8.1f} {parts}  {group_of[test]:<19} {test}"
     yield f"== the {min(FILES_SHOWN, len(files))} slowest files, in seconds"
     for file, seconds in files.most_common(FILES_SHOWN):
         yield f"{seconds:8.1f}  {file}"
     yield "== the sum of each group, in seconds; several tests run at a time"
     counts = Counter(group_of.values())
     for group, seconds in groups.most_common():
-        yield f"{seconds:8.1f}  {group:<12} tests: {counts[group]}"
+        yield f"{seconds:8.1f}  {group:<19} tests: {counts[group]}"
 
 
 if __name__ == "__main__":
