@@ -59,13 +59,15 @@ class Explanation:
         title = scenario.title_of(planned.step)
         self._wording = planned.wording(self._fault, injection.replica, title, scenario.server)
         self._in_clean = write or self._record_at_point(clean)
-        # The trace lacks an event that was not delivered. A later one has taken its number.
-        is_missing = planned.point.verb == EVENT and self._fault.drops_event
-        self._at_point = None if is_missing else self._record_at_point(run)
+        self._at_point: Record | None
         if write is not None:
             self._at_point = self._held_write()
         elif planned.point.as_of is not None:
             self._at_point = next((it for it in run.records if it.injected == planned.fault), None)
+        elif planned.point.verb == EVENT and self._fault.drops_event:
+            self._at_point = None  # a later event has taken its number
+        else:
+            self._at_point = self._record_at_point(run)
 
     def finding(self, number: int, symptom: Symptom, counts: RunCounts, command: str) -> Finding:
         """Return the finding of the run."""
@@ -107,11 +109,8 @@ class Explanation:
     def _held_write(self) -> Record | None:
         held = self._injection
         place = held.replica, self._planned.point.verb, held.key
-        sent = [
-            it
-            for it in self._run.records
-            if (it.service, it.verb, it.key) == place and it.time_ms <= held.time_ms
-        ]
+        earlier = (each for each in self._run.records if each.time_ms <= held.time_ms)
+        sent = [each for each in earlier if (each.service, each.verb, each.key) == place]
         return sent[-1] if sent else None
 
     def _clean_time_ms(self) -> float:
@@ -122,16 +121,9 @@ class Explanation:
     def _excerpt(self) -> Iterator[ExcerptLine]:
         """The affected replica's requests before the fault, and those of all replicas after it."""
         injection = self._injection
-        shown = [
-            each
-            for each in self._run.records
-            if not is_routine(each) and each is not self._at_point
-        ]
-        own = [
-            it
-            for it in shown
-            if it.time_ms <= injection.time_ms and it.service == injection.replica
-        ]
+        shown = [it for it in self._run.records if not is_routine(it) and it is not self._at_point]
+        earlier = (each for each in shown if each.time_ms <= injection.time_ms)
+        own = [each for each in earlier if each.service == injection.replica]
         yield from (self._line("before", row) for row in folded(own, polls=True)[-LINES_BEFORE:])
         yield self._point_line()
         for record in self._never():
@@ -168,7 +160,8 @@ class Explanation:
         for place, (_, line) in enumerate(sorted(timed, key=itemgetter(0))):
             kind = line.replica + without_numbers(f" {line.verb} {line.key} {line.text}")
             is_new = line.verb in {*CHANGES, EXITS} and kind not in seen and len(seen) < KINDS_MAX
-            seen |= {kind} if is_new else set()
+            if is_new:
+                seen.add(kind)
             if place < LINES_AFTER or is_new:
                 is_cut = False
                 yield line

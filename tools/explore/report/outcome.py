@@ -36,16 +36,14 @@ def require_selections(tally: Tally) -> None:
             )
             known = f"steps with '{selector.fault}' runs: {', '.join(map(str, steps)) or 'none'}"
             raise Inconclusive(f"no run matches '{selector}'", LIST, [known])
-    for point in (run.point for run in tally.rows if catalog.choice.only and not catalog.has(run)):
+    if catalog.choice.only and (unknown := [it.point for it in tally.rows if not catalog.has(it)]):
+        point = unknown[0]
         for run, row in tally.rows.items():
             if run.point == point:
                 tally.rows[run] = replace(row, outcome="not-reached")
         similar = get_close_matches(str(point), [str(it.point) for it in catalog.points.seen], n=3)
-        raise Inconclusive(
-            f"the clean runs have no point '{point}'",
-            LIST,
-            [f"a similar point: {each}" for each in similar],
-        )
+        lines = [f"a similar point: {each}" for each in similar]
+        raise Inconclusive(f"the clean runs have no point '{point}'", LIST, lines)
 
 
 def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -> SearchOutcome:
