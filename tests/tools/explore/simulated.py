@@ -3,7 +3,7 @@
 The `run` of a service and the command of a step are words with `;` between them:
 
     services    sleep S, compute S, exit CODE, ready, lead, resign
-                range KEY, watch KEY, put KEY [VALUE]
+                range KEY, watch KEY, unwatch KEY, put KEY [VALUE]
                 lease KEY TTL           keeps the lease alive; `mark` does not
                 copy KEY OTHER          a controller that compares both keys, and never ends
                 copy-changes KEY OTHER  one that acts only on the changes that it sees
@@ -24,6 +24,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from math import inf
 from threading import Event, Semaphore, Thread
+
+from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.model.trace import Record
@@ -282,7 +284,7 @@ class ScriptedCluster(RunCluster):
                 self._emit("service.ready", replica.name)
             case ["lead" | "resign" as verb]:
                 replica.leads = verb == "lead"
-            case ["range" | "watch" as verb, key]:
+            case ["range" | "watch" | "unwatch" as verb, key]:
                 return self._send(replica, ended, verb, key)
             case ["put", key, *value]:
                 text = value[0] if value else "1"
@@ -443,9 +445,10 @@ class ScriptedKube(ScriptedCluster, KubeCluster):
         return ""
 
     def _address(self, verb, key, replica):
-        verb = {"put": "patch", "range": "list"}.get(verb, verb)
+        verb = {"put": "patch", "range": "list", "unwatch": "end"}.get(verb, verb)
         key = f"configmaps/default/{key}" if verb == "patch" else key
-        return {"verb": verb, "key": key, "protocol": "kubernetes", "connection": replica.starts}
+        connection = hash((replica.name, replica.starts, key))
+        return {"verb": verb, "key": key, "protocol": "kubernetes", "connection": connection}
 
     def _write(self, key, value):
         super()._write(key, value)
@@ -459,9 +462,10 @@ class ScriptedKube(ScriptedCluster, KubeCluster):
         self._store.apply(key.encode(), json.dumps(stored).encode(), self._revision)
 
     def _end(self, replica, state, code):
-        if replica.state in ("starting", "running"):
-            fields = self._address("end", "", replica) | {"service": replica.name, "member": "n1"}
-            self._records.append(Record(time_ms=self.clock.now_ms(), outcome="ok", **fields))
+        for watch in [
+            it for it in self._records if (it.service, it.verb) == (replica.name, "watch")
+        ]:
+            self._records.append(replace(watch, verb="end", time_ms=self.clock.now_ms()))
         super()._end(replica, state, code)
 
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import chain
 
-from conclave.cluster.model.trace import END, WATCH, Record
+from conclave.cluster.model.trace import END, WATCH, WITH_STATE, Record
 from conclave.tools.explore.backend.kube.clean_runs import Watch
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.records import is_routine, resource_of, without_numbers
@@ -76,25 +77,33 @@ class Activity:
         present = {each.replica: each for each in self._services.processes()}
         asked = set[Watch]()
         for replica in self._services.running() & present.keys():
-            asked.update(map(self._watch_of, present[replica].records))
+            for record in present[replica].records:
+                asked.update(self._watches_of(record))
         watching = {each.service for each in self.watches}
         closed = watches - self.watches
-        return sorted(it for it in closed if it in asked or it.service not in watching)
+        lost = (it for it in closed if it in asked or it.service not in watching)
+        return sorted(lost, key=lambda it: (it.service, it.resource))
 
     def _read_trace(self) -> None:
         """Only a new kind of request is activity. Polls repeat one."""
-        known, by_connection = len(self._request_kinds), dict[int, Watch]()
+        known, by_connection = len(self._request_kinds), dict[int, list[Watch]]()
         for each in self._cluster.records():
             if each.verb == WATCH and each.outcome == "ok":
-                by_connection[each.connection] = self._watch_of(each)
+                by_connection[each.connection] = self._watches_of(each)
             elif each.verb == END:
                 by_connection.pop(each.connection, None)
             if each.time_ms > 1e3 * self.began_s and not is_routine(each):
                 words = without_numbers(each.request)
                 self._request_kinds.add((each.service, each.verb, each.key, each.outcome, words))
-        self.watches = frozenset(by_connection.values())
+        self.watches = frozenset(chain.from_iterable(by_connection.values()))
         if len(self._request_kinds) > known:
             self.active_s = self._cluster.clock.now_s()
 
-    def _watch_of(self, record: Record) -> Watch:
-        return Watch(self._owners[record.service], resource_of(record), record.group)
+    def _watches_of(self, record: Record) -> list[Watch]:
+        """A watch also counts without its scope, because the scope may be random."""
+        watch = Watch(self._owners[record.service], resource_of(record), record.group)
+        if record.verb != WATCH:
+            return [watch]
+        words = record.request.split(", ")
+        selectors = (it for it in words if it != WITH_STATE and not it.startswith("from "))
+        return [watch, watch._replace(scope=" ".join([record.key, *selectors]))]

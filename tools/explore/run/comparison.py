@@ -263,6 +263,9 @@ class Comparison:
             self._cluster.discover_kinds()
             seen.disturb()
         self._definitions = definitions
+        lacking = self._clean.watches.get(step, frozenset()) - seen.watches
+        if not isinstance(self._kind, FaultRun):  # the clean runs have yet to show random scopes
+            lacking = frozenset(each for each in lacking if each.scope is None)
         now_s = self._timeline.clock.now_s()
         return Look(
             waited_s=now_s - seen.began_s,
@@ -270,7 +273,7 @@ class Comparison:
             unchanged_s=now_s - seen.changed_s,
             is_right=seen.differences == [],
             has_watch=bool(seen.watches),
-            lacks_watch=not seen.watches.issuperset(self._clean.watches.get(step, ())),
+            lacks_watch=bool(lacking),
             is_late=partial(self._starts.is_late, seen.began_s),
             is_idle=seen.is_idle,
             has_lost_watch=lambda: bool(self._lost_watches(step, seen)),

@@ -384,6 +384,8 @@ def test_second_run_of_a_program_has_to_complete_its_work(search, program, outco
             "failed",
             "ConfigMap default/c is extra",
         ),
+        ("watch maps; watch maps/other; again unwatch maps; copy a b", {}, "failed", "app stops"),
+        ("watch maps; first watch maps/other; copy a b", {}, "passed", ""),
         ("watch maps; again put b 0; again sleep 3; copy a b", {}, "passed", ""),
     ],
 )

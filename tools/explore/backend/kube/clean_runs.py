@@ -27,6 +27,8 @@ class Watch(NamedTuple):
     service: str
     resource: str
     group: str
+    scope: str | None = None
+    """Its namespace and its selectors; None = any watch of the resource."""
 
 
 class CleanRuns:
