@@ -23,6 +23,7 @@ from conclave.tools.explore.backend.kube.writes import (
 )
 from conclave.tools.explore.model.result import Failed, Mismatch, RunResult
 from conclave.tools.explore.model.timeline import Phase
+from conclave.tools.explore.model.waits import LEARN_QUIET_S
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.history import has_template_with
@@ -264,7 +265,8 @@ class Comparison:
             seen.disturb()
         self._definitions = definitions
         lacking = self._clean.watches.get(step, frozenset()) - seen.watches
-        if not isinstance(self._kind, FaultRun):  # the clean runs have yet to show random scopes
+        has_waited = seen.waited_s > self._clean.took_s.get(step, 0.0) + LEARN_QUIET_S
+        if has_waited and not isinstance(self._kind, FaultRun):  # a scope may be random
             lacking = frozenset(each for each in lacking if each.scope is None)
         now_s = self._timeline.clock.now_s()
         return Look(
