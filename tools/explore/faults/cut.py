@@ -56,7 +56,7 @@ class BrokenConnection(Cut):
     trap = "break"
     cause = (
         "The connection of a watch breaks whenever an API server or a load balancer restarts; the"
-        " usual fix is to catch that error, and to watch again."
+        " usual fix is to catch that error, and to resume after the last event that was handled."
     )
 
     @classmethod

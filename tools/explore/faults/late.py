@@ -19,7 +19,7 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import CHANGES, is_change
-from conclave.tools.explore.model.result import Retry
+from conclave.tools.explore.model.result import Retry, RunResult
 from conclave.tools.explore.model.server import Server
 from conclave.tools.explore.model.waits import RETRY_S
 
@@ -28,7 +28,7 @@ class Late(Fault):
     name = "late"
     cause = (
         "This is rare: the network has to delay a write until after its timeout and a later write;"
-        " the usual fix is a transaction on the revision, or a precondition on the version."
+        " the usual fix is a transaction on the revision, a precondition, or a fixed name."
     )
     trap = "late"
     only_at = CHANGES
@@ -52,24 +52,13 @@ class Late(Fault):
         self._limit_s = run.scenario.server.late_write_s
         self._sending = Lock()
         self._is_sent = False
-        self._is_early = False
-        """The server's limit ends before the next change."""
-        self._overtaking = self._overtaking_writes(run.record) if run.record else []
-
-    def _overtaking_writes(self, write: Record) -> list[Record]:
-        """Return the clean run's write, which stands for its retry, and the later ones."""
-        clean = self.run.clean
-        changes = self.changes_in(clean.records)
-        later = [each for each in changes if write.time_ms < each.time_ms < clean.ended_ms]
-        if self.run.scenario.server.has_controllers:
-            # The proxy sends the write before a deletion of its object.
-            later = list(takewhile(lambda it: it.verb != "delete", later))
-        timely = [it for it in later if it.time_ms < write.time_ms + 1e3 * self._limit_s]
-        self._is_early = bool(later) and not timely
-        # Overwriting an equal value does no damage, so the step with another one is preferred.
-        unlike = [it for it in timely if (it.key, it.content) != (write.key, write.content)]
-        step = min((clean.action_at(each.time_ms) for each in unlike or timely), default=0)
-        return [write, *(each for each in timely if clean.action_at(each.time_ms) <= step)]
+        self._overtaking, self._is_early = list[Record](), False
+        """The changes that it waits for; whether the server's limit ends before the next one."""
+        if run.record is not None:
+            changes = self.changes_in(run.clean.records)
+            later = changes_after(run.record, changes, run.clean, run.scenario.server)
+            self._overtaking = overtaking_writes(run.record, later, run.clean, self._limit_s)
+            self._is_early = bool(later) and len(self._overtaking) == 1
 
     def inject(self, replica: str) -> Recover:
         self.run.timeline.clock.spawn(self._send_at_limit)
@@ -133,3 +122,26 @@ class Late(Fault):
             if not self._is_sent:
                 self._is_sent = self.run.cluster.deliver_trap()
                 self.run.timeline.end_fault()  # the time to recover begins again
+
+
+def changes_after(
+    write: Record, changes: Sequence[Record], clean: RunResult, server: Server
+) -> list[Record]:
+    """Return those changes of a write's keys in the clean run after which it may arrive."""
+    later = [each for each in changes if write.time_ms < each.time_ms < clean.ended_ms]
+    if server.has_controllers:  # the proxy sends the write before a deletion of its object
+        return list(takewhile(lambda it: it.verb != "delete", later))
+    return later
+
+
+def overtaking_writes(
+    write: Record, later: Sequence[Record], clean: RunResult, limit_s: float
+) -> list[Record]:
+    """Return the write, which stands for its retry, and the changes up to its arrival."""
+    timely = [each for each in later if each.time_ms < write.time_ms + 1e3 * limit_s]
+    # Overwriting an equal value does no damage, and a deletion damages only a successor.
+    exposed = [it for it in timely if (it.key, it.content) != (write.key, write.content)]
+    if write.verb == "delete":
+        exposed = [each for each in timely if each.verb == "create"] or exposed
+    step = min((clean.action_at(each.time_ms) for each in exposed or timely), default=0)
+    return [write, *(each for each in timely if clean.action_at(each.time_ms) <= step)]
