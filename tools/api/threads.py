@@ -1,4 +1,4 @@
-"""Runs blocking calls for asyncio, each in a thread of its own."""
+"""Runs blocking calls, each in a thread of its own, and lets asyncio await them."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ from conclave.cluster.model.trace import Record
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
 from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.drill.plan.step import Step
+from conclave.tools.drill.plan.step import Shell, Step
 from conclave.tools.drill.run.cluster_secrets import credentials_of
 from conclave.tools.explore.backend.attempt import IsLate, attempt_step
 from conclave.tools.explore.backend.processes import cpu_seconds, held_outside
@@ -74,7 +74,7 @@ class RunCluster:
     def attempt(self, step: Step, is_late: IsLate) -> None:
         """Run a step once, as `attempt_step` does."""
         variables = dict(self._variables)
-        if self.scenario.titles:  # a scenario without a file has one service
+        if isinstance(step, Shell) and self.scenario.titles:  # without a file, it has one service
             program = next(iter(self.scenario.owners))
             variables["PORT"] = str(self.rows()[program]["port"])
         attempt_step(step, self._client, variables, is_late)

@@ -10,8 +10,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from math import inf
-from threading import Event, Thread
+from threading import Event
 from typing import TypeVar
+
+from conclave.tools.api.threads import start_thread
 
 Some = TypeVar("Some")
 
@@ -40,16 +42,7 @@ class Clock:
 
     def spawn(self, work: Callable[[], Some]) -> Future[Some]:
         """Begin some work on a thread of its own."""
-        outcome = Future[Some]()
-
-        def run() -> None:
-            try:
-                outcome.set_result(work())
-            except BaseException as error:  # `pytest.fail` does not raise an `Exception`
-                outcome.set_exception(error)
-
-        Thread(target=run, daemon=True).start()  # a second Ctrl-C does not wait for it
-        return outcome
+        return start_thread(work, daemon=True)  # a second Ctrl-C does not wait for it
 
     def join(self, work: Future[Some], most_s: float = inf) -> bool:
         """Wait for the end of some work, and return whether it has ended."""
