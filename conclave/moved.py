@@ -126,6 +126,7 @@ _PACKAGES = {
     ): "colour event_view fault_view kv_view log_view status_view table",
     ("node.watch", "node.watch"): "replay=batch",
     ("tools.kube.stand_in", "tools.kube.stand_in.files"): "mounts volumes",
+    ("tools.kube.stand_in", "tools.kube.stand_in.pod_network"): "cable ports wiring",
     ("tools.kube", "tools.pytest"): "shared_plane=kube",
     ("tools.drill", "tools.drill.judge"): (
         "failover judge measure price=budget remains=final_state settle=resolve_unknown"

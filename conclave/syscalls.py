@@ -5,7 +5,8 @@ The Pythons of conda-forge and uv are built against an old libc. They lack names
 Python has it, and calls the kernel by number otherwise. Both raise OSError. `make check` bans
 Python's names in all other modules.
 
-Sources: syscall(2), and the kernel's headers unistd.h, fcntl.h, memfd.h, prctl.h and wait.h.
+Sources: syscall(2), and the kernel's headers unistd.h, fcntl.h, memfd.h, mount.h, prctl.h and
+wait.h.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import ctypes
 import errno
 import os
 import signal
+import struct
 import sys
 from collections.abc import Callable
 from typing import Final
@@ -31,9 +33,13 @@ P_PIDFD: Final = 3
 
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
+_AT_FDCWD: Final = -100
+_AT_RECURSIVE: Final = 0x8000
+_MOUNT_ATTR_RDONLY: Final = 1
+_SHARED_NUMBERS: Final = {"pidfd_send_signal": 424, "pidfd_open": 434, "mount_setattr": 442}
 _NUMBERS: Final = {
-    "x86_64": {"eventfd2": 290, "memfd_create": 319, "pidfd_send_signal": 424, "pidfd_open": 434},
-    "aarch64": {"eventfd2": 19, "memfd_create": 279, "pidfd_send_signal": 424, "pidfd_open": 434},
+    "x86_64": {"eventfd2": 290, "memfd_create": 319, **_SHARED_NUMBERS},
+    "aarch64": {"eventfd2": 19, "memfd_create": 279, **_SHARED_NUMBERS},
 }
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -112,3 +118,10 @@ def mount(
     """Mount a file system of a kind, or with other flags a file or directory."""
     names = map(os.fsencode, (source, target, kind))
     _checked(_libc.mount(*names, ctypes.c_ulong(flags), None))
+
+
+def make_read_only(target: str | os.PathLike[str]) -> None:
+    """Make a mount and all mounts below it read-only. This needs Linux 5.12."""
+    attributes = struct.pack("4Q", _MOUNT_ATTR_RDONLY, 0, 0, 0)
+    path = os.fsencode(target)
+    _syscall("mount_setattr", _AT_FDCWD, path, _AT_RECURSIVE, attributes, len(attributes))

@@ -105,6 +105,7 @@ def kube_scenario_of(
     *,
     steps: KubeSteps,
     install: Sources,
+    images: Mapping[str, str],
     setup: KubeSteps,
     expect: KubeStep | None,
     ignore: str | Iterable[str],
@@ -131,7 +132,7 @@ def kube_scenario_of(
     named = {f"step {n}": step_of("a step", it) for n, it in enumerate(_listed(steps), 1)}
     check = None if expect is None else step_of("expect", expect, is_check=True)
     kubernetes = KubernetesPlan(
-        nodes=len(kube.nodes), install=tuple(map(os.fspath, _listed(install)))
+        nodes=len(kube.nodes), install=tuple(map(os.fspath, _listed(install))), images=dict(images)
     )
     if named:
         named |= {} if check is None else {"the expectation": check}

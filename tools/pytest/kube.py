@@ -37,6 +37,7 @@ class PytestKube(KubeControlPlane[Some]):
         scenario: KubeSteps = (),
         *,
         install: Sources = (),
+        images: Mapping[str, str] | None = None,
         setup: KubeSteps = (),
         expect: KubeStep | None = None,
         ignore: str | Iterable[str] = (),
@@ -62,6 +63,7 @@ class PytestKube(KubeControlPlane[Some]):
             scenario: one step or several. Without any, the program exits by itself, and its second
                 run has to succeed.
             install: manifests to apply before `setup`, as in a scenario's file.
+            images: local programs that stand in for images, such as `{"*/etcd:*": "etcd"}`.
             setup: steps that run once, before the first run.
             expect: a step that is repeated at the end until it succeeds. A function also fails if
                 it returns False.
@@ -91,6 +93,7 @@ class PytestKube(KubeControlPlane[Some]):
             self,
             steps=scenario,
             install=install,
+            images=images or {},
             setup=setup,
             expect=expect,
             ignore=ignore,

@@ -60,7 +60,7 @@ def as_stand_in(
             hint="add the local program, such as 'run: bin/manager'",
         )
     if command[:2] == (SHELL, "-c") and len(command) == 3:
-        command = SHELL, "-c", _with_arguments(command[2]), settings.name
+        command = with_arguments(command, settings.name)
     if settings.ready is None:
         ready = Check(url=f"tcp://127.0.0.1:{{port.{READY_PORT}}}")
         settings = replace(settings, ready=ready, ready_timeout_ms=READY_MS)
@@ -68,14 +68,25 @@ def as_stand_in(
     return replace(settings, run=tuple(run), ports=(*settings.ports, READY_PORT))
 
 
-def _with_arguments(text: str) -> str:
-    """After `;` or `&`, the shell would run the manifest's arguments as a command."""
-    if HAS_ARGUMENTS.search(text):
-        return text
-    text = text.rstrip()
-    if re.search(r"([;&)]|[;\n]\s*(done|fi|esac|\})|\s(#|\|\s).*)$", text):
-        raise BadRequest(
-            f"cannot append the container's arguments to the command {text!r}",
-            hint='write "$@" where they belong',
-        )
-    return f'{text} "$@"'
+def in_pod_network(settings: ServiceSettings, variables: Iterable[str]) -> ServiceSettings:
+    """Return the settings of a service without `deployment` that has to reach pods."""
+    run = stand_in_command("", settings.run, FileOptions(), settings.name, variables)
+    return replace(settings, run=tuple(run))
+
+
+def with_arguments(command: Sequence[str], name: str) -> tuple[str, ...]:
+    """Return a shell command that passes further words on to its program.
+
+    Raises:
+        BadRequest: the shell would run these words as a command, as it does after `;` or `&`.
+    """
+    text = command[2]
+    if not HAS_ARGUMENTS.search(text):
+        text = text.rstrip()
+        if re.search(r"([;&)]|[;\n]\s*(done|fi|esac|\})|\s(#|\|\s).*)$", text):
+            raise BadRequest(
+                f"cannot append the container's arguments to the command {text!r}",
+                hint='write "$@" where they belong',
+            )
+        text += ' "$@"'
+    return SHELL, "-c", text, name

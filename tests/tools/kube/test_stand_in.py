@@ -11,7 +11,7 @@ from conclave.tools.kube.stand_in.files.mounts import Mount, obstacle, relocate
 from conclave.tools.kube.stand_in.files.storage import Storage
 from conclave.tools.kube.stand_in.files.working_directory import with_whole_paths
 from conclave.tools.kube.stand_in.pod import Pod
-from conclave.tools.kube.stand_in.ports import named_ports
+from conclave.tools.kube.stand_in.pod_network.ports import named_ports
 from conclave.tools.settings.service_declaration import declare
 
 

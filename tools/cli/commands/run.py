@@ -30,7 +30,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session
 from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
-from conclave.tools.cli.options.file_options import file_option, unmounted_option
+from conclave.tools.cli.options.file_options import file_option, image_option, unmounted_option
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
 from conclave.tools.drill.run.command_exit import ExitFile
@@ -98,6 +98,7 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
 )
 @file_option
 @unmounted_option
+@image_option
 @click.argument("command", metavar="[--] CMD...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.pass_context
 def run_command(
@@ -114,6 +115,7 @@ def run_command(
     deployment: str | None,
     files: dict[str, str],
     unmounted: tuple[str, ...],
+    images: dict[str, str],
     **options: Any,
 ) -> None:
     """Start a cluster, run CMD with the endpoints in its environment, and stop the cluster.
@@ -138,17 +140,21 @@ def run_command(
     if (files or unmounted) and not deployment:
         raise click.UsageError("--file and --unmounted require --deployment")
     file_options = FileOptions(files, unmounted)
-    kube = kube or bool(install or deployment)
+    kube = kube or bool(install or deployment or images)
     judged = drill is not None and (service or probes or deployment or has_port(command))
     if limits and not probes and not has_port(command):
         raise click.UsageError("--budget requires --probe to measure the service's availability")
     plan = None if drill is None else find_drill(session, drill, kube=kube)
+    if images and plan is not None:
+        raise click.UsageError("--image cannot be used with --drill; add 'images' to the drill")
     more = ["--kube"] * kube
     if drill is not None and judged:
         keys = {"deployment": deployment, **msgspec.to_builtins(file_options)} if deployment else {}
         more += ["--with", service_text(command, probes, limits, trace=trace, keys=keys)]
-    install_on = installer(ctx, install, deployment, plan) if install else None
-    words = stand_in_command(deployment, command, file_options) if deployment else list(command)
+    install_on = installer(ctx, install, images, deployment, plan) if install or images else None
+    words = list(command)
+    if deployment or images:
+        words = stand_in_command(deployment or "", command, file_options)
     exit_file = ExitFile()
     more += [] if judged else ["--command-exit", exit_file.path]
     more += ["--json"] * session.json
@@ -206,27 +212,32 @@ def kubernetes_of(
 
 
 def installer(
-    ctx: click.Context, sources: tuple[str, ...], deployment: str | None, drill: Drill | None
+    ctx: click.Context,
+    sources: tuple[str, ...],
+    images: dict[str, str],
+    deployment: str | None,
+    drill: Drill | None,
 ) -> Callable[[ClusterClient, contextlib.ExitStack], None]:
-    """Read the manifests of `--install`, and return a function that installs them.
+    """Read `--install` and `--image`, and return a function that puts both into effect.
 
     Raises:
         ClusterError: they cannot be read, or lack the Deployment.
     """
     from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
     from conclave.tools.drill.plan.service import ServicePlan
+    from conclave.tools.drill.run.images import images_of, offering
     from conclave.tools.drill.run.kubernetes import discover_kinds
     from conclave.tools.drill.run.manifests import installing, read_manifests
 
     session = ctx.ensure_object(Session)
     others = drill.services if drill else {}
     services = {**others, SERVICE: ServicePlan(deployment=deployment or "")}
-    plane = KubernetesPlan(install=sources)
-    manifests = read_manifests(
-        Drill(name="", steps=(), kubernetes=plane, services=services), has_objects=named_here(ctx)
-    )
+    plane = KubernetesPlan(install=sources, images=images)
+    whole = Drill(name="", steps=(), kubernetes=plane, services=services)
+    manifests, programs = read_manifests(whole, has_objects=named_here(ctx)), images_of(whole)
 
     def install_on(client: ClusterClient, exits: contextlib.ExitStack) -> None:
+        exits.enter_context(offering(programs, client))
         with installing(
             manifests, client, lambda it: session.note(f"note: {printable(it)}"), exits
         ):

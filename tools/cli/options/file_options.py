@@ -1,4 +1,4 @@
-"""The options `--file` and `--unmounted`, which are keys of a service with `deployment`."""
+"""The options of stand-ins: `--file` and `--unmounted` for `deployment`, and `--image`."""
 
 from __future__ import annotations
 
@@ -17,6 +17,24 @@ def _as_mapping(_: click.Context, __: click.Parameter, texts: Sequence[str]) -> 
     return files
 
 
+def _as_images(_: click.Context, __: click.Parameter, texts: Sequence[str]) -> dict[str, str]:
+    images = {}
+    for text in texts:
+        pattern, _sign, command = text.partition("=")
+        if not (pattern and command):
+            raise click.BadParameter(f"{text!r} must have the form IMAGE=COMMAND")
+        images[pattern] = command
+    return images
+
+
+image_option = click.option(
+    "--image",
+    "images",
+    metavar="IMAGE=COMMAND",
+    multiple=True,
+    callback=_as_images,
+    help="Run a local program in each pod with this image, such as '*/etcd:*=etcd'. Repeatable.",
+)
 file_option = click.option(
     "--file",
     "files",

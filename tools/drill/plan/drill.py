@@ -129,6 +129,9 @@ class KubernetesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     install: tuple[str, ...] = ()
     """Manifests to apply before `setup`: files, directories, kustomizations, Helm charts, or
     commands that print manifests."""
+    images: dict[str, str] = {}
+    """Patterns for images, each with a local program that runs in their pods, such as
+    `{"*/etcd:*": etcd}`. The services reach these pods, and no other machine."""
 
 
 class AcceptEntry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

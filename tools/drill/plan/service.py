@@ -31,6 +31,7 @@ from conclave.tools.drill.plan.position import at_key
 from conclave.tools.drill.plan.variable import LATE, for_shell, is_late, variables_in
 from conclave.tools.settings import service_declaration
 from conclave.tools.settings.service_declaration import ProbePlan, ReadyPlan, ServicePlan
+from conclave.tools.settings.stand_in import in_pod_network
 
 __all__ = ["ProbePlan", "ReadyPlan", "ServiceBudget", "ServicePlan"]
 
@@ -38,8 +39,11 @@ COMMANDS: Final = frozenset({"run", "command", "put", "list"})
 """The fields that the shell reads."""
 
 
-def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
+def settings_of(name: str, plan: ServicePlan, *, has_images: bool = False) -> ServiceSettings:
     """Return the settings of a service that the drill starts.
+
+    Args:
+        has_images: programs stand in for images, so the service needs the pods' network.
 
     Raises:
         BadRequest: the entry cannot work.
@@ -54,6 +58,8 @@ def settings_of(name: str, plan: ServicePlan) -> ServiceSettings:
     )
     settings = service_declaration.settings_of(name, msgspec.structs.replace(plain, run=run))
     validate(settings)
+    if has_images and plan.run and not (plan.deployment or part_of(plan)):
+        return in_pod_network(settings, env)
     return settings
 
 

@@ -13,7 +13,7 @@ from conclave.tools.kube.manifests.install import Installation
 from conclave.tools.kube.manifests.prepare import Manifests, prepare
 from conclave.tools.kube.manifests.read import read_source
 from conclave.tools.kube.stand_in.namespaces import refusal
-from conclave.tools.kube.stand_in.report import read_report
+from conclave.tools.kube.stand_in.report import image_reports, read_report
 
 
 def read_manifests(drill: Drill, *, has_objects: bool = False) -> Manifests:
@@ -39,12 +39,16 @@ def read_manifests(drill: Drill, *, has_objects: bool = False) -> Manifests:
 
 
 def stand_in_notes(drill: Drill, client: ClusterClient) -> list[str]:
-    """Return how the last start of each service with `deployment` differed from a pod's."""
-    replicas = []
+    """Return how the last start of each stand-in differed from a container's."""
+    has_images = bool(drill.kubernetes and drill.kubernetes.images)
+    names = []
     for name, plan in drill.services.items():
-        if plan.deployment:
-            replicas += replicas_of(name, plan)
-    return read_report(client.status(), *replicas).notes if replicas else []
+        if plan.deployment or has_images:
+            names += replicas_of(name, plan)
+    if not (names or has_images):
+        return []
+    status = client.status()
+    return read_report(status, *names, *(image_reports(status) if has_images else ())).notes
 
 
 @contextmanager

@@ -39,6 +39,7 @@ from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.command_exit import exited_ns
+from conclave.tools.drill.run.images import images_of, offering
 from conclave.tools.drill.run.kubernetes import control_plane, discover_kinds, plane_of
 from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
 from conclave.tools.drill.run.perform import Performer, all_running
@@ -102,11 +103,13 @@ def run_drill(
     names = [node["name"] for node in status["nodes"]]
     validate_drill(drill, names)
     manifests = read_manifests(drill, has_objects=bool(part_names(status)))
+    images = images_of(drill)
 
     def say(at_ms: float, text: str) -> None:
         on_progress(at_ms, recorded.secrets().hide(text))
 
     def set_up() -> None:
+        exits.enter_context(offering(images, client))
         with installing(manifests, client, lambda note: say(0.0, f"note: {note}"), exits):
             _set_up(drill, client, say)
         if drill.kubernetes:
@@ -117,7 +120,13 @@ def run_drill(
         control_plane(plane_of(drill), client, partial(say, 0.0)) as has_new_plane,
         hiding_secrets(client, secrets_of(drill)),
         ExitStack() as exits,
-        running_services(drill.services, client, set_up, kubernetes=bool(drill.kubernetes)),
+        running_services(
+            drill.services,
+            client,
+            set_up,
+            kubernetes=bool(drill.kubernetes),
+            has_images=bool(images.commands),
+        ),
         recorded,
     ):
         for note in stand_in_notes(drill, client):

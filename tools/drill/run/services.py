@@ -58,6 +58,7 @@ def running_services(
     set_up: Callable[[], object],
     *,
     kubernetes: bool = False,
+    has_images: bool = False,
 ) -> Iterator[None]:
     """Start the services of a drill: a control plane and what it needs, then `set_up`, then the
     others.
@@ -65,6 +66,7 @@ def running_services(
     Args:
         kubernetes: the drill has this key. Otherwise, only services with `trace: true` reach a
             control plane through the proxy.
+        has_images: as for `settings_of`.
 
     Raises:
         ClusterError: a service did not start, the cluster has none of that name, or its `trace`
@@ -78,7 +80,7 @@ def running_services(
         for name in names:
             plan = plans[name]
             if plan.added:  # refused if the cluster has one of this name, which then stays
-                settings = fitted(settings_of(name, plan), plan, status)
+                settings = fitted(settings_of(name, plan, has_images=has_images), plan, status)
                 if settings.trace and not (kubernetes or plan.trace):
                     direct = kube_variables(Path(status["directory"]))
                     settings = replace(settings, environment={**direct, **settings.environment})

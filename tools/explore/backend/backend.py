@@ -129,4 +129,4 @@ def _service_settings(
                 restart=plan.restart or "always",
                 trace=plan.trace is not False,
             )
-        yield settings_of(name, plan)
+        yield settings_of(name, plan, has_images=bool(scenario.images))

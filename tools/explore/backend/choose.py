@@ -8,6 +8,7 @@ from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.plan.position import at_key
 from conclave.tools.drill.plan.validate import validate_new_cluster
 from conclave.tools.drill.run.cluster import cluster_config
+from conclave.tools.drill.run.images import images_of
 from conclave.tools.drill.run.kubernetes import require_bin_directory
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.etcd import EtcdBackend
@@ -27,6 +28,7 @@ def check_settings(scenario: Scenario) -> None:
     validate_new_cluster(drill, cluster_config(drill.cluster or ONE_NODE, "explore"))
     if drill.kubernetes:
         require_bin_directory(drill.kubernetes)
+        images_of(drill)
         for number, entry in enumerate(drill.ignore):
             with at_key(f"ignore[{number}]"):
                 rules_of(entry)

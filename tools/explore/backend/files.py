@@ -18,11 +18,12 @@ ENTRIES_MAX: Final = 10_000
 
 
 def command_texts(scenario: Scenario) -> Iterator[str]:
-    """Yield the commands of steps, services and `install`, and the services' variables."""
+    """Yield the commands of steps, services, `install` and `images`, and the values of `env`."""
     drill = scenario.drill
     steps = (*drill.setup, *drill.steps, *drill.always)
     yield from (step.command for step in steps if isinstance(step, Shell))
-    yield from drill.kubernetes.install if drill.kubernetes else ()
+    if drill.kubernetes:
+        yield from (*drill.kubernetes.install, *drill.kubernetes.images.values())
     yield from (it for plan in drill.services.values() for it in (plan.run, *plan.env.values()))
 
 

@@ -111,6 +111,11 @@ class Scenario:
         return API_SERVER if self.drill.kubernetes else ETCD
 
     @property
+    def images(self) -> Mapping[str, str]:
+        """The programs that stand in for images, by pattern."""
+        return self.drill.kubernetes.images if self.drill.kubernetes else {}
+
+    @property
     def recovery_s(self) -> float | None:
         """The time for the program to recover after the fault; None = the user has set none."""
         given_ms = self.drill.recovery_ms

@@ -243,6 +243,7 @@ def _without_control_plane(drill: Drill) -> Drill:
             flags=(*usual.flags, *server_flags),
             bin=_option(server, "--bin") or usual.bin,
             install=usual.install,
+            images=usual.images,
         )
     except ValueError as error:
         raise BadDrill(

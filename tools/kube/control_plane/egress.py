@@ -5,8 +5,8 @@ The API server sends an HTTP CONNECT for `kubectl logs`, `kubectl exec`, `…/po
 webhooks. The addresses of fake pods and of Kubernetes services may belong to other machines, so
 this proxy never connects beyond this machine. It decides by the address:
 
+- A Service or a pod is offered to each stand-in (`tools.kube.stand_in`), until one accepts it.
 - A fake node or pod runs no containers. The proxy itself answers, with a log or an explanation.
-- A Service is offered to each stand-in (`tools.kube.stand_in`), until one accepts it.
 - An address of this machine is connected.
 - Any other address is refused with status 502.
 """
@@ -39,13 +39,16 @@ from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import SERVICE_RANGE, PlaneFiles
 from conclave.tools.kube.errors import NOT_READY, KubeError
 from conclave.tools.kube.fake_addresses import KUBELET_PORT, POOL
-from conclave.tools.kube.fake_logs import log_of
+from conclave.tools.kube.fake_logs import log_pieces
+from conclave.transport.readable import readable
 
 SOCKET: Final = "egress.sock"
 CONFIG: Final = "egress.yaml"
 CONNECT_S: Final = 10.0
 OFFER_S: Final = 4.0
 """A stand-in may be paused. A webhook's default timeout leaves time for another replica."""
+FOLLOW_S: Final = 0.2
+"""The time between two looks at a log that a client follows."""
 ACCEPTED: Final = b"+"
 PIECE_BYTES: Final = 1 << 16
 TLS_HANDSHAKE: Final = b"\x16"
@@ -88,13 +91,15 @@ class EgressHandler(BaseHTTPRequestHandler):
         """Connect to an address, if it belongs to this machine."""
         host, _, port = self.path.rpartition(":")
         host = host.strip("[]")
-        if is_fake(host, int(port)):
-            self._is_kubelet = int(port) == KUBELET_PORT
+        fake = is_fake(host, int(port))
+        self._is_kubelet = fake and int(port) == KUBELET_PORT
+        is_offered = is_service(host) or (fake and not self._is_kubelet)
+        there = _connect_stand_in(self.server.files, self.path) if is_offered else None
+        if fake and there is None:
             self._accept()
             self._speak_tls()  # the next requests are answered below
             return
         self.close_connection = True
-        there = _connect_stand_in(self.server.files, self.path) if is_service(host) else None
         if there is None and not is_here(host):
             unserved = NOT_READY if self.server.files.stand_ins.exists() else NO_SERVICE
             self._refuse(unserved if is_service(host) else ELSEWHERE)
@@ -131,11 +136,20 @@ class EgressHandler(BaseHTTPRequestHandler):
             namespace, name, container = url.path.removeprefix(LOGS).split("/")[:3]
             client = KubeClient(own_server(self.server.files, ""))
             pod = asyncio.run(client.get(f"/api/v1/namespaces/{namespace}/pods/{name}"))
-            log = log_of(pod, container, dict(parse_qsl(url.query)))
+            options = dict(parse_qsl(url.query))
+            pieces = log_pieces(pod, container, options, self.server.files)
         except KubeError as error:
             self._answer(HTTPStatus.BAD_REQUEST, "text/plain", error.message.encode())
             return
-        self._answer(HTTPStatus.OK, "text/plain", log)
+        self.send_response(HTTPStatus.OK)
+        self.send_header("Content-Type", "text/plain")
+        self.send_header("Connection", "close")
+        self.end_headers()
+        with suppress(OSError):  # the client has stopped following
+            for piece in pieces:
+                self.wfile.write(piece)
+                if not piece and readable(self.connection.fileno(), timeout_s=FOLLOW_S):
+                    break
 
     def _answer(self, status: HTTPStatus, kind: str, body: bytes) -> None:
         self.send_response(status)
@@ -240,7 +254,7 @@ def socket_address(directory: Path) -> Iterator[str]:
 
 
 def _connect_stand_in(files: PlaneFiles, target: str) -> socket.socket | None:
-    """Return a connection to a program behind a Service's `IP:PORT`; None = none is ready."""
+    """Return a connection to a program behind `IP:PORT`; None = none is ready."""
     for directory in sorted(files.stand_ins.glob("*")):
         connection = socket.socket(socket.AF_UNIX)
         connection.settimeout(OFFER_S)

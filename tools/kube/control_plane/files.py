@@ -12,9 +12,12 @@
     programs.kubeconfig            for the user's programs that conclave starts
     controller-manager.kubeconfig, scheduler.kubeconfig
     egress.yaml egress.sock        the proxy through which the API server reaches nodes and pods
-    stand-ins/NAME/                the files and the socket of a service with `deployment`
+    stand-ins/NAME/                the files and the socket of a running stand-in
     stand-ins/NAME.json            how its last start differed from a pod's
-    volumes/                       the writable volumes of these services
+    stand-ins/NAME.failures        the destinations that it could not reach
+    routers/ADDRESS                the socket that takes the IP packets for a stand-in
+    volumes/                       the writable volumes of stand-ins, and the logs of pods
+    images.json                    the programs that stand in for images
     chosen.json                    options that the next `kube up` remembers
     admin.token                    the admin's token, for the probe of the API server
 
@@ -47,7 +50,7 @@ ADMIN: Final = "admin"
 MASTERS: Final = "system:masters"
 """The group that may do everything."""
 SERVICE_RANGE: Final = "10.0.0.0/16"
-"""Addresses of services in Kubernetes. No packet ever goes to them."""
+"""Addresses of services in Kubernetes. No packet for them leaves a stand-in."""
 FRONT_PROXY: Final = "front-proxy-client"
 """The name in the API server's certificate for aggregated APIs."""
 CUT_OFF: Final = "cut-off"
@@ -73,7 +76,13 @@ class PlaneFiles:
         self.kubeconfig = self.folder / "kubeconfig"
         self.programs_kubeconfig = self.folder / PROGRAMS_KUBECONFIG
         self.stand_ins = self.folder / "stand-ins"
+        self.routers = self.folder / "routers"
         self.volumes = self.folder / "volumes"
+        self.images = self.folder / "images.json"
+
+    def of_pod(self, stand_in: str) -> Path:
+        """The directory for the files that end with a stand-in's pod."""
+        return self.volumes / "pods" / stand_in
 
     def path(self, name: str) -> str:
         """The path of a file, for an argument."""

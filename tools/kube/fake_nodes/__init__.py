@@ -4,7 +4,8 @@
 
 Each node renews its lease, so that Kubernetes considers it alive. Its pods go through the life
 cycle that a kubelet reports, and claims get volumes. So Deployments, StatefulSets, DaemonSets and
-Jobs settle, and etcd sees the load of a real cluster. No container runs.
+Jobs settle, and etcd sees the load of a real cluster. No container runs, but `programs`
+starts the local programs that stand in for images.
 
 `heartbeat`, `kubelet`, `volumes`, `api_services` and `workloads` send the requests. `node`, `pod`,
 `pod_status`, `container`, `claim`, `references`, `mistakes` and `placement` are pure: they turn

@@ -27,6 +27,7 @@ from conclave.tools.kube.fake_nodes.heartbeat import Heartbeats
 from conclave.tools.kube.fake_nodes.kubelet import Kubelet
 from conclave.tools.kube.fake_nodes.machines import Machines
 from conclave.tools.kube.fake_nodes.node import NODES, RENEW_S, node_names
+from conclave.tools.kube.fake_nodes.programs import Programs
 from conclave.tools.kube.fake_nodes.volumes import Volumes
 from conclave.tools.kube.fake_nodes.work import Work
 from conclave.tools.kube.fake_nodes.workloads import workload_checks
@@ -57,6 +58,7 @@ async def run(
     timeout_s: float = 0.0,
     port: int = 0,
     at_once: bool = False,
+    files: PlaneFiles | None = None,
 ) -> None:
     """Run fake nodes, forever.
 
@@ -65,18 +67,23 @@ async def run(
             that to Kubernetes.
         port: for commands of the supervisor; 0 = a free one.
         at_once: pods take no time, unless their annotations say so.
+        files: those of the control plane; None = no program stands in for an image.
     """
     log, names = Log(), node_names(count)
     machines, events = Machines(names, timeout_s), Events(client, log.failure)
-    work = Work(client)
+    programs = Programs(files, machines, at_once=at_once)
+    work = Work(client, programs.work)
+    pages = {"/work": work.handle, "/images": programs.handle}
     async with asyncio.TaskGroup() as group:
-        group.create_task(machines.serve(port, work.handle))  # also before the API server answers
+        group.create_task(machines.serve(port, pages))  # also before the API server answers
         version = await _version(client, log)
         volumes = Volumes(client, events)
         await volumes.add_class()  # first: once the nodes are ready, users create claims
         print(f"{names[0]} to {names[-1]} registered with Kubernetes {version}", flush=True)
         nodes = Cache(NODES, lambda name: kubelet.look_at_pods_of(name))
-        kubelet: Kubelet = Kubelet(client, nodes, machines, events, bind=bind, at_once=at_once)
+        kubelet: Kubelet = Kubelet(
+            client, nodes, machines, events, programs, bind=bind, at_once=at_once
+        )
         heartbeats = Heartbeats(client, nodes, machines, events, version, renew_s)
         machines.listeners += [heartbeats.wake, kubelet.look_at_pods_of]
         apis = ApiServices(client, events)
@@ -141,8 +148,9 @@ def main() -> int:
     if not 1 <= chosen.nodes <= NODES_MAX:
         parser.error(f"--nodes must be from 1 to {NODES_MAX}, not {chosen.nodes}")
     directory = chosen.directory or chosen.kubeconfig.absolute().parent.parent
+    files = PlaneFiles(directory.absolute())
     try:
-        client = KubeClient(own_server(PlaneFiles(directory), directory.name))
+        client = KubeClient(own_server(files, directory.name))
     except (ClusterError, OSError) as error:
         parser.error(str(error))
     with suppress(KeyboardInterrupt):
@@ -155,6 +163,7 @@ def main() -> int:
                 timeout_s=chosen.timeout,
                 port=int(chosen.port),
                 at_once=chosen.at_once,
+                files=files,
             )
         )
     return 0

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import Enum
 from hashlib import sha256
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.fake_nodes.mistakes import IMAGE
@@ -45,6 +45,16 @@ STATUS_FIELDS: Final = {
     Role.APP: "containerStatuses",
     Role.EPHEMERAL: "ephemeralContainerStatuses",
 }
+
+
+class Program(NamedTuple):
+    """The state of the local program that stands in for a container's image."""
+
+    container: str
+    started: bool = False
+    ready: bool = False
+    exit_code: int | None = None
+    is_running: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ from conclave.tools.kube.fake_nodes.pod import (
     next_action,
     warnings,
 )
+from conclave.tools.kube.fake_nodes.programs import Programs
 from conclave.tools.kube.fake_nodes.reconciler import Later, Reconciler
 from conclave.tools.kube.fake_nodes.references import Found
 from conclave.tools.kube.fake_nodes.work import Work
@@ -44,6 +45,7 @@ class Kubelet:
     Args:
         nodes: the nodes of the API server.
         machines: the fake nodes. The pods of a broken one are left alone until it is lost.
+        programs: those that stand in for images.
         bind: bind pods that wait for a node.
         at_once: pods take no time, unless their annotations say so.
     """
@@ -54,6 +56,7 @@ class Kubelet:
         nodes: Cache,
         machines: Machines,
         events: Events,
+        programs: Programs,
         *,
         bind: bool,
         at_once: bool = False,
@@ -64,7 +67,9 @@ class Kubelet:
         self._events = events
         self._bind = bind
         self._at_once = at_once
-        self._pods = Reconciler("Pod", self._handle, events, self._note_address)
+        self._programs = programs
+        self._pods = Reconciler("Pod", self._handle, events, self._note_change)
+        programs.attach(self._pods)
         self._addresses = Addresses()
 
     async def run(self, work: Work) -> None:
@@ -78,8 +83,9 @@ class Kubelet:
             if pod["spec"].get("nodeName") == node:
                 self._pods.look(key)
 
-    def _note_address(self, key: str) -> None:
+    def _note_change(self, key: str) -> None:
         """Record the IP address of a changed pod, so that no other pod is given it."""
+        self._programs.follow(key)
         pod = self._pods.cache.objects.get(key)
         if pod is None:
             self._addresses.release(key)
@@ -96,7 +102,13 @@ class Kubelet:
                 await self._events.warn("Pod", pod, reason, message)
             now = datetime.now(UTC)
             action = next_action(
-                pod, address, now, found, node_is_ready=is_ready(node), at_once=self._at_once
+                pod,
+                address,
+                now,
+                found,
+                node_is_ready=is_ready(node),
+                at_once=self._at_once,
+                program=self._programs.state_of(pod),
             )
             return await self._send(pod, action)
         if self._machines.is_lost(name) and is_unreachable(node):

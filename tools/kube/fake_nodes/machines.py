@@ -15,7 +15,7 @@ broken node as lost, and evicts its pods.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from http import HTTPStatus
 from typing import Final
 
@@ -45,6 +45,8 @@ class Machines:
     def __init__(self, names: Iterable[str], timeout_s: float = 0.0) -> None:
         self.listeners: list[Callable[[str], None]] = []
         """Called with the name of a node that is lost, or works again."""
+        self.watchers: list[Callable[[str], None]] = []
+        """Called with the name of a node at each change of its conditions."""
         self._broken: dict[str, set[str]] = {name: set() for name in names}
         self._timeout_s = timeout_s
         self._timers: dict[str, asyncio.TimerHandle] = {}
@@ -58,6 +60,10 @@ class Machines:
     def works(self, name: str) -> bool:
         """Whether a name is that of a fake node that works."""
         return name in self._broken and not self._broken[name]
+
+    def conditions(self, name: str) -> set[str] | None:
+        """Return the values of `BREAKS` that a node has; None = it is not a fake node."""
+        return self._broken.get(name)
 
     def is_lost(self, name: str) -> bool:
         """Whether a name is that of a fake node that was broken for longer than the timeout."""
@@ -90,6 +96,8 @@ class Machines:
 
     def _change(self, name: str, broken: set[str]) -> None:
         before, self._broken[name] = self._broken[name], broken
+        for watcher in self.watchers:
+            watcher(name)
         for condition in before - broken:
             if undo := self._undos.pop((name, condition), None):
                 undo.cancel()
@@ -111,18 +119,18 @@ class Machines:
             for name in names:
                 listener(name)
 
-    async def serve(self, port: int, tell_work: Handle) -> None:
+    async def serve(self, port: int, pages: Mapping[str, Handle]) -> None:
         """Take commands from the supervisor, forever.
 
         Args:
-            tell_work: responds to requests for /work.
+            pages: respond to the requests of conclave's tools, by path.
 
         Raises:
             OSError: the port is taken.
         """
 
         def route(request: Request, responder: Responder) -> None:
-            (tell_work if request.path == "/work" else self._handle)(request, responder)
+            pages.get(request.path, self._handle)(request, responder)
 
         loop = asyncio.get_running_loop()
         async with await loop.create_server(lambda: Http1Protocol(route), HOST, port) as it:

@@ -4,8 +4,9 @@ A bound pod gets its volumes, then runs its init containers and sidecars, then i
 It ends as Succeeded or Failed: when its containers finish, or when it is deleted, evicted or past
 its deadline. A deleted pod is then removed.
 
-The pod's annotations (`fake_behaviour`) say when containers end and are ready. All state is in the
-pod object, so a status that a user sets by hand stays until a container changes.
+The pod's annotations (`fake_behaviour`) say when containers end and are ready, unless a local
+program stands in for one. All other state is in the pod object, so a status that a user sets by
+hand stays until a container changes.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from conclave.tools.kube.fake_nodes.container import (
     MISREAD,
     STATUS_FIELDS,
     Container,
+    Program,
     Role,
     containers_of,
 )
@@ -42,6 +44,7 @@ from conclave.tools.kube.fake_nodes.pod_status import (
     TERMINAL,
     condition,
     evicted_status,
+    exited_status,
     failed_status,
     status_of,
     stopped_status,
@@ -140,6 +143,7 @@ def next_action(
     *,
     node_is_ready: bool = True,
     at_once: bool = False,
+    program: Program | None = None,
 ) -> Action:
     """Return what a working node does next with a pod.
 
@@ -149,6 +153,7 @@ def next_action(
         node_is_ready: whether Kubernetes considers the node ready. If not, it marks the node's pods
             as not ready, and that is not overwritten.
         at_once: the pod takes no time, unless its annotations say so.
+        program: it decides the state of its container.
     """
     clock, deleted = Clock(now), pod["metadata"].get("deletionTimestamp")
     if _phase(pod) in TERMINAL:
@@ -158,6 +163,10 @@ def next_action(
         behaviour, mistake = behaviour_of(pod, at_once=at_once), ""
     except BadAnnotation as error:
         behaviour, mistake = Behaviour(), str(error)
+    if deleted and program and program.is_running:
+        return None
+    if deleted and program and program.exit_code is not None:
+        return Report(exited_status(pod, now, program.exit_code, only=program.container))
     if deleted:
         return _terminate(pod, behaviour, clock)
     since = time_of(pod.get("status", {}), "startTime") or now
@@ -170,7 +179,7 @@ def next_action(
     if mistake:
         after = [e.wait(MISREAD, mistake) if e.reason in STARTABLE else e for e in before]
         return Report(status_of(pod, after, now)) if after != before else clock.look
-    steps = Steps(pod, behaviour, found, clock, since)
+    steps = Steps(pod, behaviour, found, clock, since, program)
     is_set_up = steps.is_set_up(before)
     after = list(steps.advance(before, may_start=is_set_up))
     status = status_of(pod, after, now, address if is_set_up else "")
@@ -240,6 +249,7 @@ class Steps:
     clock: Clock
     since: datetime
     """When the node accepted the pod."""
+    program: Program | None = None
 
     def is_set_up(self, containers: Sequence[Container]) -> bool:
         """Whether the pod has its volumes and its network."""
@@ -293,6 +303,10 @@ class Steps:
     def _work(self, container: Container) -> tuple[float | None, int]:
         """The time for which a container runs (None = forever), and its exit code."""
         chosen = self.behaviour
+        if program := self._program_of(container):
+            if program.exit_code is not None:
+                return 0.0, program.exit_code
+            return chosen.exit_s, chosen.exit_code
         if container.role is Role.INIT:
             return chosen.init_exit_s, chosen.init_exit_code
         if container.role is not Role.APP:
@@ -305,6 +319,9 @@ class Steps:
         if container.role in {Role.INIT, Role.EPHEMERAL}:
             return container.probed(started=True, ready=False)
         since, chosen = self._started_at(container), self.behaviour.ready
+        if program := self._program_of(container):
+            ready = program.ready if chosen is None else chosen
+            return container.probed(started=program.started, ready=program.started and ready)
         started, ready = (
             chosen is True or self._passes(container, probe, since) for probe in PROBES
         )
@@ -338,6 +355,9 @@ class Steps:
         if container.reason == CRASHING:
             return container
         return container.wait(CRASHING, f"back-off {pause_s:g}s restarting failed container")
+
+    def _program_of(self, container: Container) -> Program | None:
+        return self.program if self.program and self.program.container == container.name else None
 
     def _started_at(self, container: Container) -> datetime:
         return time_of(container.running or {}, "startedAt") or self.since

@@ -62,12 +62,16 @@ def stopped_status(pod: Document, now: datetime, *, killed: bool = False) -> Doc
     return _status(pod, after, _outcome(_with_role(after, Role.APP)), now, "")
 
 
-def exited_status(pod: Document, now: datetime, code: int) -> Document:
-    """Return the status of a pod whose app containers have just ended, and may be restarted."""
-    containers = [
-        each.exit(now, code) if each.role is Role.APP and each.running is not None else each
-        for each in containers_of(pod)
-    ]
+def exited_status(pod: Document, now: datetime, code: int, only: str | None = None) -> Document:
+    """Return the status of a pod whose app containers have just ended, and may be restarted.
+
+    Args:
+        only: the name of the container, if the others go on.
+    """
+    containers = containers_of(pod)
+    for number, each in enumerate(containers):
+        if each.role is Role.APP and each.running is not None and only in (None, each.name):
+            containers[number] = each.exit(now, code)
     return status_of(pod, containers, now)
 
 

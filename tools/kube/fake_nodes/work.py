@@ -7,6 +7,7 @@ response, unless the request names the same `state` of the objects as the one be
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
@@ -20,10 +21,15 @@ FINISH_S: Final = 0.2
 
 
 class Work:
-    """Runs reconcilers, and knows their work."""
+    """Runs reconcilers, and knows their work.
 
-    def __init__(self, client: KubeClient) -> None:
+    Args:
+        of_programs: returns the work of the programs that stand in for images.
+    """
+
+    def __init__(self, client: KubeClient, of_programs: Callable[[], str]) -> None:
         self._client = client
+        self._of_programs = of_programs
         self._reconcilers: list[Reconciler] = []
         self._state: list[str] | None = None
         self._responses: set[asyncio.Task[None]] = set()
@@ -46,7 +52,7 @@ class Work:
             with suppress(TimeoutError):
                 async with asyncio.timeout(FINISH_S):
                     await asyncio.gather(*(each.poll() for each in self._reconcilers))
-        text = "" if self._reconcilers else "the fake nodes are starting"
+        text = self._of_programs() if self._reconcilers else "the fake nodes are starting"
         if found := next(filter(None, (each.work() for each in self._reconcilers)), ""):
             text = f"the fake nodes are still processing {found}"
         responder.respond(HTTPStatus.OK, body=text.encode())

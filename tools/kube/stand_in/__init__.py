@@ -1,11 +1,12 @@
-"""A *stand-in* is a local program that takes the place of a workload's container.
+"""A *stand-in* is a local program that takes the place of a container.
 
-`__main__` starts the program, and does for it what a kubelet does for a container:
+`stand_in` does for the program what a kubelet does for a container:
 
-    API server ──egress proxy──► `services` ──► webhook ┐
-    API server ◄──────────────── `wiring` ◄──── client  ├ the program, in `namespaces`
-    Secrets and ConfigMaps ────► `files` ─────► volumes ┘
+    API server ──egress proxy──► `services` ─────► webhook ┐
+    API server, other pods ◄───► `pod_network` ◄─► sockets ├ the program, in `namespaces`
+    Secrets and ConfigMaps ────► `files` ────────► volumes ┘
 
+The supervisor starts `__main__` for a service, and the fake nodes start `of_image` for a pod.
 `pod` reads the pod, which stays on a fake node. `launch` prepares one start, and `report` says
 how it differs from a kubelet's. ADR 41 has the reasons.
 """

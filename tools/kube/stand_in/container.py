@@ -28,7 +28,7 @@ WITH_FILES: Final = frozenset({"secret", "configMap", "projected", "downwardAPI"
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """One container of a Deployment, a StatefulSet or a DaemonSet."""
+    """One container of a Deployment, a StatefulSet or a DaemonSet, or of a single pod."""
 
     workload: Document
     spec: Document
@@ -37,6 +37,11 @@ class Container:
     def namespace(self) -> str:
         """The workload's namespace."""
         return str(self.workload["metadata"]["namespace"])
+
+    @property
+    def replaces_image(self) -> bool:
+        """Whether its program is one of `images`, and not a service."""
+        return bool(self.workload["kind"] == "Pod")
 
     @property
     def template(self) -> Document:
@@ -58,8 +63,7 @@ class Container:
     @property
     def probe(self) -> Document:
         """The readiness probe's request, with `port`; {} = there is none, or it is a command."""
-        probe = self.spec.get("readinessProbe") or {}
-        return probe.get("httpGet") or probe.get("tcpSocket") or probe.get("grpc") or {}
+        return request_of(self.spec.get("readinessProbe") or {})
 
     @property
     def ports(self) -> set[int]:
@@ -77,6 +81,18 @@ class Container:
         volumes = {each["name"]: each for each in self.template["spec"].get("volumes") or ()}
         for mount in self.spec.get("volumeMounts") or ():
             yield mount, volumes.get(mount["name"], {})
+
+
+def request_of(probe: Document) -> Document:
+    """Return the request of a probe, with `port`; {} = it is a command."""
+    return probe.get("httpGet") or probe.get("tcpSocket") or probe.get("grpc") or {}
+
+
+def container_of_pod(kind: str, pod: Document, name: str) -> Container:
+    """Return a container of a pod that is its own workload."""
+    workload = {"kind": kind, "metadata": pod["metadata"], "spec": {"template": pod}}
+    specs = {each["name"]: each for each in pod["spec"]["containers"]}
+    return Container(workload, specs[name])
 
 
 def kind_of_volume(volume: Document) -> str:

@@ -15,7 +15,7 @@ from conclave.tools.kube.stand_in.pod import KINDS, sources_of
 
 OF_POD: Final = frozenset(
     {
-        *("containers", "initContainers", "volumes", "hostname", "hostAliases"),
+        *("containers", "initContainers", "volumes", "hostname", "subdomain", "hostAliases"),
         *("serviceAccount", "serviceAccountName", "automountServiceAccountToken"),
         "enableServiceLinks",
         # A program cannot see these.
@@ -34,6 +34,7 @@ OF_CONTAINER: Final = frozenset(
         *("terminationMessagePath", "terminationMessagePolicy"),
     }
 )
+OF_IMAGE: Final = OF_CONTAINER | {"startupProbe", "livenessProbe"}
 OF_MOUNT: Final = frozenset({"name", "mountPath", "readOnly", "subPath", "subPathExpr"})
 OF_SOURCE: Final = frozenset({*KINDS, "downwardAPI", "serviceAccountToken"})
 OF_VARIABLE: Final = frozenset({*KINDS, "fieldRef", "resourceFieldRef"})
@@ -46,8 +47,11 @@ def left_out(container: Container) -> Iterator[str]:
         yield f"the {title} does not run"
     if container.arguments is None:
         yield "its command is a script, which does not run; add the arguments to your command"
-    if "exec" in (container.spec.get("readinessProbe") or {}):
-        yield "its readiness probe is a command, which does not run"
+    for kind in (
+        ("startup", "readiness", "liveness") if container.replaces_image else ("readiness",)
+    ):
+        if "exec" in (container.spec.get(f"{kind}Probe") or {}):
+            yield f"its {kind} probe is a command, which does not run"
     if container.spec.get("lifecycle"):
         yield "its lifecycle hooks do not run"
     if fields := sorted(set(_ignored_fields(container))):
@@ -69,6 +73,11 @@ def missing_content(container: Container, volume: Document, path: Path) -> str |
     for title, spec in _other_containers(container):
         for mount in spec.get("volumeMounts") or ():
             if mount["name"] == volume["name"] and not mount.get("readOnly"):
+                if container.replaces_image:
+                    return (
+                        f"the {title} does not fill the volume {volume['name']}; if the program"
+                        f" needs its files, let your command write them to {path}"
+                    )
                 return (
                     f"the {title} does not fill the volume {volume['name']}; if the program needs"
                     f" its files, supply them with --file {path}=DIRECTORY or the service's 'files'"
@@ -88,7 +97,7 @@ def _other_containers(container: Container) -> Iterator[tuple[str, Document]]:
 def _ignored_fields(container: Container) -> Iterator[str]:
     spec = container.spec
     yield from _other_fields(container.template["spec"], OF_POD)
-    yield from _other_fields(spec, OF_CONTAINER)
+    yield from _other_fields(spec, OF_IMAGE if container.replaces_image else OF_CONTAINER)
     yield from _other_fields(spec.get("resources") or {}, frozenset({"requests"}), "resources.")
     for entry in spec.get("env") or ():
         yield from _other_fields(entry.get("valueFrom") or {}, OF_VARIABLE, "env.valueFrom.")

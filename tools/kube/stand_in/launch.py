@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from conclave.cluster.model.service_settings.command import command_text
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST, new_document, replace_document
 from conclave.tools.kube.stand_in.differences import left_out, missing_content, of_empty_volume
 from conclave.tools.kube.stand_in.environment import (
@@ -18,6 +19,7 @@ from conclave.tools.kube.stand_in.environment import (
     service_variables,
     variables_of,
 )
+from conclave.tools.kube.stand_in.files import layer
 from conclave.tools.kube.stand_in.files.mounts import (
     OWN,
     TMP,
@@ -33,10 +35,9 @@ from conclave.tools.kube.stand_in.files.working_directory import (
     for_modules,
     with_whole_paths,
 )
-from conclave.tools.kube.stand_in.namespaces import refusal
 from conclave.tools.kube.stand_in.network import Side
 from conclave.tools.kube.stand_in.pod import Pod
-from conclave.tools.kube.stand_in.ports import PROXY_VARIABLE, named_ports
+from conclave.tools.kube.stand_in.pod_network.ports import PROXY_VARIABLE
 from conclave.tools.kube.stand_in.report import Report
 from conclave.tools.settings.stand_in import FileOptions
 
@@ -61,6 +62,7 @@ class Launch:
         directory: an empty one, for the pod's files.
         api_port: the port of the API server, or of the proxy that traces the program.
         authority: the API server's CA.
+        is_isolated: the program will have its own namespaces.
 
     Raises:
         BadManifest: a volume cannot be at its path.
@@ -74,13 +76,16 @@ class Launch:
         storage: Storage,
         api_port: int,
         authority: bytes,
+        report: Report,
+        *,
+        is_isolated: bool,
     ) -> None:
         self._pod = pod
         self._request = request
         self._directory = directory
-        self._is_isolated = not refusal()
-        self.report = Report(list(left_out(pod.container)))
-        self.named_ports = named_ports(request.command, os.environ, request.variables)
+        self._is_isolated = is_isolated
+        self._report = report
+        report.notes += left_out(pod.container)
         self._own = {name: os.environ[name] for name in request.variables if name in os.environ}
         self._inherited = self._shell_variables()
         self._announced = self._service_variables(api_port)
@@ -89,9 +94,10 @@ class Launch:
         self._view = self._write_volumes(authority)
         self._keep_writable_paths()
         self._add_home()
-        self._arguments = [expand(each, self._known()) for each in pod.container.arguments or ()]
+        self._arguments = [expand(each, self._known()) for each in self._given_arguments()]
+        place = "your command" if pod.container.replaces_image else "the service's 'env'"
         for name in list(filter(OF_THIS_MACHINE.fullmatch, self._variables)):
-            self.report.note(f"the variable {name} is ignored; to set it, use the service's 'env'")
+            self._report.note(f"the variable {name} is ignored; to set it, use {place}")
             del self._variables[name]
         self._command = list(request.command)
         self.working_directory = self._view.outside(Path.cwd())
@@ -109,19 +115,20 @@ class Launch:
         """All variables of the program."""
         return {**self._announced, **self._inherited, **self._variables}
 
-    def mount(self, inside: Side, hosts: str) -> None:
+    def mount(self, inside: Side, name_files: Mapping[Path, str]) -> None:
         """Give an isolated thread the pod's files.
 
         Args:
-            hosts: the content of /etc/hosts.
+            name_files: the content of /etc/hosts and similar files.
         """
-        (self._directory / "hosts").write_text(hosts)
-        self._view.add_own(Path("/etc/hosts"), self._directory / "hosts")
+        for path, content in name_files.items():
+            (self._directory / path.name).write_text(content)
+            self._view.add_own(path, self._directory / path.name)
         root = self._directory / "root"
         root.mkdir()
-        inside.call(partial(change_root, root, self._view.mounts()))
+        inside.call(partial(change_root, root, self._view.mounts(), is_sealed=self._view.is_sealed))
         for path in self._view.kept_in_tmp():
-            self.report.note(
+            self._report.note(
                 f"the volume at {TMP} also has {path}, read-only, because the command needs it"
             )
         self._report_volumes()
@@ -134,14 +141,22 @@ class Launch:
         self._arguments = list(map(moved, self._arguments))
         for number, word in enumerate(self._arguments):
             if flag := ELECTION.fullmatch(word):
-                self.report.note(f"{flag[1]} is turned off: it needs the pod's namespace file")
+                self._report.note(f"{flag[1]} is turned off: it needs the pod's namespace file")
                 self._arguments[number] = f"{flag[1]}=false"
         if paths := [str(each) for each in self._view.places() if self._has_volume(each)]:
-            self.report.note(
+            self._report.note(
                 f"nothing is mounted at {', '.join(paths)}; the manifest's arguments and variables"
                 " name writable directories of conclave instead"
             )
         self._report_volumes()
+
+    def _given_arguments(self) -> list[str]:
+        """The entry point of many images runs its arguments, as in `args: [redis-server, …]`."""
+        container, words = self._pod.container, self._pod.container.arguments or []
+        if not container.replaces_image or container.spec.get("command"):
+            return words
+        program = os.path.basename(command_text(tuple(self._request.command)).split()[0])
+        return words[1:] if words[:1] == [program] else words
 
     def _known(self) -> dict[str, str]:
         """Return the variables to which the manifest may refer."""
@@ -160,7 +175,7 @@ class Launch:
     def _service_variables(self, api_port: int) -> dict[str, str]:
         if not self._is_isolated:  # the addresses would be those of real machines
             if self._pod.services:
-                self.report.note("the program gets no variables for Services")
+                self._report.note("the program gets no variables for Services")
             return {}
         ports = [{"name": "https", "port": api_port}]
         api = {"metadata": {"name": "kubernetes"}, "spec": {"clusterIP": HOST, "ports": ports}}
@@ -176,8 +191,9 @@ class Launch:
             self.volumes.write(self._known(), authority, options.unmounted),
             self._directory / "view",
             needed,
-            self.report,
+            self._report,
             is_isolated=self._is_isolated,
+            is_sealed=self._pod.container.replaces_image,
         )
         for wanted, local in options.files.items():
             view.supply(wanted, local)
@@ -195,6 +211,8 @@ class Launch:
 
     def _add_home(self) -> None:
         """Programs clear the caches below HOME, so it must not be the user's."""
+        if self._view.is_sealed:
+            self._variables.setdefault("HOME", layer.HOME)
         if "HOME" not in self._variables:
             return
         wanted = container_path(self._variables["HOME"])
@@ -210,7 +228,9 @@ class Launch:
     def _enter_working_directory(self) -> None:
         project = self.working_directory
         wanted = self._pod.container.spec.get("workingDir")
-        if wanted and self._view.outside(container_path(wanted)) != project:
+        if self._view.is_sealed:
+            self._enter_image_directory(container_path(wanted or layer.HOME), project)
+        elif wanted and self._view.outside(container_path(wanted)) != project:
             around = self._view.mount_at(container_path(wanted))
             path = self._view.add_directory(container_path(wanted), "workingDir")
             source = self._view.source_of(path)
@@ -226,11 +246,20 @@ class Launch:
             self._inherited["OLDPWD"] = str(project)
             self._inherited |= for_modules(self._command, self._inherited, project)
             content = "has your project's files, read-only" if has_project else "lacks your files"
-            self.report.note(f"its workingDir {content}; $OLDPWD is your project")
+            self._report.note(f"its workingDir {content}; $OLDPWD is your project")
         self._inherited["PWD"] = str(self.working_directory)
 
+    def _enter_image_directory(self, wanted: Path, project: Path) -> None:
+        """The project's entries would be in the way of the application's data."""
+        self.working_directory = self._view.add_directory(wanted, "workingDir")
+        self._command = with_whole_paths(self._command, project, (), has_project=False)
+        self._inherited["OLDPWD"] = str(project)
+        self._inherited |= for_modules(self._command, self._inherited, project)
+
     def _add_temporary(self) -> None:
-        if "TMPDIR" in self._own:
+        if "TMPDIR" in self._own and self._view.is_sealed:
+            self._view.share(Path(self._own["TMPDIR"]).resolve())
+        elif "TMPDIR" in self._own:
             # The steps of a search share it. controller-runtime seeks its certificate there.
             self._view.link_volumes(TMP, Path(self._own["TMPDIR"]))
         else:
@@ -240,7 +269,7 @@ class Launch:
         """Some programs prefer it to the in-cluster configuration."""
         token = self._pod.tokens[""]
         if not self._pod.automounts and not self._has_volume(ACCOUNT):
-            self.report.note("it has no token, because automountServiceAccountToken is false")
+            self._report.note("it has no token, because automountServiceAccountToken is false")
             token = "none"  # noqa: S105  the API server refuses it
         document = new_document("pod", api_port, authority, token)
         document["contexts"][0]["context"]["namespace"] = self._pod.container.namespace
@@ -255,12 +284,13 @@ class Launch:
     def _report_volumes(self) -> None:
         container = self._pod.container
         supplied = [container_path(each) for each in self._request.options.files]
+        unmounted = [container_path(each) for each in self._request.options.unmounted]
         for mount, volume in container.mounts():
             path = container_path(mount["mountPath"])
-            if not self._has_volume(path):
-                self.report.note(f"the volume at {path} is not mounted, as 'unmounted' asks")
-            elif not any(each.is_relative_to(path) for each in supplied):
-                self.report.notes += of_empty_volume(volume, path)
+            if path in unmounted:
+                self._report.note(f"the volume at {path} is not mounted, as 'unmounted' asks")
+            elif self._has_volume(path) and not any(it.is_relative_to(path) for it in supplied):
+                self._report.notes += of_empty_volume(volume, path)
                 if hint := missing_content(container, volume, path):
-                    self.report.note(hint)
-                    self.report.hint = "; ".join(filter(None, (self.report.hint, hint)))
+                    self._report.note(hint)
+                    self._report.hint = "; ".join(filter(None, (self._report.hint, hint)))

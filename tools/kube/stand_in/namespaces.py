@@ -18,7 +18,7 @@ from typing import Final
 
 from conclave import syscalls
 from conclave.start import python_command
-from conclave.tools.kube.stand_in.cable import bring_up
+from conclave.tools.kube.stand_in.pod_network.cable import bring_up
 
 CLONE_NEWNS: Final = 0x20000
 CLONE_NEWUTS: Final = 0x4000000

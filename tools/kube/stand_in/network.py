@@ -28,6 +28,8 @@ class Side:
 
     def __init__(self, address: str = HOST) -> None:
         self._address = address
+        self.targets = [HOST]
+        """The addresses that `connect` tries, in this order."""
         self._thread = ThreadPoolExecutor(1)
         self._relays = set[object]()
         """The event loop does not keep its tasks alive."""
@@ -42,10 +44,16 @@ class Side:
 
     async def connect(self, port: int) -> Streams:
         """Connect to a port. Raises `OSError`."""
+        for address in self.targets[:-1]:
+            with suppress(ConnectionRefusedError):
+                return await self._connect(address, port)
+        return await self._connect(self.targets[-1], port)
+
+    async def _connect(self, address: str, port: int) -> Streams:
         connection = self.call(_new_socket)
         connection.setblocking(False)
         try:
-            await asyncio.get_running_loop().sock_connect(connection, (HOST, port))
+            await asyncio.get_running_loop().sock_connect(connection, (address, port))
         except BaseException:
             connection.close()
             raise

@@ -8,10 +8,11 @@ import os
 import re
 import time
 from base64 import b64decode
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from fractions import Fraction
+from functools import partial
 from http import HTTPStatus
 from math import ceil
 from typing import Final
@@ -22,12 +23,12 @@ from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.errors import BadManifest, Refused, Unavailable
 from conclave.tools.kube.fake_nodes.references import first_missing, of_environment, of_volumes
 from conclave.tools.kube.stand_in import workload
-from conclave.tools.kube.stand_in.container import Container, find_container
+from conclave.tools.kube.stand_in.container import Container, container_of_pod, find_container
 
 REFERENCES_S: Final = 10.0
 """Another service may still have to create a Secret that the pod needs."""
 SCHEDULED_S: Final = 5.0
-"""For this long after the creation of a workload, a stand-in waits for its pod to get a node."""
+"""For this long after the creation of a workload, a stand-in waits for its pod's address."""
 POLL_S: Final = 0.2
 HOST_NAME_MAX: Final = 63
 TOKEN_S: Final = 365 * 24 * 3_600
@@ -50,6 +51,8 @@ class Pod:
     container: Container
     metadata: Document
     node: str
+    address: str = HOST
+    """Its IP address; loopback = it has none."""
     objects: dict[str, Document] = field(default_factory=dict)
     """The Secrets, ConfigMaps and claims that exist, by paths such as `secrets/NAME`."""
     tokens: dict[str, str] = field(default_factory=dict)
@@ -92,8 +95,8 @@ class Pod:
         if "resourceFieldRef" in source:
             return self._resource(source["resourceFieldRef"])
         path, _, key = source["fieldRef"]["fieldPath"].removesuffix("']").partition("['")
-        if path.startswith("status."):  # each of these fields is an IP address
-            return HOST
+        if path.startswith("status."):  # the IP address of the pod, or of its node
+            return self.address if path.startswith("status.podIP") else HOST
         if path.startswith("spec."):
             return self.node if path == "spec.nodeName" else self.account
         value = self.metadata.get(path.removeprefix("metadata.")) or {}
@@ -136,11 +139,33 @@ async def read_pod(client: KubeClient, reference: str, replica: int) -> Pod:
     Raises:
         KubeError: the workload or such an object is missing, or the API server does not respond.
     """
+    return await _read(client, reference, partial(_identify, client, reference, replica))
+
+
+async def read_running_pod(client: KubeClient, namespace: str, name: str, container: str) -> Pod:
+    """As `read_pod`, for a pod that a fake node has started."""
+
+    async def identify() -> Pod:
+        found = await client.get(f"/api/v1/namespaces/{namespace}/pods/{name}")
+        node, address = found["spec"]["nodeName"], found["status"].get("podIP", HOST)
+        return Pod(container_of_pod("Pod", found, container), found["metadata"], node, address)
+
+    return await _read(client, name, identify)
+
+
+def bare_pod(name: str, token: str) -> Pod:
+    """Return the pod of a program that only joins the pods' network. It is not an object."""
+    metadata = {"name": name, "namespace": "default"}
+    found = {"metadata": metadata, "spec": {"containers": [{"name": name}]}}
+    return Pod(container_of_pod("Service", found, name), metadata, "", tokens={"": token})
+
+
+async def _read(client: KubeClient, reference: str, identify: Callable[[], Awaitable[Pod]]) -> Pod:
     deadline_s = time.monotonic() + REFERENCES_S
     while True:
         is_last = time.monotonic() > deadline_s
         try:
-            pod = await _identify(client, reference, replica)
+            pod = await identify()
             missing = await _read_objects(client, pod)
             if not missing and (is_last or not _is_being_scheduled(pod)):
                 await _request_tokens(client, pod)
@@ -171,7 +196,8 @@ async def _identify(client: KubeClient, reference: str, replica: int) -> Pod:
         metadata[key] = metadata.get(key, {}) | workload.template_metadata(owner).get(key, {})
     template = container.template | {"spec": workload.pod_spec(owner, metadata["name"])}
     own = replace(container, workload=owner | {"spec": owner["spec"] | {"template": template}})
-    return Pod(own, metadata, found["spec"].get("nodeName", ""))
+    address = found.get("status", {}).get("podIP", HOST)
+    return Pod(own, metadata, found["spec"].get("nodeName", ""), address)
 
 
 async def _workloads(client: KubeClient) -> list[Document]:
@@ -185,7 +211,7 @@ async def _workloads(client: KubeClient) -> list[Document]:
 def _is_being_scheduled(pod: Pod) -> bool:
     """A pod may never get a node, for instance because of its node selector."""
     created = datetime.fromisoformat(pod.container.workload["metadata"]["creationTimestamp"])
-    return not pod.node and time.time() < created.timestamp() + SCHEDULED_S
+    return pod.address == HOST and time.time() < created.timestamp() + SCHEDULED_S
 
 
 async def _read_objects(client: KubeClient, pod: Pod) -> str:

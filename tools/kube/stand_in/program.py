@@ -12,6 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn
 
+import psutil
+
 from conclave import syscalls
 from conclave.tools.kube.stand_in.network import Side
 
@@ -25,8 +27,8 @@ class Program:
     """A running program.
 
     Args:
-        is_service: the supervisor sends each signal to all of its processes. A second SIGTERM
-            would end many programs without their clean-up.
+        is_supervised: each signal reaches all of its processes already. A second SIGTERM would
+            end many programs without their clean-up.
         ignored: the signals that this process ignored at its start, as under `nohup`.
     """
 
@@ -37,7 +39,7 @@ class Program:
         directory: Path,
         inside: Side,
         *,
-        is_service: bool,
+        is_supervised: bool,
         ignored: Collection[int],
     ) -> None:
         def prepare() -> None:
@@ -46,21 +48,21 @@ class Program:
                 signal.signal(number, signal.SIG_IGN)
 
         syscalls.adopt_orphans()
-        self._is_service = is_service
+        self._is_supervised = is_supervised
         self._process = inside.call(
             partial(
                 subprocess.Popen,
                 command,
                 env=environment,
                 cwd=directory,
-                start_new_session=not is_service,
+                start_new_session=not is_supervised,
                 preexec_fn=prepare,
             )
         )
 
     def take_signal(self, number: int) -> None:
         """Handle a signal that this process has received."""
-        if not self._is_service:
+        if not self._is_supervised:
             with suppress(ProcessLookupError):
                 os.killpg(self._process.pid, number)
 
@@ -77,6 +79,13 @@ class Program:
                 os.wait()
         self.take_signal(signal.SIGKILL)  # as with a container, no process outlives the first
         return code
+
+
+def kill_descendants() -> None:
+    """Kill all processes of the program, also those that have left its process group."""
+    for process in psutil.Process().children(recursive=True):
+        with suppress(psutil.Error):
+            process.kill()
 
 
 def exit_with(code: int) -> NoReturn:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import msgspec
 
 from conclave.cluster.model.document import StatusDocument
 from conclave.tools.kube.control_plane.files import PlaneFiles
+from conclave.tools.kube.images import REPORT_PREFIX
 
 
 def say(text: str) -> None:
@@ -33,7 +35,7 @@ class Report(msgspec.Struct):
         for text in self.notes:
             say(text)
         if path is not None:
-            unfinished = path.with_suffix(".new")
+            unfinished = path.with_name(f"{path.name}.{os.getpid()}")  # pods may share a report
             unfinished.write_bytes(msgspec.json.encode(self))
             unfinished.replace(path)
 
@@ -41,6 +43,12 @@ class Report(msgspec.Struct):
 def report_path(files: PlaneFiles, replica: str) -> Path:
     """Return the file with a replica's report. It outlives the process."""
     return files.stand_ins / f"{replica}.json"
+
+
+def image_reports(status: StatusDocument) -> list[str]:
+    """Return the names that `read_report` takes for the stand-ins of images."""
+    paths = PlaneFiles(Path(status["directory"])).stand_ins.glob(f"{REPORT_PREFIX}*.json")
+    return sorted(each.stem for each in paths)
 
 
 def read_report(status: StatusDocument, *replicas: str) -> Report:

@@ -3,25 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
 from conclave.tools.kube.api import ADMISSION, API_SERVICES, condition_status
-from conclave.tools.kube.client import MERGE, NETWORK_ERRORS, KubeClient
-from conclave.tools.kube.control_plane.egress import ACCEPTED
-from conclave.tools.kube.control_plane.kubeconfig_file import HOST
+from conclave.tools.kube.client import MERGE, KubeClient
+from conclave.tools.kube.control_plane.egress import ACCEPTED, is_service
 from conclave.tools.kube.errors import KubeError
 from conclave.tools.kube.stand_in.container import selects
 from conclave.tools.kube.stand_in.network import Side
 from conclave.tools.kube.stand_in.pod import Pod
-from conclave.transport.http1_client import Http1Client
+from conclave.tools.kube.stand_in.probes import probe_failure
 
 POLL_S: Final = 0.1
 API_POLL_S: Final = 0.5
-PROBE_S: Final = 3.0
 PATIENCE_S: Final = 15.0
 """After this time, the log says what is awaited. The webhook of one of several replicas is then
 no longer awaited, because it may serve that only as the leader."""
@@ -47,15 +44,22 @@ class Endpoint:
         self._was_ready = False
 
     async def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Serve a connection of the egress proxy. Its first line is a Service's `IP:PORT`."""
+        """Serve a connection of the egress proxy. Its first line is `IP:PORT`."""
         with closing(writer), suppress(OSError, KubeError):
-            wanted = (await reader.readline()).decode().strip()
-            route = {f"{it.address}:{it.port}": it for it in await self._routes()}.get(wanted)
-            if route is None or (route.needs_readiness and await self._probe_failure()):
-                return
-            streams = await self._inside.connect(route.target)
-            writer.write(ACCEPTED)
-            await self._inside.relay((reader, writer), streams)
+            address, _, port = (await reader.readline()).decode().strip().partition(":")
+            if target := await self._target(address, int(port)):
+                streams = await self._inside.connect(target)
+                writer.write(ACCEPTED)
+                await self._inside.relay((reader, writer), streams)
+
+    async def _target(self, address: str, port: int) -> int:
+        """Return the program's port for the address of its pod or a Service; 0 = it has none."""
+        if not is_service(address):
+            return port if address == self._pod.address else 0
+        route = {(it.address, it.port): it for it in await self._routes()}.get((address, port))
+        if route is None or (route.needs_readiness and await self._probe_failure()):
+            return 0
+        return route.target
 
     async def webhook_ports(self) -> set[int]:
         """Return the container's ports to which admission webhooks lead. Raises `KubeError`."""
@@ -128,30 +132,6 @@ class Endpoint:
         container = self._pod.container
         if self._was_ready or not container.probe:
             return ""
-        port = container.port(container.probe["port"])
-        try:
-            async with asyncio.timeout(PROBE_S):
-                status = await self._probe(port)
-        except NETWORK_ERRORS:
-            return f"the readiness probe gets no response from port {port}"
-        self._was_ready = status < 400
-        return "" if self._was_ready else f"the readiness probe gets status {status}"
-
-    async def _probe(self, port: int) -> int:
-        """Return the HTTP status, or 0 for a probe that only connects. Its `host` is ignored."""
-        probe = self._pod.container.probe
-        reader, writer = await self._inside.connect(port)
-        with closing(writer):
-            if "scheme" not in probe:
-                return 0
-            if probe["scheme"] == "HTTPS":
-                unchecked = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-                unchecked.check_hostname, unchecked.verify_mode = False, ssl.CERT_NONE
-                await writer.start_tls(unchecked)
-            headers = {"Host": f"{HOST}:{port}", "Connection": "close"}
-            headers |= {it["name"].title(): it["value"] for it in probe.get("httpHeaders") or ()}
-            connection, path = Http1Client(reader, writer), probe["path"].removeprefix("/")
-            status = await connection.request("GET", f"/{path}", headers, b"")
-            async for _ in connection.content():  # an unread body would cause an error in its log
-                pass
-            return status
+        failure = await probe_failure(container.spec["readinessProbe"], container, self._inside)
+        self._was_ready = failure is None
+        return f"the readiness probe {failure}" if failure else ""

@@ -51,7 +51,8 @@ def pod_spec(workload: Document, name: str) -> Document:
         volume = template["metadata"]["name"]
         claim = {"claimName": f"{volume}-{name}"}
         volumes[volume] = {"name": volume, "persistentVolumeClaim": claim}
-    return spec | {"volumes": list(volumes.values()), "hostname": name}
+    names = {"hostname": name, "subdomain": workload["spec"].get("serviceName", "")}
+    return spec | names | {"volumes": list(volumes.values())}
 
 
 def _belongs_to(pod: Document, workload: Document) -> bool:

@@ -11,6 +11,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.drill.plan.drill import KubernetesPlan
+from conclave.tools.drill.run.images import images_of
 from conclave.tools.drill.run.kubernetes import require_programs
 from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
 from conclave.tools.explore.backend.backend import Backend
@@ -48,6 +49,7 @@ class KubeBackend(Backend):
         if kube is None:
             require_programs(plan, None)
         self._plan = plan
+        self._images = images_of(scenario.drill)
         self._lent = kube
         if first is None:
             self._manifests: Manifests = read_manifests(
@@ -91,10 +93,11 @@ class KubeBackend(Backend):
         kube = self._lent or self._exits.enter_context(new_kube(self._own_config, self._plan))
         client, say = kube.cluster.client, self._install_notes.append
         install = partial(installing, self._manifests, client, say, self._after_restore)
-        plane = ControlPlane(kube, self._workspace, install)
+        plane = ControlPlane(kube, self._workspace, install, self._images)
         if self._lent is not None:
             self._exits.enter_context(self._after_restore)
             self._exits.callback(plane.restore)
+        self._exits.callback(plane.end_programs)
         self._exits.enter_context(plane.declared(self._services))
         self._plane = plane
 

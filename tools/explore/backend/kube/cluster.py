@@ -173,7 +173,8 @@ class KubeCluster(RunCluster):
     def cut_off(self, replica: str) -> bool:
         """Disconnect a stand-in from the API server, although its webhooks stay reachable. Returns
         whether that is possible."""
-        if not self.scenario.plan_of(replica).deployment or refusal():
+        is_stand_in = self.scenario.plan_of(replica).deployment or self.scenario.images
+        if not is_stand_in or refusal():
             return False
         files = PlaneFiles(Path(self._client.status()["directory"]))
         (files.stand_ins / replica / CUT_OFF).touch()

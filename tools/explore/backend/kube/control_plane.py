@@ -1,6 +1,7 @@
 """The control plane of a search on Kubernetes. It starts once, and is restored for each run.
 
-`setup` runs once. The objects and the files in `TMPDIR` are saved after it.
+`setup` runs once. The objects and the files in `TMPDIR` are saved after it. The programs of
+pods are not: each run starts them again, with empty volumes.
 """
 
 from __future__ import annotations
@@ -23,10 +24,12 @@ from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.kube import KubeControlPlane, start_parts
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.run.cluster import CALL_MS, own_cluster
+from conclave.tools.drill.run.images import offering
 from conclave.tools.drill.run.kubernetes import bin_directory
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.objects.stored import STORES_JSON
 from conclave.tools.kube.control_plane.files import PlaneFiles
+from conclave.tools.kube.images import Images
 
 STATE: Final = "explore"
 
@@ -86,7 +89,10 @@ class ControlPlane:
         kube: KubeControlPlane[Any],
         workspace: Workspace,
         installing: Callable[[], AbstractContextManager[object]],
+        images: Images,
     ) -> None:
+        self._images = images
+        self._offer = ExitStack()
         self._installing = installing
         self.kube = kube
         self._workspace = workspace
@@ -113,6 +119,9 @@ class ControlPlane:
         self.kube.save(STATE)
         self._workspace.save()
         self._is_saved = True
+        if self._images.commands:  # the first run must be like the others
+            self.end_programs()
+            self._start_programs()
 
     def restore(self) -> None:
         """Bring the saved objects back, if there are any."""
@@ -121,9 +130,10 @@ class ControlPlane:
 
     def begin_run(self) -> ClusterClient:
         """Undo the last run, and return the client for the next one."""
+        self.end_programs()
         self._workspace.renew()
-        remove_tree(PlaneFiles(Path(self._client.status()["directory"])).volumes)
         self.restore()
+        self._start_programs()
         for path in map(Path, self._client.traces(self._names)["paths"].values()):
             path.unlink(missing_ok=True)
             predecessor(path).unlink(missing_ok=True)
@@ -132,6 +142,14 @@ class ControlPlane:
                 os.truncate(log, 0)
         self._client = RunClient(self._client)
         return self._client
+
+    def end_programs(self) -> None:
+        """Kill the programs that stand in for images."""
+        self._offer.close()
+
+    def _start_programs(self) -> None:
+        remove_tree(PlaneFiles(Path(self._client.status()["directory"])).volumes)
+        self._offer.enter_context(offering(self._images, self._client))
 
     def _remove(self, name: str) -> None:
         with suppress(ClusterError):  # the cluster has gone

@@ -3,6 +3,7 @@
     volumes   writes the content of each volume into conclave's own directories
     storage   keeps writable volumes across restarts
     view      adds HOME, the working directory and /tmp, and refuses what cannot be mounted
+    layer     makes all else read-only or private, for a program that replaces an image
     mounts    the rules for one mount
     root      performs the mounts
 

@@ -16,6 +16,7 @@ from typing import Final
 from conclave import syscalls
 from conclave.tools.kube.stand_in.files.mounts import TMP, Mount, mounts_below
 
+PROC: Final = Path("/proc")
 MS_RDONLY: Final = 1
 MS_REMOUNT: Final = 0x20
 LOCKED: Final = 2 | 4 | 8
@@ -25,20 +26,26 @@ MS_REC: Final = 0x4000
 MS_UNBINDABLE: Final = 0x20000
 
 
-def change_root(root: Path, mounts: Collection[Mount]) -> None:
+def change_root(root: Path, mounts: Collection[Mount], *, is_sealed: bool = False) -> None:
     """Perform the mounts in an empty directory, and make it the root. Raises `OSError`.
 
-    The paths of the mounts have no symbolic links.
+    Args:
+        mounts: their paths have no symbolic links.
+        is_sealed: all files of this machine are read-only.
     """
-    tree = _Tree(root.resolve(), mounts)
+    tree = _Tree(root.resolve(), mounts, is_sealed=is_sealed)
     tree.show(Mount(Path("/"), Path("/"), is_real=True))
+    for target in tree.to_seal:
+        syscalls.make_read_only(target)
     os.chroot(root)
 
 
 class _Tree:
-    def __init__(self, root: Path, mounts: Collection[Mount]) -> None:
+    def __init__(self, root: Path, mounts: Collection[Mount], *, is_sealed: bool) -> None:
         self._root = root
         self._mounts = {each.path: each for each in mounts}
+        self._is_sealed = is_sealed
+        self.to_seal: list[Path] = []
 
     def show(self, mount: Mount) -> None:
         """Perform a mount, and all mounts below it."""
@@ -47,6 +54,10 @@ class _Tree:
         # New files in /tmp stay in memory, so that programs with fixed names there do not collide.
         if mount.is_real and (below or mount.source == TMP.resolve()):
             self._rebuild(mount, target, below)
+            return
+        if mount.is_real and self._is_sealed and mount.path != PROC:
+            syscalls.mount(mount.source, target, "", MS_BIND | MS_REC)
+            self.to_seal.append(target)
             return
         # A remount does not reach the mounts inside. Without MS_REC, the kernel refuses those.
         syscalls.mount(mount.source, target, "", MS_BIND | (0 if mount.read_only else MS_REC))

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from conclave.tools.kube.errors import BadManifest
+from conclave.tools.kube.stand_in.files import layer
 from conclave.tools.kube.stand_in.files.mounts import (
     OWN,
     TMP,
@@ -43,6 +44,7 @@ class View:
         directory: for further files.
         needed: the paths that no mount may hide, with their descriptions.
         is_isolated: the program will have its own mount namespace.
+        is_sealed: it replaces an image, so it gets a `layer`, and cannot write anywhere else.
 
     Raises:
         BadManifest: a volume cannot be at its path.
@@ -56,17 +58,23 @@ class View:
         report: Report,
         *,
         is_isolated: bool,
+        is_sealed: bool = False,
     ) -> None:
         self._mounts = list(volumes)
         self._directory = directory
         self._needed = needed
         self._report = report
         self._is_isolated = is_isolated
+        self.is_sealed = is_sealed
+        self._shared: list[Mount] = []
         directory.mkdir()
-        for mount in self._mounts:
+        for mount in list(self._mounts):
             if mount.volume is not None:
                 self._require_mountable(mount)
-        self._has_own_tmp = is_isolated and any(each.path == TMP for each in self._mounts)
+        has_tmp = any(each.path == TMP for each in self._mounts)
+        self._has_own_tmp = is_isolated and has_tmp and not is_sealed
+        if is_sealed:
+            self._mounts += list(layer.private_mounts(directory / "layer", self._mounts))
 
     def mount_at(self, path: Path) -> Mount | None:
         """Return the mount that contains a path of the container."""
@@ -117,6 +125,11 @@ class View:
             mount = replace(mount, path=OWN / purpose)
         self._mounts.append(mount)
         return mount.path
+
+    def share(self, directory: Path) -> None:
+        """Let a sealed program write to a directory of this machine, but not to all of /tmp."""
+        if directory not in layer.PRIVATE:
+            self._shared.append(Mount(directory, directory))
 
     def show_project(self, directory: Path) -> None:
         """Let the project's entries stand for the image's files in a directory of the container.
@@ -180,6 +193,8 @@ class View:
         found = [replace(each, path=each.path.resolve()) for each in self._mounts]
         if self._has_own_tmp:
             found += self._machines_tmp(found)
+        if self.is_sealed:  # of two mounts at one path, the later one counts
+            found = [*layer.kept_mounts(self._needed), *found, *self._shared]
         return found
 
     def kept_in_tmp(self) -> list[Path]:
@@ -210,7 +225,10 @@ class View:
                 )
         elif mount.path == TMP and not mount.has_files:
             return  # most hardened pods have this volume, so `_machines_tmp` makes room for it
-        elif reason := obstacle(mount, self._needed):
+        elif (reason := obstacle(mount, self._needed)) and self.is_sealed:
+            self._report.note(f"{subject}: {reason}")  # this machine's files there are read-only
+            self._mounts.remove(mount)
+        elif reason:
             raise BadManifest(
                 f"{subject}: {reason}",
                 hint=f"change its mountPath, or move those files; {LAST_RESORT}",

@@ -1,0 +1,108 @@
+"""Runs the program that stands in for an image, in one pod. The fake nodes start this module.
+
+    DIRECTORY AT_ONCE NAMESPACE POD CONTAINER VARIABLES PROGRAM [ARGUMENT...]
+
+Standard error is the container's log. Standard output gets a line for each `Change` of its
+probes. The end of standard input kills the program, so it never outlives the fake nodes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+from collections.abc import Callable
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+from conclave.cluster.model.errors import ClusterError
+from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.control_plane.address import own_server
+from conclave.tools.kube.control_plane.files import PlaneFiles
+from conclave.tools.kube.images import CANNOT_START, REPORT_PREFIX, Change, stand_in_name
+from conclave.tools.kube.stand_in import namespaces
+from conclave.tools.kube.stand_in.launch import Request
+from conclave.tools.kube.stand_in.pod import read_running_pod
+from conclave.tools.kube.stand_in.probes import Prober
+from conclave.tools.kube.stand_in.program import exit_with, kill_descendants
+from conclave.tools.kube.stand_in.report import report_path, say
+from conclave.tools.kube.stand_in.stand_in import Place, StandIn
+from conclave.tools.settings.stand_in import FileOptions
+
+LOG_BYTES_MAX: Final = 10 << 20
+"""A kubelet rotates a log at this size, and `kubectl logs` then shows only the new one."""
+LOG_POLL_S: Final = 1.0
+
+
+class Kubelet:
+    """The pipes to the fake nodes. The program gets neither."""
+
+    def __init__(self) -> None:
+        self._lifeline, self._changes = os.dup(0), os.dup(1)
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        os.dup2(2, 1)
+
+    def report(self, change: Change) -> None:
+        """Report a change of the probes."""
+        os.write(self._changes, f"{change}\n".encode())
+
+    def on_end(self, function: Callable[[], object]) -> None:
+        """From now on, call this function when the fake nodes close their pipe."""
+        asyncio.get_running_loop().add_reader(self._lifeline, function)
+
+
+async def run(words: list[str], kubelet: Kubelet) -> int:
+    """Run the program, and return its exit code, or minus the signal."""
+    directory, at_once, namespace, name, container, variables, *command = words
+    kubelet.on_end(lambda: exit_with(-signal.SIGKILL))
+    files = PlaneFiles(Path(directory))
+    client = KubeClient(own_server(files, ""))
+    pod = await read_running_pod(client, namespace, name, container)
+    place = Place(name=stand_in_name(pod.metadata["uid"]), api_port=files.read_port())
+    stand_in = StandIn(pod, place, files, client)
+    await stand_in.prepare(Request(command, variables.split("="), FileOptions()))
+    image = pod.container.spec["image"]
+    digest = sha256(f"{image} {container}".encode()).hexdigest()[:16]
+    stand_in.report.publish(f"image {image}", report_path(files, REPORT_PREFIX + digest))
+    prober = Prober(pod.container, stand_in.wiring.inside, at_once=bool(at_once))
+
+    async def restart_if_unhealthy() -> None:
+        say(f"{await prober.run(kubelet.report, say)}, so the program is stopped")
+        os.killpg(0, signal.SIGTERM)
+        await asyncio.sleep(pod.container.template["spec"]["terminationGracePeriodSeconds"])
+        kill_descendants()
+
+    async def attend() -> None:
+        kubelet.on_end(kill_descendants)
+        await asyncio.gather(restart_if_unhealthy(), _limit_log())
+
+    code = await stand_in.run(attend)
+    kill_descendants()
+    stand_in.close()
+    return code
+
+
+async def _limit_log() -> None:
+    while True:
+        await asyncio.sleep(LOG_POLL_S)
+        if os.fstat(2).st_size > LOG_BYTES_MAX:
+            os.ftruncate(2, 0)
+
+
+def main(words: list[str]) -> None:
+    """Run the stand-in, or say why it cannot start."""
+    kubelet = Kubelet()
+    try:
+        namespaces.enter_user_namespace()
+        # `asyncio.run` would wait for the program after an error.
+        exit_with(asyncio.new_event_loop().run_until_complete(run(words, kubelet)))
+    except (ClusterError, OSError) as error:
+        say(f"the stand-in cannot start: {error}")
+        kill_descendants()
+        exit_with(CANNOT_START)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
