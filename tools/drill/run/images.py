@@ -35,6 +35,8 @@ INHERITED: Final = ("HOME", "LANG", "LC_ALL", "TZ", "LD_LIBRARY_PATH", "JAVA_HOM
 """Besides those that find the program. A variable such as `ETCD_NAME` would configure it."""
 LINUX_MIN: Final = (5, 12)
 """Earlier kernels cannot make this machine's files read-only."""
+KEEP_CODE: Final = "trap 'exit $?' TERM\n"
+"""With this line, the shell waits for its program after SIGTERM, and passes its exit code on."""
 WAIT_S: Final = 30.0
 POLL_S: Final = 0.02
 KEY: Final = {"key": "kubernetes.images"}
@@ -53,7 +55,8 @@ def images_of(drill: Drill) -> Images:
     commands = dict[str, tuple[str, ...]]()
     for pattern, text in given.items():
         try:
-            commands[str(pattern)] = with_arguments(shell_command(for_shell(text)), "sh")
+            shell, flag, script, name = with_arguments(shell_command(for_shell(text)), "sh")
+            commands[str(pattern)] = shell, flag, KEEP_CODE + script, name
             _require_program(text)
         except BadRequest as error:
             raise BadDrill(

@@ -1,0 +1,164 @@
+"""Reads from a snapshot whether custom resources and pods have reached their desired state. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cached_property, lru_cache
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from conclave.tools.explore.objects.kinds import POD, GroupKind
+from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.objects.stored import Stored
+from conclave.tools.kube.client import Document
+
+HEALTHY: Final = ("Ready", "Available")
+BUSY: Final = ("Progressing", "Reconciling")
+"""Types of conditions, by the conventions of Kubernetes and of kstatus."""
+
+
+class Definition(NamedTuple):
+    """What a CustomResourceDefinition says about its kind."""
+
+    plural: str
+    has_status: bool
+
+
+class Resource(NamedTuple):
+    """One custom resource."""
+
+    stored: Stored
+    document: Document
+    definition: Definition
+
+    @property
+    def title(self) -> str:
+        """Such as `Database default/mine`."""
+        return title_of(self.document)
+
+    @property
+    def status(self) -> Document:
+        """Its status. A schema may allow anything there."""
+        status = self.document.get("status")
+        return status if isinstance(status, dict) else {}
+
+    def conditions(self, types: tuple[str, ...]) -> list[Document]:
+        """Return its conditions of some types."""
+        listed = self.status.get("conditions")
+        listed = listed if isinstance(listed, list) else []
+        return [it for it in listed if isinstance(it, dict) and it.get("type") in types]
+
+    def false_conditions(self) -> list[Document]:
+        """Return the conditions which say that it is not ready."""
+        return [each for each in self.conditions(HEALTHY) if not _is_true(each)]
+
+    def state(self) -> str | None:
+        """Return its status in a few words."""
+        if "deletionTimestamp" in self.document["metadata"]:
+            return "is terminating"
+        if conditions := self.conditions(HEALTHY):
+            return "has " + ", ".join(f"{it['type']}={it.get('status')}" for it in conditions)
+        phase = self.status.get("phase") or self.status.get("state")
+        return f"is {phase}" if isinstance(phase, str) else None
+
+
+class Health:
+    """The custom resources and the pods at one moment of a run."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self._snapshot = snapshot
+        self._new = {each.uid for each in snapshot.created}
+        self._definitions = dict(_defined(it.text) for it in snapshot.present if it.is_definition)
+
+    def documents(self, kind: GroupKind) -> list[Document]:
+        """Return the objects of a kind."""
+        return [_document(each) for each in self._snapshot.present if each.kind == kind]
+
+    @cached_property
+    def resources(self) -> list[Resource]:
+        """The custom resources, by title."""
+        found = list[Resource]()
+        for each in self._snapshot.present:
+            if definition := self._definitions.get(each.kind):
+                found.append(Resource(each, _document(each), definition))
+        return sorted(found, key=lambda each: each.title)
+
+    @cached_property
+    def new_pods(self) -> list[Document]:
+        """The pods that the run has created, and that should be running, by title."""
+        found = list[Document]()
+        for pod in self.documents(POD):
+            has_ended = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+            is_deleted = "deletionTimestamp" in pod["metadata"]
+            if pod["metadata"]["uid"] in self._new and not (has_ended or is_deleted):
+                found.append(pod)
+        return sorted(found, key=title_of)
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether a custom resource says that it is ready, and none says the opposite."""
+        has_condition = any(each.conditions(HEALTHY) for each in self.resources)
+        return has_condition and not any(each.false_conditions() for each in self.resources)
+
+    def changed_resources(self) -> list[Resource]:
+        """Return the custom resources that the current step has created, or whose spec it has
+        changed."""
+        before = self._generations_before
+        return [
+            each
+            for each in self.resources
+            if before.get(each.stored.uid) != each.document["metadata"].get("generation")
+        ]
+
+    def is_new_in_step(self, resource: Resource) -> bool:
+        """Whether the current step has created a custom resource."""
+        return resource.stored.uid not in self._generations_before
+
+    @property
+    def has_new_desired_state(self) -> bool:
+        """Whether the current step has changed or deleted a custom resource that existed before."""
+        now = {it.stored.uid: it.document["metadata"].get("generation") for it in self.resources}
+        return not self._generations_before.items() <= now.items()
+
+    def unfinished(self) -> Iterator[tuple[GroupKind, str]]:
+        """Yield the kinds whose status says that their controller has more to do, each with why."""
+        for each in self.resources:
+            kind, status = each.stored.kind, each.status
+            observed = status.get("observedGeneration")
+            if each.definition.has_status and not status and each.stored.uid in self._new:
+                yield kind, "no status"
+            if isinstance(observed, int) and observed < each.document["metadata"]["generation"]:
+                yield kind, "observedGeneration"
+            for condition in (*each.false_conditions(), *filter(_is_true, each.conditions(BUSY))):
+                yield kind, condition["type"]
+
+    @cached_property
+    def _generations_before(self) -> dict[str, Any]:
+        before = (each for each in self._snapshot.before if each.kind in self._definitions)
+        return {each.uid: _document(each)["metadata"].get("generation") for each in before}
+
+
+def title_of(document: Document) -> str:
+    """Return `Pod default/db-0`."""
+    metadata = document["metadata"]
+    place = "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
+    return f"{document['kind']} {place}"
+
+
+def _is_true(condition: Document) -> bool:
+    return str(condition.get("status")).lower() == "true"
+
+
+def _document(stored: Stored) -> Document:
+    return msgspec.json.decode(stored.text, type=dict[str, Any])
+
+
+@lru_cache(maxsize=512)  # a definition may have megabytes
+def _defined(text: str) -> tuple[GroupKind, Definition]:
+    spec = msgspec.json.decode(text)["spec"]
+    # The API server stores definitions as v1beta1, which has `subresources` in two places.
+    places = spec, *spec.get("versions", ())
+    has_status = any("status" in (each.get("subresources") or {}) for each in places)
+    names = spec["names"]
+    return GroupKind(spec["group"], names["kind"]), Definition(names["plural"], has_status)

@@ -1,0 +1,139 @@
+"""Decides which facts of a clean run show that a service is stuck. Pure.
+
+A correct operator also logs errors and reports `Ready=False`, on its way. So each rule asks whether
+the trouble was still there when the objects had come to rest.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final, get_args
+
+from conclave.tools.explore.model.progress import Fix, Sign, SignKind
+from conclave.tools.explore.model.records import resource_of, without_numbers
+from conclave.tools.explore.model.result import Panic
+from conclave.tools.explore.objects.health import Resource
+from conclave.tools.explore.run.stuck.connections import LATE_HINT, connection_signs
+from conclave.tools.explore.run.stuck.facts import LoggedError, StepEnd
+from conclave.tools.explore.run.stuck.pods import images_hint, pod_signs
+
+REPEATED_MIN: Final = 3
+ERRORS_MAX: Final = 2
+USUAL_ERROR: Final = re.compile(r"the object has been modified|Operation cannot be fulfilled")
+"""Each controller has conflicts, and its next attempt succeeds."""
+SERIOUS_ERROR: Final = re.compile(
+    r"(?i)Reconciler error|dial tcp|connection (refused|reset)|no such host|unreachable|timed? ?out"
+)
+"""Some operators log a warning as an error each time. These words count even if all is ready."""
+
+
+def signs_of(ends: Sequence[StepEnd], panics: Sequence[tuple[Panic, str]]) -> list[Sign]:
+    """Return the signs of a run, each once. The likely cause comes first.
+
+    Args:
+        panics: each with its message.
+    """
+    by_step = [list(_signs_at(end)) for end in ends]
+    found = dict[str, Sign]()
+    for number, signs in enumerate(by_step):
+        for sign in signs:
+            if not _is_resolved(sign, ends[number + 1 :], by_step[number + 1 :]):
+                found.setdefault(_identity(sign), sign)
+    signs = [*found.values(), *_without_any_reaction(ends, list(found.values()))]
+    for panic, message in panics:
+        text = f"{panic.replica} {panic.text}" + (f": {message}" if message else "")
+        step = next((it.step for it in ends if any(message in e.message for e in it.errors)), 0)
+        signs.append(Sign("panic", step, text, "fix that first, or use a sample that avoids it"))
+    return sorted(signs, key=lambda each: (get_args(SignKind).index(each.kind), each.step))
+
+
+def _identity(sign: Sign) -> str:
+    return without_numbers(sign.text)
+
+
+def _is_resolved(sign: Sign, ends: Sequence[StepEnd], signs: Sequence[Sequence[Sign]]) -> bool:
+    """A later step may supply what was missing, such as a Secret. One that changes or deletes the
+    custom resource only hides the sign."""
+    if sign.kind == "no-reaction":
+        return False
+    for end, later in zip(ends, signs, strict=True):
+        if _identity(sign) not in map(_identity, later):
+            return not end.health.has_new_desired_state
+    return False
+
+
+def _signs_at(end: StepEnd) -> Iterator[Sign]:
+    of_objects = [*pod_signs(end), *_false_conditions(end)]
+    of_connections = list(connection_signs(end, has_other_sign=bool(of_objects)))
+    yield from (*of_objects, *of_connections)
+    yield from _repeated_errors(end, has_other_sign=bool(of_objects or of_connections))
+    yield from _ignored_resources(end)
+
+
+def _usual_hint(end: StepEnd) -> str:
+    fake = (it for it in end.health.new_pods if it["metadata"]["uid"] not in end.programs)
+    if hint := images_hint(fake):
+        return f"if the operator calls its application, {hint}"
+    return f"give the operator what it lacks, in 'setup' or in the sample; {LATE_HINT}"
+
+
+def _false_conditions(end: StepEnd) -> Iterator[Sign]:
+    for resource in end.health.resources:
+        for condition in resource.false_conditions():
+            text = f"{resource.title} stays {condition['type']}={condition.get('status')}"
+            if reason := condition.get("message") or condition.get("reason"):
+                text += f": {reason}"
+            yield Sign("condition", end.step, text, _usual_hint(end))
+
+
+def _repeated_errors(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:
+    def counts(error: LoggedError) -> bool:
+        if USUAL_ERROR.search(error.message):
+            return False
+        is_serious = bool(SERIOUS_ERROR.search(error.message))
+        if has_other_sign and is_serious:  # it explains that sign
+            return True
+        is_lasting = error.is_unresolved and error.times >= REPEATED_MIN
+        return is_lasting and (is_serious or not end.health.is_confirmed)
+
+    errors = sorted(filter(counts, end.errors), key=lambda it: not SERIOUS_ERROR.search(it.message))
+    for error in errors[:ERRORS_MAX]:
+        verb = "keeps logging" if error.times > 1 else "logs"
+        yield Sign("error", end.step, f"{error.replica} {verb} {error.message}", _usual_hint(end))
+
+
+def _ignored_resources(end: StepEnd) -> Iterator[Sign]:
+    """A new custom resource that the operator receives may only be meant for later ones."""
+    if end.writes or end.is_checked:
+        return
+    for resource in end.health.changed_resources():
+        is_new = end.health.is_new_in_step(resource)
+        text = f"no write follows the {'creation' if is_new else 'change'} of {resource.title}"
+        if others := _other_namespaces(resource, end):
+            text += f": the operator watches only the namespace {', '.join(others)}"
+            hint = f"create the sample there, with 'kubectl apply -n {others[0]}'"
+            yield Sign("no-reaction", end.step, text, hint, Fix("namespace", others[0]))
+        elif not is_new:
+            hint = f"change a field that the operator uses; {LATE_HINT}"
+            yield Sign("no-reaction", end.step, text, hint)
+
+
+def _other_namespaces(resource: Resource, end: StepEnd) -> list[str]:
+    """Return the namespaces in which the services read its kind, unless its own is among them."""
+    kind = resource.stored.kind.group, resource.definition.plural
+    namespaces = set[str]()
+    for record in (*end.earlier_records, *end.records):
+        if record.verb in ("list", "watch") and (record.group, resource_of(record)) == kind:
+            namespaces.add([*record.key.split("/"), ""][1])
+    is_covered = not resource.stored.namespace or namespaces & {"", resource.stored.namespace}
+    return [] if is_covered else sorted(namespaces)
+
+
+def _without_any_reaction(ends: Sequence[StepEnd], found: Sequence[Sign]) -> Iterator[Sign]:
+    """This also covers the controllers of built-in kinds."""
+    steps = [each for each in ends if each.step]
+    is_named = any(each.kind == "no-reaction" for each in found)
+    if steps and not is_named and not any(each.writes or each.is_checked for each in steps):
+        hint = f"check the samples' namespace and labels against the operator's watches; {LATE_HINT}"
+        yield Sign("no-reaction", steps[0].step, "no write follows any step", hint)

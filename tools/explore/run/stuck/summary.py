@@ -1,0 +1,40 @@
+"""Says in one line what the services did after a step, and how the objects ended. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from conclave.tools.explore.model.records import resource_of
+from conclave.tools.explore.model.words import counted
+from conclave.tools.explore.run.stuck.facts import StepEnd
+from conclave.tools.kube.api import condition_status
+
+NAMED_MAX: Final = 2
+
+
+def summary_of(end: StepEnd) -> str:
+    """Return clauses such as `3 writes to secrets; Database mine has Ready=True`."""
+    clauses = [_writes(end), *_resources(end)]
+    if pods := end.health.new_pods:
+        ready = sum(condition_status(each, "Ready") == "True" for each in pods)
+        kind = "pod" if any(it["metadata"]["uid"] in end.programs for it in pods) else "fake pod"
+        clauses.append(f"{ready} of {counted(len(pods), kind)} ready")
+    return "; ".join(clauses)
+
+
+def _writes(end: StepEnd) -> str:
+    if not end.writes:
+        return "no write"
+    names = Counter("status" if it.key.endswith("/status") else resource_of(it) for it in end.writes)
+    named = sorted(names, key=lambda name: name == "status")  # children say more
+    others = f" and {len(named) - NAMED_MAX} more" if len(named) > NAMED_MAX else ""
+    return f"{counted(len(end.writes), 'write')} to {', '.join(named[:NAMED_MAX])}{others}"
+
+
+def _resources(end: StepEnd) -> list[str]:
+    """Those that are not ready come first, and then those of this step."""
+    changed = {each.stored.uid for each in end.health.changed_resources()}
+    with_state = [each for each in end.health.resources if each.state()]
+    with_state.sort(key=lambda it: (not it.false_conditions(), it.stored.uid not in changed))
+    return [f"{it.stored.kind.kind} {it.stored.name} {it.state()}" for it in with_state[:NAMED_MAX]]
