@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
+from itertools import takewhile
 from typing import Final
 
 import msgspec
@@ -44,9 +45,10 @@ def describe_changes(request: ApiRequest, seen: Seen) -> str:
     return ", ".join(words)
 
 
-def _rank(change: Change) -> tuple[bool, bool, int]:
+def _rank(change: Change) -> tuple[bool, bool, bool, int]:
     """Changed fields precede new ones. Removed ones are last: the server restores its defaults."""
-    return change.new is None, change.old is None, len(MINOR.intersection(change.path))
+    is_unnamed = any(isinstance(each, int) for each in change.path)
+    return change.new is None, change.old is None, is_unnamed, len(MINOR.intersection(change.path))
 
 
 def _hidden_words(change: Change) -> str:
@@ -81,14 +83,15 @@ def _text(old: str, new: str) -> str:
 
 
 def _path_text(path: Path) -> str:
-    return describe_key("".join(map(_step_text, path)).removeprefix("."))
+    """A path ends at a protobuf field without a known name, because its number says nothing."""
+    named = list(takewhile(lambda step: not isinstance(step, int), path))
+    text = "".join(map(_step_text, named)) + (f".{CUT}" if len(named) < len(path) else "")
+    return describe_key(text.removeprefix("."))
 
 
 def _step_text(step: object) -> str:
     match step:
         case Item(field, value):
             return f"[{field}={value}]" if field else f"[{value}]"
-        case int():
-            return f".#{step}"
         case _:
             return f".{step}" if WORD.fullmatch(str(step)) else f"[{step}]"

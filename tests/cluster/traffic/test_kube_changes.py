@@ -98,10 +98,39 @@ def lease(seconds, other):
     return wrap("v1", "Lease", encode({1: encode({1: "web", 6: str(seconds)}), 2: spec}))
 
 
-def test_protobuf_field_has_its_name_or_its_number():
+def test_protobuf_field_has_its_name_and_never_its_number():
     words = changes(PUT, lease(60, "b"), PROTOBUF, old=lease(1, "a"))
 
-    assert words == 'spec.renewTime="1970-01-01T00:01:00Z", spec.#99.#1="b"'
+    assert words == 'spec.renewTime="1970-01-01T00:01:00Z", spec.…="b"'
+
+
+def volume(source):
+    return {1: encode({1: "data", 2: encode(source)})}
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "words"),
+    [
+        (
+            "PodDisruptionBudget",
+            {1: encode({1: 0, 2: 2, 3: ""}), 2: encode({1: encode({1: "app", 2: "db"})})},
+            'spec.minAvailable=2, spec.selector.matchLabels.app="db"',
+        ),
+        (
+            "Service",
+            {1: encode({1: "web", 4: encode({1: 1, 2: 0, 3: "http"}), 5: 0})},
+            'spec.ports[name=web].targetPort="http"',
+        ),
+        (
+            "Pod",
+            volume({19: encode({1: encode({1: "settings"})})}),
+            'spec.volumes[name=data].configMap.name="settings"',
+        ),
+        ("Pod", volume({99: encode({1: "a"})}), 'spec.volumes[name=data].…="a"'),
+    ],
+)
+def test_protobuf_fields_have_the_paths_of_json(kind, spec, words):
+    assert changes(f"POST {PODS}", wrap("v1", kind, encode({2: encode(spec)})), PROTOBUF) == words
 
 
 @pytest.mark.parametrize(
