@@ -36,6 +36,7 @@ CI_COMMAND = re.compile(
 """The signs in printed lines that CI systems take for commands. Source: their documentation of
 "workflow commands", "logging commands", "service messages" and "custom collapsible sections"."""
 GAP = "  "
+WHITE_SPACE = {ord("\n"): r"\n", ord("\r"): r"\r", ord("\t"): r"\t"}
 
 
 def width(text: str) -> int:
@@ -53,10 +54,10 @@ def inert(text: str) -> str:
 
 
 def printable(text: str) -> str:
-    """`text` with U+FFFD for each control character and invisible character, and no commands for CI
-    systems."""
+    """`text` with escapes for line breaks and tabs, U+FFFD for each other control character and
+    invisible character, and no commands for CI systems."""
     if not (text.isascii() and text.isprintable()):  # most commands never compile the pattern
-        text = re.sub(UNSEEN, "\N{REPLACEMENT CHARACTER}", text)
+        text = re.sub(UNSEEN, "\N{REPLACEMENT CHARACTER}", text.translate(WHITE_SPACE))
     return inert(text)
 
 

@@ -56,4 +56,4 @@ def test_other_text_is_printed_as_it_is(text: str) -> None:
 
 
 def test_printable_replaces_control_characters() -> None:
-    assert printable("a\x1b[2Jb\nc\x7f") == "a�[2Jb�c�"
+    assert printable("a\x1b[2Jb\nc\x7f") == "a�[2Jb\\nc�"

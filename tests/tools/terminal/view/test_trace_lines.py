@@ -68,4 +68,4 @@ def test_keys_and_values_have_no_control_characters_in_a_coloured_line() -> None
 
     line = TraceLines(["app"], Paint(on=True)).line(row)
 
-    assert line.count("a�[35m���b") == 3
+    assert line.count("a�[35m\\n��b") == 3
