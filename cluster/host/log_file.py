@@ -10,6 +10,7 @@ import os
 import re
 from pathlib import Path
 
+from conclave.cluster.host.log_errors import excerpt_with_errors
 from conclave.cluster.host.stack_trace import log_excerpt
 
 TAIL_BYTES_MAX = 64 << 10
@@ -39,6 +40,12 @@ def failure_lines(
 ) -> list[str]:
     """As `last_lines`, with the panics and exceptions in the last `searched_bytes`."""
     return [it[:TAIL_BYTES_MAX] for it in log_excerpt(_tail(path, after, searched_bytes), count)]
+
+
+def error_lines(path: Path, count: int) -> list[str]:
+    """As `failure_lines`, with the last different errors."""
+    lines = excerpt_with_errors(_tail(path, 0, SEARCHED_BYTES_MAX), count)
+    return [it[:TAIL_BYTES_MAX] for it in lines]
 
 
 def lines_before(path: Path, end: int, count: int) -> list[str]:

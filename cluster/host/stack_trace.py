@@ -13,7 +13,7 @@ It reads the stack traces of Go, Rust, Java and Python. An excerpt can be shorte
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import dropwhile, islice, pairwise, takewhile
 from typing import Final, NamedTuple
 
@@ -59,16 +59,24 @@ class _Stack(NamedTuple):
     """It belongs to the stack before it, as a cause or a consequence."""
 
 
-def log_excerpt(output: Sequence[str], count: int) -> list[str]:
-    """Return the last `count` lines, and the first and the last two different stack traces."""
-    lines = [part for line in output[-SEARCHED_LINES_MAX:] for part in _unescaped(line)]
+def log_excerpt(
+    output: Sequence[str],
+    count: int,
+    select: Callable[[Sequence[str]], Iterable[int]] = lambda _: (),
+) -> list[str]:
+    """Return the last `count` lines, and the first and the last two different stack traces.
+
+    Args:
+        select: returns the indexes of further lines to keep.
+    """
+    lines = unescaped_lines(output[-SEARCHED_LINES_MAX:])
     different = dict[str, list[int]]()
     last = list[int]()
-    for last in _traces(lines):
+    for last in stack_traces(lines):
         different[NUMBER.sub("", "".join(lines[at] for at in last[:MESSAGE_LINES]))] = last
     traces = list(different.values())
     shown = set(range(max(0, len(lines) - count), len(lines))).union(
-        *traces[:1], *traces[-2:], last
+        *traces[:1], *traces[-2:], last, select(lines)
     )
     found = list[str]()
     for before, at in pairwise([len(lines), *sorted(shown)]):
@@ -78,12 +86,17 @@ def log_excerpt(output: Sequence[str], count: int) -> list[str]:
     return found
 
 
+def unescaped_lines(output: Iterable[str]) -> list[str]:
+    """Return the lines of a log. A stack trace within one line gets its own lines."""
+    return [part for line in output for part in _unescaped(line)]
+
+
 def _unescaped(line: str) -> list[str]:
     is_escaped = "\\n" in line and ESCAPED.search(line)
     return LINE_BREAK.split(line.replace("\\t", "\t").replace('\\"', '"')) if is_escaped else [line]
 
 
-def _traces(lines: Sequence[str]) -> Iterator[list[int]]:
+def stack_traces(lines: Sequence[str]) -> Iterator[list[int]]:
     """Yield the lines to show of each trace. A chain of exceptions keeps its two ends."""
     first, last, at, free = list[int](), list[int](), 0, 0
     while at < len(lines):

@@ -172,6 +172,9 @@ class ScriptedCluster(RunCluster):
     def log_of(self, replica, end=None):
         return []
 
+    def errors_of(self, replica):
+        return []
+
     def start_hint(self, replica):
         return None
 

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.contents import advance
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
-from conclave.cluster.host.log_file import failure_lines, lines_before
+from conclave.cluster.host.log_file import error_lines, failure_lines, lines_before
 from conclave.cluster.host.trace_file import TraceReader, settled
 from conclave.cluster.management.params import MILLISECONDS_MAX
 from conclave.cluster.model.document import Event, PromisesDocument, ServiceDocument, service_rows
@@ -125,6 +125,10 @@ class RunCluster:
         """Return the lines of a log before an offset, or its end with its panics and exceptions."""
         path = Path(self._client.logs([replica])[replica])
         return failure_lines(path, LOG_LINES) if end is None else lines_before(path, end, LOG_LINES)
+
+    def errors_of(self, replica: str) -> list[str]:
+        """As `log_of`, with earlier errors. Entries of `accept` contain the text of `log_of`."""
+        return error_lines(Path(self._client.logs([replica])[replica]), LOG_LINES)
 
     def start_hint(self, replica: str) -> str | None:
         """Return what the pod of a stand-in lacks."""

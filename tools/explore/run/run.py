@@ -12,11 +12,12 @@ from dataclasses import replace
 from functools import partial
 from itertools import dropwhile
 
+from conclave.cluster.host.log_errors import error_excerpt
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import KEEP_ALIVE
 from conclave.tools.drill.plan.step import Expect, Restart, Sleep, Step, Stop
 from conclave.tools.explore.backend.backend import Backend
-from conclave.tools.explore.backend.cluster import RunCluster
+from conclave.tools.explore.backend.cluster import LOG_LINES, RunCluster
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.records import longest_ttl_s
@@ -396,13 +397,14 @@ class Run:
     def _with_logs(self, result: RunResult) -> RunResult:
         """A failure gets the log of the affected replica, and that of another one that exited."""
         symptom = result.symptom
-        if symptom is None or self._scenario.is_one_shot:
+        if symptom is None:
             return result
         replica = (
             result.injection.replica if result.injection else next(iter(self._scenario.owners))
         )
         others = [each.replica for each in result.exits if each.replica != replica]
         if others and symptom.kind not in ("exits", "not-ready"):  # those have its log
-            lines = (f"{others[0]} | {line}" for line in self._cluster.log_of(others[0]))
+            log = error_excerpt(self._cluster.errors_of(others[0]), LOG_LINES)
+            lines = (f"{others[0]} | {line}" for line in log)
             symptom = symptom._replace(detail=(*symptom.detail, *lines))
-        return replace(result, symptom=symptom, log=tuple(self._cluster.log_of(replica)))
+        return replace(result, symptom=symptom, log=tuple(self._cluster.errors_of(replica)))

@@ -7,7 +7,7 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from conclave.cluster.host.stack_trace import log_excerpt
+from conclave.cluster.host.log_errors import excerpt_with_errors
 from conclave.cluster.model.document import exit_reason
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Parallel, Sleep, Step
@@ -217,7 +217,7 @@ class Steps:
         self, kind: SymptomKind, step: Step, number: int, output: str, limit_s: float | None = None
     ) -> Failed:
         first, *others = output.splitlines() or [""]
-        lines = log_excerpt([first, *others], DETAIL_LINES)
+        lines = excerpt_with_errors([first, *others], DETAIL_LINES)
         if lines[0] != first:  # it has the exit code
             lines.insert(0, first)
         detail = [each for each in (text_of(step), *lines) if each]
