@@ -27,6 +27,7 @@ from conclave.tools.explore.model.waits import LEARN_QUIET_S
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.history import has_template_with
+from conclave.tools.explore.objects.importance import by_importance, clauses_of
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.whole import whole_text
@@ -338,17 +339,16 @@ def wrong_objects(
     Args:
         found: the differences, each with its `Expected.varying_values`.
     """
-    shown, whole = list[str](), list[str]()
-    for each, clean_values in found.items():
-        hidden = hidden_texts(each, hide)
-        shown.append(str(hidden))
-        whole.append(whole_text(hidden, list(map(hide, clean_values))))
+    hidden = {each: hidden_texts(each, hide) for each in found}
+    whole = [whole_text(hidden[each], list(map(hide, values))) for each, values in found.items()]
+    ranked = by_importance(found)
+    clauses = clauses_of([hidden[each] for each in ranked])
     return Failed(
         "objects",
-        f"{next(iter(found)).summary} after {when}",
-        *first_few(shown, DETAIL_LINES),
+        f"{clauses[0].summary} after {when}",
+        *first_few([each.text for each in clauses], DETAIL_LINES),
         f"waited {waited_s:.0f} s for the objects to match the clean runs",
-        output="\n".join(dict.fromkeys(each.identity for each in found)),
+        output="\n".join(dict.fromkeys(each.identity for each in ranked)),
         facts="; ".join(whole),
         # Version 0.6.0 cut a value before it hid it. Only the same cut matches its entries.
         short_facts="; ".join(first_few([str(each) for each in found], SHORT_FACTS_MAX)),
