@@ -122,14 +122,16 @@ class Explanation:
         """The affected replica's requests before the fault, and those of all replicas after it."""
         injection = self._injection
         shown = [it for it in self._run.records if not is_routine(it) and it is not self._at_point]
-        earlier = (each for each in shown if each.time_ms <= injection.time_ms)
+        # A fault may hold the response of a write, whose event then arrives before the fault.
+        point_ms = min(injection.time_ms, (self._at_point or injection).time_ms)
+        earlier = (each for each in shown if each.time_ms <= point_ms)
         own = [each for each in earlier if each.service == injection.replica]
         yield from (self._line("before", row) for row in folded(own, polls=True)[-LINES_BEFORE:])
         yield self._point_line()
         for record in self._never():
             key = self._key(record.key)
             yield ExcerptLine(role="never", replica=injection.replica, verb=record.verb, key=key)
-        yield from self._later([each for each in shown if each.time_ms > injection.time_ms])
+        yield from self._later([each for each in shown if each.time_ms > point_ms])
 
     def _point_line(self) -> ExcerptLine:
         point, injection = self._planned.point, self._injection

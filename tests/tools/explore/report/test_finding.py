@@ -127,6 +127,16 @@ def test_crash_before_a_write_says_that_it_was_not_applied():
     assert finding.excerpt[1].text == "← killed before etcd received it"
 
 
+def test_event_follows_its_write_although_it_arrives_before_the_kill():
+    finding = finding_of("crash at app put bank/a", [READ, FIRST, record(12.1, "event", "bank/a")])
+
+    assert [verb for role, verb, _ in roles(finding) if role != "never"] == [
+        "range",
+        "put",
+        "event",
+    ]
+
+
 def test_excerpt_reaches_the_next_exit_and_the_next_write():
     reads = [record(13 + each / 10, "range", f"k{each}") for each in range(9)]
     records = [FIRST, *reads, record(16, "put", "a\0"), record(17, "put", "a\0")]
