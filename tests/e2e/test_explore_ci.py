@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import sys
 import time
 
 import pytest
@@ -10,6 +11,7 @@ import yaml
 
 from tests.support.conclave_process import ConclaveHome
 from tests.support.guide import ROOT
+from tests.support.terminal import COLUMNS, Terminal
 
 pytestmark = [
     pytest.mark.e2e,
@@ -36,6 +38,11 @@ class Checkout:
         summary = "export GITHUB_STEP_SUMMARY=summary.md GITHUB_WORKSPACE=$PWD"
         return self._home.start_shell(f"cd {self.path}; {summary}; exec {command}")
 
+    def on_terminal(self, command):
+        environment = self._home.environment | {"NO_COLOR": "1", "COLUMNS": str(COLUMNS)}
+        environment["PATH"] = f"{sys.prefix}/bin:{environment['PATH']}"
+        return Terminal(f"cd {self.path}; {command}", command=("sh", "-c"), environment=environment)
+
     def run(self, command, code):
         process = self.start(command)
         output, errors = process.communicate(timeout=SEARCH_S)
@@ -60,7 +67,7 @@ def checkout(tmp_path):
 def test_finding_is_accepted_fixed_and_kept_as_a_regression_test(checkout):
     bank = checkout()
     scenario = bank.read("bank.yaml")
-    found = bank.run(f"{CRASHES} 2>/dev/null", 11)
+    found = bank.run(f"{CRASHES} -v 2>/dev/null", 11)
     one_run, regression = re.findall(r"^  (conclave explore .*)", found, re.MULTILINE)
     bank.run(regression, 11)
 
@@ -78,6 +85,20 @@ def test_finding_is_accepted_fixed_and_kept_as_a_regression_test(checkout):
     bank.run(one_run, 12)
 
 
+def test_whole_search_fits_one_screen(checkout):
+    """A pipe has more columns than this terminal, and so no more lines."""
+    command = "exec conclave explore bank.yaml"
+    terminal = checkout().on_terminal(command)
+
+    lines = terminal.read_screen(SEARCH_S)
+
+    assert terminal.close() == 11, lines
+    assert len(lines) <= 30, "\n".join(lines)
+    assert max(map(len, lines)) <= COLUMNS
+    assert [line.split()[0] for line in lines[1:3]] == ["SUSPECT", "FOUND"]
+    assert sum("(never: put bank/b)" in line for line in lines) == 1
+
+
 def test_killed_search_resumes_with_the_same_findings(checkout):
     bank = checkout()
     command = f"{CRASHES} --report it.json --resume it.json"
@@ -92,7 +113,7 @@ def test_killed_search_resumes_with_the_same_findings(checkout):
         search.kill()
     assert {"suspect", "left"} <= set(outcomes)
 
-    output = bank.run(command, 11)
+    output = bank.run(f"{command} -v", 11)
 
     whole, resumed = (json.loads(bank.read(name)) for name in ("whole.json", "it.json"))
     for key, fields in {"findings": ("title", "run", "also"), "runs": ("name", "outcome")}.items():

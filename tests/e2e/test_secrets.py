@@ -71,7 +71,8 @@ def search_on_kubernetes(home):
         "steps": [{"exec": "kubectl label configmap settings step=1 --overwrite"}],
     }
     (home.directory / "s.json").write_text(json.dumps(scenario))
-    printed = run(home, Exit.VIOLATED, "explore", "s.json", "--only", "down at op step 1", *REPORTS)
+    only = "--only=down at op step 1"
+    printed = run(home, Exit.VIOLATED, "explore", "s.json", "-v", only, *REPORTS)
     assert "MASK" in printed
     assert 'data.after-1 is "recovered ..... ${DSN} recovered"' in printed
 

@@ -181,7 +181,7 @@ def test_search_finds_the_permission_that_only_a_recovery_needs(home, scenario):
     plane = {"install": ["config/default", "broken.yaml"]}
     file = scenario | {"kubernetes": plane, "steps": scenario["steps"][:1], "recovery": "2s"}
 
-    result = run(home, "explore", "file.yaml", "--only", CRASH, file=file)
+    result = run(home, "explore", "file.yaml", "-v", "--only", CRASH, file=file)
 
     assert result.returncode == 11, result.stdout + result.stderr
     assert (

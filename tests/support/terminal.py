@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import pty
+import re
 import select
 import struct
 import subprocess
@@ -12,7 +13,9 @@ import sys
 import termios
 from codecs import getincrementaldecoder
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
+from conclave.cluster.host.log_file import plain_line
 from tests.support.conclave_process import DEADLINE_S
 
 CONCLAVE = (sys.executable, "-P", "-m", "conclave.tools.cli")
@@ -50,6 +53,14 @@ class Terminal:
             assert ready, f"{text!r} is not in {self.seen!r}"
             self.seen += self._take()
         return self.seen
+
+    def read_screen(self, silence_s: float = DEADLINE_S) -> list[str]:
+        """The lines that remain after the command's end, without those that it has erased."""
+        with suppress(OSError):  # Linux answers EIO once the other side is closed
+            while select.select([self._ours], [], [], silence_s)[0]:
+                self.seen += self._decoder.decode(os.read(self._ours, 65_536))
+        kept = re.sub(r"[^\n]*\n[^\n]*?\x1b\[1A\x1b\[2K", "", self.seen)  # up, and erase that line
+        return [plain_line(line) for line in kept.split("\n")[:-1]]
 
     def _take(self) -> str:
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from pathlib import Path
 from typing import Any, Final
@@ -23,7 +23,7 @@ from conclave.tools.cli.explore_files import (
 )
 from conclave.tools.cli.explore_scenario import command_line, scenario_of
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import Session, write, write_error
+from conclave.tools.cli.framework.session import STEPS, Session, write, write_error
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
@@ -34,12 +34,13 @@ from conclave.tools.explore.plan.scenario import with_entries
 from conclave.tools.explore.report.document import Finding, SearchReport
 from conclave.tools.explore.report.outcome import LIST
 from conclave.tools.explore.report.tally import Listener
+from conclave.tools.explore.report.view import brief
 from conclave.tools.explore.report.view.extent import untried_lines
 from conclave.tools.explore.report.view.github import annotation_lines
+from conclave.tools.explore.report.view.masks import mask_lines
 from conclave.tools.explore.report.view.text import (
     coverage_lines,
     finding_lines,
-    mask_lines,
     plan_line,
     summary_lines,
 )
@@ -75,15 +76,25 @@ class Terminal(Listener):
 
     def suspected(self, suspect: Finding) -> None:
         """Print the suspect beside the progress, because it is not a result yet."""
+        if is_verbose(self._session):
+            lines = [*finding_lines(suspect), ""]
+        else:
+            lines = brief.suspect_lines(suspect, self._session.err)
         with self._bar.lifted():
-            for line in (*finding_lines(suspect), ""):
+            for line in lines:
                 self._session.note(line)
 
     def found(self, finding: Finding) -> None:
         """Print the finding."""
         if not self._session.json:
+            lines_of = finding_lines if is_verbose(self._session) else brief.finding_lines
             with self._bar.lifted():
-                self._session.result({}, [*finding_lines(finding, self._session.out), ""])
+                self._session.result({}, [*lines_of(finding, self._session.out), ""])
+
+
+def is_verbose(session: Session) -> bool:
+    """Whether the user wants the whole report."""
+    return session.verbosity >= STEPS
 
 
 def explore(
@@ -184,22 +195,29 @@ def publish(
             annotate(session, report, file)
         if report.outcome == "listed":
             lines = [printable(row.name) for row in report.runs]
-            notes = (f"note: {printable(each)}" for each in report.notes)
-            for line in (
-                *coverage_lines(report),
-                *mask_lines(report),
-                *notes,
-                *untried_lines(report),
-            ):
+            for line in list_remarks(session, report):
                 session.note(line)
-        else:
+        elif is_verbose(session):
             lines = summary_lines(report, session.out)
+        else:
+            lines = brief.summary_lines(report, session.out)
         if session.json or (in_text and lines):
             session.result(msgspec.to_builtins(report), lines)
     if report.exit_code == Exit.DONE and not report.runs:
         session.note(f"shard {options['shard']} has no runs: all of them belong to other shards")
     if options["html"] is not None:
         session.note(f"report: {printable(str(options['html']))}")
+
+
+def list_remarks(session: Session, report: SearchReport) -> Iterator[str]:
+    """Yield the lines that precede the names of `--list`."""
+    yield from coverage_lines(report)
+    if is_verbose(session):
+        yield from mask_lines(report.masks)
+        yield from (f"note: {printable(each)}" for each in report.notes)
+    else:
+        yield from brief.remark_lines(report, session.err)
+    yield from untried_lines(report.untried_faults)
 
 
 def annotate(session: Session, report: SearchReport, file: str | None) -> None:

@@ -36,6 +36,7 @@ from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import find_points
 from conclave.tools.explore.report.document import EXIT_CODES, SearchOutcome, SearchReport
+from conclave.tools.explore.report.logs import without_log
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.outcome import LIST, outcome_of, require_selections
 from conclave.tools.explore.report.resume import FRESH, Origin, hidden_row
@@ -53,6 +54,7 @@ CLEAN_HINT: Final = "make the scenario pass without a fault"
 BLOCKED_HINT: Final = (
     "add the rule to the manifests; if the denial is intended, add an `expect` for the result"
 )
+SETUP_HINT: Final = "make 'setup' succeed; it runs before any service has started"
 TWICE_HINT: Final = "the program runs twice, even without a fault, so it must be idempotent"
 READY_HINT: Final = (
     "check the service's 'ready'; for a slow start, raise its timeout: 'ready: {…, timeout: 2m}'"
@@ -118,10 +120,12 @@ class Search:
     @property
     def report(self) -> SearchReport:
         """The report so far."""
+        notes = self._notes.collected(self._clean)
         return replace(
             self._with_results(self._head),
             masks=tuple(self._backend.masks),
-            notes=tuple(self._notes.texts(self._clean)),
+            notes=tuple(each.text for each in notes),
+            minor_notes=tuple(each.text for each in notes if each.is_minor),
         )
 
     def run(self, *, for_s: float = inf, only_list: bool = False) -> SearchReport:
@@ -233,7 +237,8 @@ class Search:
         if (symptom := run.symptom) is not None:
             detail = "\n".join(symptom.detail).splitlines()
             if not set(run.log) <= set(detail):
-                detail += run.log
+                detail = [*without_log(detail, run.log), *run.log]
+            self._head = replace(self._head, log=run.log)
             hint = self._hint_for(symptom, run)
             raise Inconclusive(f"clean run {number}: {symptom.text}", hint, detail)
         self._head = replace(self._head, clean_runs=number)
@@ -246,6 +251,10 @@ class Search:
             return "; ".join(filter(None, (self._backend.hint_for(run.log), READY_HINT)))
         if hint := self._backend.hint_for([*symptom.detail, *run.log]):
             return hint
+        if symptom.text.startswith(f"{self._scenario.title_of(0)} "):
+            return SETUP_HINT
+        if symptom.kind == "unknown":  # a missing 'ready' check does not explain it
+            return CLEAN_HINT
         if self._scenario.is_one_shot:
             return TWICE_HINT if len(run.steps) > 1 else CLEAN_HINT
         if symptom.kind == "exits" and not run.records:

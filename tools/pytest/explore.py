@@ -48,7 +48,7 @@ class SearchFailed(AssertionError):
 
     def __init__(self, report: SearchReport) -> None:
         findings = (line for each in report.findings for line in finding_lines(each))
-        super().__init__("\n".join([*findings, *summary_lines(report)]))
+        super().__init__("\n".join([*findings, *summary_lines(report, whole=False)]))
         self.report = report
 
 
@@ -176,12 +176,13 @@ def require_pass(report: SearchReport) -> None:
     if report.outcome != "passed":
         raise SearchFailed(report)
     if (
-        report.notes
+        report.main_notes
         or report.masks
         or obsolete_texts(report)
         or any(row.note or row.panics for row in report.runs)
     ):
-        text = "\n".join(["conclave explore has passed, with warnings:", *summary_lines(report)])
+        lines = summary_lines(report, whole=False)
+        text = "\n".join(["conclave explore has passed, with warnings:", *lines])
         warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test
 
 

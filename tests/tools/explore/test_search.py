@@ -141,3 +141,34 @@ def test_output_of_a_retried_step_has_no_secret(search_of):
 
     assert report.runs[0].retries == (Retry(1, "${TOKEN}"),)
     assert SECRET not in repr(report)
+
+
+@pytest.mark.parametrize(
+    ("output", "is_minor"),
+    [
+        ("exit code 7: curl: (7) Failed to connect to 127.0.0.1 port 1 after 0 ms", True),
+        ("exit code 52: curl: (52) Empty reply from server", True),
+        ("exit code 22: curl: (22) The requested URL returned error: 503", True),
+        ("exit code 1: dial tcp 127.0.0.1:1: connect: connection refused\nexit status 1", True),
+        ("exit code 1: Error: connect ECONNREFUSED\n    at a (b:1)\n}\n\nNode.js v20.1.0", True),
+        ("URLError: [Errno 111] Connection refused\nURLError at test.py:3: urlopen(url)", True),
+        ("exit code 1: connection refused, trying again\nstock is 4", False),
+        ("exit code 22: curl: (22) The requested URL returned error: 404", False),
+        ("exit code 1: stock is 503", False),
+    ],
+)
+def test_retry_is_a_minor_note_if_the_fault_explains_its_error(search_of, output, is_minor):
+    report = search_of(retries=[Retry(1, output)]).run()
+
+    assert "passed only when retried" in report.notes[0]
+    assert report.main_notes == ([] if is_minor else list(report.notes))
+
+
+@pytest.mark.parametrize(
+    ("text", "hint"), [("setup fails", "make 'setup' succeed"), ("step 1 fails", "'ready' check")]
+)
+def test_hint_suggests_a_ready_check_only_after_setup(search_of, text, hint):
+    report = search_of(clean={"symptom": Symptom("fails", text)}).run()
+
+    assert hint in report.hint
+    assert ("ready" in report.hint) == ("ready" in hint)

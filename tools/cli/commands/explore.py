@@ -240,6 +240,9 @@ def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> 
     Without a file, PROGRAM is a server that --scenario tests. Without --scenario, PROGRAM runs to
     completion, like a migration. It is run again after the fault, and that run must succeed.
 
+    The output has each finding, and counts the rest. -v prints the whole report, with the entries
+    of 'accept' for its findings.
+
     The exit code is 11 after a finding: a failure that reproduces with its fault but not without.
     It is 12 if the search is inconclusive, for example because the scenario fails without a fault.
     """

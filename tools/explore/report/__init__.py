@@ -3,10 +3,11 @@
 document   its fields, as `--json` prints them
 tally      keeps the rows and the findings, from which the `outcome` follows
 finding    explains a confirmed failure by the requests around its fault, and the `unsent` ones
+logs       separates what a failure has shown from the errors in the program's log
 notes      what a search has not tested, and what else its user should know
 accept     matches failures with the findings that the scenario accepts, by a `symptom_pattern`
 resume     takes over the results of earlier searches, which `origin` reads
-view/      shows the report as text, HTML, JUnit XML and for GitHub
+view/      shows the report as brief or whole text, HTML, JUnit XML and for GitHub
 """
 
 # The pytest fixtures return these classes, so users' tests import them from here.

@@ -152,7 +152,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """What was seen, such as a command and the end of its output."""
     excerpt: tuple[ExcerptLine, ...]
     log: tuple[str, ...]
-    """The last lines that the affected replica has printed, and its panics and exceptions."""
+    """The last lines that the affected replica has printed, and its errors and stack traces."""
     failed_runs: int
     """Those of `fault_runs` that have failed."""
     fault_runs: int = 0
@@ -194,6 +194,8 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """Why the search is inconclusive."""
     detail: tuple[str, ...] = ()
     """What the clean run that has failed has shown."""
+    log: tuple[str, ...] = ()
+    """Of that run, as in a finding. `detail` has these lines too."""
     hint: str = ""
     clean_runs: int = 0
     """Runs without a fault that have passed before the search."""
@@ -208,6 +210,8 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """On Kubernetes: what is not compared, because it differs between the clean runs."""
     notes: tuple[str, ...] = ()
     """What was not tested, and what else the user should know."""
+    minor_notes: tuple[str, ...] = ()
+    """Those of `notes` that the user cannot act on, such as an error that the fault explains."""
     jobs: int = 1
     """How many jobs have performed its runs."""
     jobs_saving_ms: float = 0.0
@@ -229,6 +233,11 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """Changes with the program's files, and with the values of the scenario's variables."""
     other_runs: tuple[RunRow, ...] = ()
     """Results of earlier searches that are not among `runs`. They stay for the next `--resume`."""
+
+    @property
+    def main_notes(self) -> list[str]:
+        """The notes that the user can act on."""
+        return [each for each in self.notes if each not in self.minor_notes]
 
     def count(self, outcome: RunOutcome) -> int:
         """Return the number of runs with an outcome."""

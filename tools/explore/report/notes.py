@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from math import ceil
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -31,6 +32,24 @@ from conclave.tools.settings.quantity import format_measured
 RETRIES_MAX: Final = 20
 OUTPUT_LINES: Final = 8
 """The JSON report has all retries, with more of their output."""
+UNAVAILABLE: Final = re.compile(
+    r"(?i)connection (?:was )?(?:refused|reset|closed|aborted)|\bECONN(?:REFUSED|RESET)\b"
+    r"|(?:failed to|couldn't|unable to) connect|connection to the server \S+ was refused"
+    r"|ConnectException|closed connection|empty reply|broken pipe|socket hang up|fetch failed"
+    r"|: (?:unexpected )?EOF$|timed out|deadline exceeded|no leader$|service unavailable"
+    r"|(?:returned error|HTTP Error|status(?: code)?):? 50[0234]\b"
+)
+"""The errors of clients whose server is down, or passes on the injected error."""
+AFTER_ERROR: Final = re.compile(r"\s|\}?$|exit status \d|Node\.js v|make\b|\w+ at \S+:\d+")
+"""A line with which a runtime, make or pytest follows an error."""
+
+
+class Note(NamedTuple):
+    """One sentence of a report."""
+
+    text: str
+    is_minor: bool = False
+    """The user cannot act on it."""
 
 
 class Notes:
@@ -165,13 +184,13 @@ class Notes:
         for title, found, usual in run.creations:
             self._creations[title].append((str(planned), found, usual))
 
-    def texts(self, clean: RunResult) -> list[str]:
+    def collected(self, clean: RunResult) -> list[Note]:
         """Return all notes so far."""
         of_backend = self._backend.notes(clean) if requests_of(clean) else ()
         texts = (
             *self._of_plan(clean),
             *dict.fromkeys(self._added),
-            *self._of_starts(clean),
+            *self._of_restarts(),
             *self._of_unrepeatable(),
             *self._of_unread(),
             *of_backend,
@@ -180,9 +199,11 @@ class Notes:
             *self._of_leaders(),
             *self._of_retries(),
         )
+        minor = *self._of_slow_starts(clean), *self._of_outages(), *self._of_harmless_runs()
+        notes = [*map(Note, texts), *(Note(text, is_minor=True) for text in minor)]
         # Notes also quote records, the names of objects, and the scenario.
         secrets = secrets_of(self._scenario.drill) | clean.secrets
-        return list(map(secrets.hide, texts))
+        return [each._replace(text=secrets.hide(each.text)) for each in notes]
 
     def _of_plan(self, clean: RunResult) -> Iterator[str]:
         if unused := self._scenario.unused:
@@ -192,11 +213,13 @@ class Notes:
             if seen and name not in seen:  # without any request, the search is inconclusive
                 yield f"no requests from {name} were seen"
 
-    def _of_starts(self, clean: RunResult) -> Iterator[str]:
+    def _of_slow_starts(self, clean: RunResult) -> Iterator[str]:
         for replica, start in sorted(clean.usual_starts.items()):
             if replica in self._slow and start.took_s > SETTLE_S:
                 took = format_measured(1e3 * start.took_s)
                 yield f"{replica} needs {took} for the requests of its start, and each run waits"
+
+    def _of_restarts(self) -> Iterator[str]:
         for replica, runs in self._silent.items():
             advice = "add a step that needs it, or a 'ready' check"
             yield f"{replica} sent no request after its restart in {_some(runs)}; {advice}"
@@ -234,30 +257,38 @@ class Notes:
 
     def _of_retries(self) -> Iterator[str]:
         """Rare outputs come first: most failures only report the injected error."""
-        texts = list[str]()
-        refused = set[str]()
-        for rows in sorted(self._retries.values(), key=len):
-            _, retry = rows[0]
-            if "failed calling webhook" in retry.output and NOT_READY in retry.output:
-                refused.update(name for name, _ in rows)
-                continue
-            first, *others = retry.output.splitlines() or [""]
-            texts.append(
-                f"{self._scenario.title_of(retry.step)} passed only when retried in"
-                f" {_some([name for name, _ in rows])}, after:"
-                f" {' | '.join([first, *others[-OUTPUT_LINES:]])}"
-            )
-        if refused:
-            yield (
-                f"in {_some(sorted(refused))}, the API server refused a step until its webhook was"
-                " back; such a run tests no missed change"
-            )
+        groups = sorted(self._retries.values(), key=len)
+        texts = [self._retry_text(rows) for rows in groups if not _is_outage(rows[0][1])]
         yield from first_few(texts, RETRIES_MAX)
         if texts:
             yield (
                 "if such an output shows a wrong result, make it a failure with --fail-on TEXT"
                 " (fail_on in a file or in pytest), where TEXT is a part of that output"
             )
+
+    def _of_outages(self) -> Iterator[str]:
+        texts, refused = list[str](), set[str]()
+        for rows in sorted(self._retries.values(), key=len):
+            _, retry = rows[0]
+            if _lacks_webhook(retry):
+                refused.update(name for name, _ in rows)
+            elif _is_outage(retry):
+                texts.append(self._retry_text(rows))
+        if refused:
+            yield (
+                f"in {_some(sorted(refused))}, the API server refused a step until its webhook was"
+                " back; such a run tests no missed change"
+            )
+        yield from first_few(texts, RETRIES_MAX)
+
+    def _retry_text(self, rows: Sequence[tuple[str, Retry]]) -> str:
+        _, retry = rows[0]
+        first, *others = retry.output.splitlines() or [""]
+        return (
+            f"{self._scenario.title_of(retry.step)} passed only when retried in"
+            f" {_some([name for name, _ in rows])}, after:"
+            f" {' | '.join([first, *others[-OUTPUT_LINES:]])}"
+        )
 
     def _of_permissions(self, clean: RunResult) -> Iterator[str]:
         usual = missing_rules(clean.records)
@@ -268,9 +299,6 @@ class Notes:
                 yield f"a request is denied in {count} that passed, such as '{runs[0]}': {text}"
 
     def _of_runs(self) -> Iterator[str]:
-        yield from first_few(
-            [f"'{run}' passed alone, but beside other runs {text}" for run, text in self._disturbed]
-        )
         for text, runs in self._explained.items():
             yield (
                 f"{text} in {_some(runs)}, but also if the controller is down during both steps;"
@@ -289,12 +317,27 @@ class Notes:
                 f"{title} ends up correct, but was created a different number of times in {count}:"
                 f" {found} instead of {usual} in '{planned}'"
             )
+
+    def _of_harmless_runs(self) -> Iterator[str]:
+        yield from first_few(
+            [f"'{run}' passed alone, but beside other runs {text}" for run, text in self._disturbed]
+        )
         yield from first_few(
             [
                 f"{deviation}; this is not a finding, and occurred in {_some(runs)}"
                 for deviation, runs in self._deviations.items()
             ]
         )
+
+
+def _is_outage(retry: Retry) -> bool:
+    """Whether the fault explains a step's failure. A wrong result may follow an earlier error."""
+    lines = [each for each in retry.output.splitlines() if not AFTER_ERROR.match(each)]
+    return _lacks_webhook(retry) or any(map(UNAVAILABLE.search, lines[-1:]))
+
+
+def _lacks_webhook(retry: Retry) -> bool:
+    return "failed calling webhook" in retry.output and NOT_READY in retry.output
 
 
 def _some(runs: Sequence[str]) -> str:

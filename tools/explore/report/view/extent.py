@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
+from conclave.tools.explore.faults.table import FaultName
 from conclave.tools.explore.report.document import CoveredRuns, RunRow, SearchReport
 
 
@@ -26,12 +27,12 @@ def partial_text(report: SearchReport) -> str | None:
     return text
 
 
-def untried_lines(report: SearchReport) -> Iterator[str]:
-    """Yield a line with the faults that even a whole search would not try, if there are any."""
+def untried_lines(faults: Mapping[FaultName, int]) -> Iterator[str]:
+    """Yield a line for `SearchReport.untried_faults`, if there are any."""
     parts = list[str]()
-    if with_runs := [name for name, runs in report.untried_faults.items() if runs]:
+    if with_runs := [name for name, runs in faults.items() if runs]:
         parts.append(f"{', '.join(with_runs)} (select them with --faults all)")
-    if without_runs := [name for name, runs in report.untried_faults.items() if not runs]:
+    if without_runs := [name for name, runs in faults.items() if not runs]:
         parts.append(f"{', '.join(without_runs)} (no point in this scenario)")
     if parts:
         yield f"faults not tried: {'; '.join(parts)}"

@@ -57,7 +57,7 @@ def job_summary(report: SearchReport) -> str:
         blocks += [f"### {plain(finding.title)}", _block(finding_lines(finding)[1:])]
     if more := len(report.findings[FINDINGS_MAX:]):
         blocks.append(f"The job's log has {more} more.")
-    return "\n\n".join([*blocks, "### Summary", _block(summary_lines(report)), ""])
+    return "\n\n".join([*blocks, "### Summary", _block(summary_lines(report, whole=False)), ""])
 
 
 def _block(lines: Iterable[str]) -> str:

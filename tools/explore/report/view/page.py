@@ -23,6 +23,7 @@ from conclave.tools.explore.report.document import (
     SearchReport,
     Trace,
 )
+from conclave.tools.explore.report.logs import detail_and_errors
 from conclave.tools.explore.report.view.extent import (
     origin_lines,
     origin_text,
@@ -30,12 +31,13 @@ from conclave.tools.explore.report.view.extent import (
     uncovered_lines,
     untried_lines,
 )
+from conclave.tools.explore.report.view.fit import TAB
+from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
 from conclave.tools.explore.report.view.text import (
     REGRESSION,
     accept_lines,
     coverage_lines,
     evidence,
-    mask_lines,
     obsolete_texts,
     panic_lines,
 )
@@ -80,15 +82,16 @@ class _TraceRow(NamedTuple):
 def html_page(report: SearchReport) -> str:
     """Return the page."""
     verdict = _verdict(report)
-    failure = _lines(report.detail), note(f"Try: {report.hint}" if report.hint else "")
+    hint = note(f"Try: {report.hint}" if report.hint else "")
     parts = [
-        ("cause", "Cause", failure),
+        ("cause", "Cause", [_failure(report.detail, report.log), hint, _log(report.log)]),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
         ("panics", "Panics and exits", [_lines(panic_lines(report))]),
+        ("notes", "Notes", _notes(report)),
         ("accept", "Accepted findings", [_pasted(accept_lines(report))]),
         ("uncovered", "Not covered", [_lines(uncovered_lines(report.covered))]),
-        ("untried", "Other faults", [_lines(untried_lines(report))]),
-        ("masks", "Learned masks", [_lines(mask_lines(report))]),
+        ("untried", "Other faults", [_lines(untried_lines(report.untried_faults))]),
+        ("masks", "Learned masks", _masks(report)),
         ("points", "Points", [_lines(coverage_lines(report))]),
         ("runs", "Runs", [_runs(report.runs)]),
     ]
@@ -116,7 +119,6 @@ def tone_of(report: SearchReport) -> Tone:
 def _verdict(report: SearchReport) -> Verdict:
     reasons = [report.reason] if report.reason else []
     reasons += (each.title for each in report.findings)
-    warnings = *obsolete_texts(report), *origin_lines(report), *report.notes
     return Verdict(
         name=report.name,
         title="conclave explore: one fault at one request in each run",
@@ -131,7 +133,7 @@ def _verdict(report: SearchReport) -> Verdict:
             format_measured(report.duration_ms),
         ],
         highlights=list(_highlights(report)) if report.runs else [],
-        warnings=[printable(each) for each in warnings],
+        warnings=[],
     )
 
 
@@ -151,13 +153,39 @@ def _untested(report: SearchReport) -> Iterator[str]:
         yield "This shard has no runs."
 
 
+def _notes(report: SearchReport) -> list[Html]:
+    main = *obsolete_texts(report), *origin_lines(report), *report.main_notes
+    minor = f"{plural(len(report.minor_notes), 'note')} without a need for action"
+    return [_list(main, "reasons yellow"), details(minor, _list(report.minor_notes, "note"))]
+
+
+def _list(texts: Sequence[str], style: str) -> Html:
+    items = (element("li", clipped(printable(each))) for each in texts)
+    return element("ul", *items, class_=style) if texts else Html("")
+
+
+def _masks(report: SearchReport) -> list[Html]:
+    grouped, single = list(grouped_mask_lines(report.masks)), list(mask_lines(report.masks))
+    if len(grouped) == len(single):
+        return [_lines(grouped)]
+    return [_lines(grouped), details(f"All {len(single)} masks with their values", _lines(single))]
+
+
+def _failure(detail: Sequence[str], log: Sequence[str]) -> Html:
+    return join(map(_lines, detail_and_errors(detail, log)))
+
+
+def _log(log: Sequence[str]) -> Html:
+    return details("Excerpt of the program's log", _lines(log))
+
+
 def _finding(finding: Finding) -> list[Html]:
     point = next(each for each in finding.excerpt if each.role == "point")
     fault = " ".join(filter(None, (point.replica, point.verb, point.key, point.text)))
     parts = [
         element("h3", clipped(printable(finding.title)), class_="finding"),
         element("p", "The fault: ", element("code", clipped(printable(fault)))),
-        _lines(finding.detail),
+        _failure(finding.detail, finding.log),
         note(finding.cause),
         element("p", evidence(finding), " To reproduce:"),
         _pasted([finding.command]),
@@ -169,7 +197,7 @@ def _finding(finding: Finding) -> list[Html]:
     return [
         *parts,
         element("div", *traces, class_="traces"),
-        details("Excerpt of the program's log", _lines(finding.log)),
+        _log(finding.log),
         details(others, _lines(finding.also)),
     ]
 
@@ -261,13 +289,13 @@ def _run_cells(row: RunRow) -> list[object]:
 
 
 def _lines(texts: Iterable[str]) -> Html:
-    return _pasted(clipped(line) for text in texts for line in text.splitlines())
+    return _pasted(clipped(line.expandtabs(TAB)) for text in texts for line in text.splitlines())
 
 
 def _pasted(texts: Iterable[str]) -> Html:
     """Lines that the user may copy stay whole."""
     lines = list(map(printable, texts))
-    return element("pre", "\n".join(lines), tabindex=0) if lines else Html("")
+    return element("pre", "\n".join(lines), class_="wrapped", tabindex=0) if lines else Html("")
 
 
 def _anchor(number: int) -> str:

@@ -1,4 +1,7 @@
-"""The report of a search as lines for a terminal. Keys and output cannot control the terminal."""
+"""The whole report of a search as lines, as `-v` prints it. `brief` is the usual form.
+
+Keys and output cannot control the terminal.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from conclave.cluster.host.log_errors import error_excerpt, excerpt_with_errors
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.model.records import without_numbers
@@ -18,12 +22,13 @@ from conclave.tools.explore.model.result import Panic
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
+from conclave.tools.explore.report.logs import LOG_LINES, has_log
 from conclave.tools.explore.report.view.extent import origin_lines, partial_text, untried_lines
+from conclave.tools.explore.report.view.fit import TAB
+from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, row_lines
 
-LOG_LINES: Final = 4
-TAB: Final = 4
 WORDS: Final = {
     "suspect": "SUSPECT",
     "flaky": "FLAKY",
@@ -65,12 +70,18 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     detail = "\n".join(finding.detail).expandtabs(TAB).splitlines()
     lines += (f"  {printable(line)}" for line in detail)
     replica = next(each.replica for each in finding.excerpt if each.role == "point")
-    log = [line.expandtabs(TAB) for line in log_excerpt(finding.log, LOG_LINES)]
-    if set(log) - {*detail, GAP, ""}:  # the detail may have these lines already
-        lines += (paint(f"  {printable(replica)} | {printable(line)}", "dim") for line in log)
+    log = [line.expandtabs(TAB) for line in excerpt_with_errors(finding.log, LOG_LINES)]
+    if has_log(finding.detail, finding.log):
+        log = [line for line in log if line not in (*detail, GAP, "")]
+    lines += (paint(f"  {printable(replica)} | {printable(line)}", "dim") for line in log)
     if finding.number and finding.cause:
         lines.append(f"  {finding.cause}")
-    lines += [f"  {evidence(finding)}", f"  {printable(finding.command)}"]
+    return [*lines, f"  {evidence(finding)}", *command_lines(finding)]
+
+
+def command_lines(finding: Finding) -> list[str]:
+    """Return the commands that repeat a finding. Each has one line, so that it can be copied."""
+    lines = [f"  {printable(finding.command)}"]
     if finding.regression_command:
         lines += [f"  {REGRESSION}", f"  {printable(finding.regression_command)}"]
     return lines
@@ -85,49 +96,73 @@ def evidence(finding: Finding) -> str:
     return f"It failed in {with_fault} runs with the fault, and in {without} without."
 
 
-def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
-    """Return all that follows the findings. The last line counts the runs."""
+def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = True) -> list[str]:
+    """Return all that follows the findings. The last line counts the runs.
+
+    Args:
+        whole: False = group the masks, only count the minor notes, and show only a log's errors.
+    """
     lines = list[str]()
     for finding in report.findings:
         if finding.also:
             more = counted(len(finding.also), "more run")
             lines.append(f"The symptom of '{printable(finding.run)}' also occurred in {more}:")
             lines += _some(finding.also)
-    lines += panic_lines(report, paint)
+    lines += panic_lines(report, paint, whole=whole)
     lines += accept_lines(report, paint)
     for outcome, word in WORDS.items():
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
         for text in first_few([f"{row.name}: {row.note}" for row in rows]):
             first, *others = map(printable, text.split("\n"))
             lines += [f"{paint(word, 'yellow')}  {first}", *(f"  {each}" for each in others)]
-    lines += (f"{paint('MASK', 'yellow')}  {each}" for each in mask_lines(report))
+    masks = mask_lines(report.masks) if whole else grouped_mask_lines(report.masks)
+    lines += (f"{paint('MASK', 'yellow')}  {each}" for each in masks)
     left = [row.name for row in report.runs if row.outcome == "left"]
     if left and report.outcome != "inconclusive":
         lines += [f"{counted(len(left), 'run')} not started:", *_some(left)]
-    if any(each.differences for each in report.findings):
-        lines.append("note: if a difference is harmless, list it in `ignore`")
-    lines += (f"note: {printable(note)}" for note in (*report.notes, *origin_lines(report)))
+    notes = list(report.notes) if whole else report.main_notes
+    if minor := len(report.notes) - len(notes):
+        notes.append(f"the report also has {counted(minor, 'minor note')}")
+    notes += (*origin_lines(report), *advice_notes(report))
+    lines += (f"note: {printable(note)}" for note in notes)
     if report.outcome == "inconclusive":
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
-    if report.jobs_saving_ms >= SAVING_MIN_MS:
+    return [*lines, *untried_lines(report.untried_faults), count_line(report)]
+
+
+def advice_notes(report: SearchReport) -> Iterator[str]:
+    """Yield the notes that follow from the result of a search."""
+    if any(each.differences for each in report.findings):
+        yield "if a difference is harmless, list it in `ignore`"
+    if report.jobs_saving_ms >= SAVING_MIN_MS and report.outcome != "inconclusive":
         saving = f"{report.jobs_saving_ms / 1e3:.0f} s of these {report.duration_ms / 1e3:.0f} s"
-        lines.append(f"note: --jobs auto would save about {saving}")
-    return [*lines, *untried_lines(report), count_line(report)]
+        yield f"--jobs auto would save about {saving}"
 
 
-def panic_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
-    """Yield each different panic or exit of a controller, with its last log lines."""
+def panic_groups(report: SearchReport) -> list[tuple[str, Panic]]:
+    """Return a sentence and an example for each different panic or exit of a controller."""
     groups = defaultdict[object, list[tuple[str, Panic]]](list)
     for row in report.runs:
         for each in row.panics:
             cause = log_excerpt(each.log, 0) or each.log[-1:]
             groups[each.text, without_numbers(" ".join(cause))].append((row.name, each))
-    for rows in list(groups.values())[:LISTED_MAX]:
+    found = list[tuple[str, Panic]]()
+    for rows in groups.values():
         name, panic = rows[0]
         text = f"{panic.replica} {panic.text} in {counted(len(rows), 'run')}, such as '{name}'"
+        found.append((text, panic))
+    return found
+
+
+def panic_lines(
+    report: SearchReport, paint: Paint = PLAIN, *, whole: bool = False
+) -> Iterator[str]:
+    """Yield each panic or exit with the errors of its log, or with the whole end of that log."""
+    groups = panic_groups(report)
+    for text, panic in groups[:LISTED_MAX]:
         yield f"{paint('PANIC', 'bold', 'red')}  {printable(text)}"
-        for line in log_excerpt(panic.log, LOG_LINES):
+        for line in (log_excerpt if whole else error_excerpt)(panic.log, LOG_LINES):
             yield printable(f"  {panic.replica} | {line.expandtabs(TAB)}")
     if len(groups) > LISTED_MAX:
         yield f"  the JSON report has {len(groups) - LISTED_MAX} more"
@@ -143,7 +178,7 @@ def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
         if not each.runs:
             continue
         seen = dict.fromkeys(row.symptom for row in report.runs if row.name in each.runs)
-        yield f"{paint('ACCEPTED', 'yellow')}  {_entry_text(each.entry)}"
+        yield f"{paint('ACCEPTED', 'yellow')}  {entry_text(each.entry)}"
         yield from _some([f"seen: {text}" for text in seen if text != each.entry.symptom])
         yield from _some(each.runs)
         yield from replacement_lines(report, each.replacement)
@@ -163,18 +198,9 @@ def obsolete_texts(report: SearchReport) -> list[str]:
     """Return a sentence for each entry of `accept` that no longer matches."""
     entries = (each.entry for each in report.accepted if each.state == "obsolete")
     return [
-        f"remove this entry of 'accept', which no longer matches any run: {_entry_text(it)}"
+        f"remove this entry of 'accept', which no longer matches any run: {entry_text(it)}"
         for it in entries
     ]
-
-
-def mask_lines(report: SearchReport) -> Iterator[str]:
-    """Yield each learned mask with its values."""
-    for mask in report.masks:
-        what = f"{mask.object} {mask.field}" if mask.field else f"the number of {mask.object}"
-        steps = ", ".join(f"step {each}" if each else "the start" for each in mask.steps)
-        when = f" after {steps}" if steps else ""
-        yield printable(f"{what} is not compared{when}; clean runs had {', '.join(mask.values)}")
 
 
 def count_line(report: SearchReport) -> str:
@@ -230,7 +256,8 @@ def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str
             yield from (f"    {line}" for line in lines)
 
 
-def _entry_text(entry: AcceptEntry) -> str:
+def entry_text(entry: AcceptEntry) -> str:
+    """Return the symptom and the reason of an entry of `accept`."""
     return printable(" ".join(f"{entry.symptom} ({entry.reason})".split()))
 
 

@@ -82,6 +82,14 @@ def test_page_has_the_command_the_notes_and_all_runs_with_failures_first():
         assert text in text_of(body)
 
 
+def test_finding_precedes_the_notes_and_minor_ones_are_collapsed():
+    body = body_of(replace(found(), notes=("add a rule", "was down"), minor_notes=("was down",)))
+
+    assert text_of(body).index("the total is 90") < text_of(body).index("add a rule")
+    assert text_of(body.find(".//section[@id='notes']/details/ul")) == "was down"
+    assert text_of(body).count("was down") == 1
+
+
 @pytest.mark.parametrize(
     ("report", "texts"),
     [

@@ -1,0 +1,214 @@
+"""The report of a search as a terminal shows it without `-v`: the findings, and counts of the rest.
+
+Each line fits the width, except the commands and entries that a user copies. `text` has the whole
+report.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from conclave.cluster.host.log_errors import error_excerpt, without_fields
+from conclave.cluster.model.trace import CUT
+from conclave.tools.explore.model.words import LISTED_MAX, counted
+from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
+from conclave.tools.explore.report.finding import EXITS, STARTS
+from conclave.tools.explore.report.logs import LOG_LINES, detail_and_errors
+from conclave.tools.explore.report.view.extent import untried_lines
+from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted
+from conclave.tools.explore.report.view.masks import grouped_mask_lines
+from conclave.tools.explore.report.view.text import (
+    WORDS,
+    advice_notes,
+    command_lines,
+    count_line,
+    entry_text,
+    evidence,
+    obsolete_texts,
+    panic_groups,
+    replacement_lines,
+)
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.table import GAP, printable, width
+
+NOTES_MAX: Final = 8
+COLOURS: Final = {
+    "FOUND": ("bold", "red"),
+    "PANIC": ("bold", "red"),
+    "INCONCLUSIVE": ("bold", "yellow"),
+}
+"""Other labels are yellow."""
+POINTER: Final = "add -v, or --html FILE"
+
+
+def suspect_lines(suspect: Finding, paint: Paint = PLAIN) -> list[str]:
+    """Return the title of a suspect. Its requests follow if it becomes a finding."""
+    return _labelled("SUSPECT", suspect.title, paint)
+
+
+def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
+    """Return a finding with its requests, its evidence, and its commands."""
+    replica = next(each.replica for each in finding.excerpt if each.role == "point")
+    lines = _labelled("FOUND", finding.title, paint)
+    lines += _excerpt_lines(finding.excerpt, paint)
+    lines += _failure_lines(finding.detail, finding.log, f"{printable(replica)} | ", paint)
+    for text in filter(None, (finding.cause, evidence(finding))):
+        lines += fitted(text, columns_of(paint), "  ")
+    return lines + command_lines(finding)
+
+
+def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
+    """Return all that follows the findings. The counts of the runs are last."""
+    columns = columns_of(paint)
+    lines = [*_panic_lines(report, paint), *_accepted_lines(report, paint)]
+    # The last line counts flaky runs and the like. Beside a finding, only a suspect is news.
+    for outcome in ("suspect",) if report.findings else WORDS:
+        lines += _run_lines(report, outcome, paint)
+    lines += remark_lines(report, paint)
+    if report.outcome == "inconclusive":
+        lines += _labelled("INCONCLUSIVE", report.reason, paint)
+        return lines + _failure_lines(report.detail, report.log, "", paint)
+    selectable = {name: runs for name, runs in report.untried_faults.items() if runs}
+    for text in untried_lines(selectable):
+        lines += fitted(text, columns)
+    return lines + fitted(count_line(report), columns, lines_max=2 * LINES_MAX)
+
+
+def remark_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
+    """Return the masks and notes that the user can act on, and a count of all that is left out."""
+    columns, lines = columns_of(paint), list[str]()
+    masks = [] if report.findings else list(grouped_mask_lines(report.masks))[:LISTED_MAX]
+    notes = [] if report.findings else report.main_notes[:NOTES_MAX]
+    for text in masks:
+        lines += _labelled("MASK", text, paint)
+    for text in (*notes, *advice_notes(report)):
+        lines += fitted(f"note: {text}", columns)
+    counts = list(_omitted(report, len(masks), len(notes)))
+    if counts:
+        lines += fitted(f"not shown: {', '.join(counts)}; {POINTER}", columns)
+    return lines
+
+
+def _omitted(report: SearchReport, mask_lines: int, notes: int) -> Iterator[str]:
+    """Yield words for what only `-v` shows, if so many lines of masks and notes are shown."""
+    if also := sum(len(each.also) for each in report.findings):
+        yield counted(also, "more failed run")
+    if len(report.masks) > mask_lines:
+        count = counted(len(report.masks), "mask")
+        yield f"the values of {count}" if mask_lines else f"{count} (not compared)"
+    slow = [row for row in report.runs if row.outcome == "passed" and row.note]
+    if report.findings and slow:
+        yield counted(len(slow), "slow run")
+    if len(report.notes) > notes:
+        yield counted(len(report.notes) - notes, "note")
+    if any(each.accept for each in report.findings):
+        yield "the 'accept' entry"
+
+
+def _labelled(label: str, text: str, paint: Paint) -> list[str]:
+    first, *others = fitted(f"{label}{GAP}{text}", columns_of(paint))
+    painted = paint(label, *COLOURS.get(label, ("yellow",)))
+    return [painted + first.removeprefix(label), *others]
+
+
+def _run_lines(report: SearchReport, outcome: str, paint: Paint) -> Iterator[str]:
+    rows = [row for row in report.runs if row.outcome == outcome and row.note]
+    for row in rows[:LISTED_MAX]:
+        reason, _, command = row.note.partition("\n")
+        yield from _labelled(WORDS[outcome], f"{row.name}: {reason}", paint)
+        if command:
+            yield f"  {printable(command)}"
+    if more := len(rows[LISTED_MAX:]):
+        yield from _labelled(WORDS[outcome], f"and {more} more", paint)
+
+
+def _panic_lines(report: SearchReport, paint: Paint) -> Iterator[str]:
+    groups = panic_groups(report)
+    for text, panic in groups[:LISTED_MAX]:
+        yield from _labelled("PANIC", text, paint)
+        if not report.findings:  # a finding may have the same stack
+            errors = error_excerpt(panic.log, LOG_LINES)
+            yield from _log_lines(errors, f"{printable(panic.replica)} | ", paint)
+    if more := len(groups[LISTED_MAX:]):
+        yield from _labelled("PANIC", f"and {more} more", paint)
+
+
+def _accepted_lines(report: SearchReport, paint: Paint) -> Iterator[str]:
+    for each in report.accepted:
+        if each.runs:
+            text = f"{entry_text(each.entry)} in {counted(len(each.runs), 'run')}"
+            yield from _labelled("ACCEPTED", text, paint)
+        if replacement := list(replacement_lines(report, each.replacement)):
+            yield from fitted(replacement[0], columns_of(paint))
+            yield from replacement[1:]
+    for text in obsolete_texts(report):
+        yield from _labelled("OBSOLETE", text, paint)
+
+
+# The evidence of a failure.
+
+
+def _failure_lines(detail: Sequence[str], log: Sequence[str], name: str, paint: Paint) -> list[str]:
+    columns, lines = columns_of(paint), list[str]()
+    shown = detail_and_errors(detail, log)
+    for line in shown.detail:
+        lines += fitted(without_fields(line) if width(line) > columns else line, columns, "  ")
+    return [*lines, *_log_lines(shown.errors, name, paint)]
+
+
+def _log_lines(log: Iterable[str], name: str, paint: Paint) -> Iterator[str]:
+    for line in log:
+        is_frame = line[:1].isspace() or " " not in line.partition("(")[0]
+        for part in fitted(line, columns_of(paint), f"  {name}", 1 if is_frame else LINES_MAX):
+            yield paint(part, "dim")
+
+
+def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str]:
+    """Each request has one line. The point may have another one for the effect of its fault."""
+    columns = columns_of(paint) - len("  > ")
+    sent = [each for each in excerpt if each.role != "never"]
+    names_replicas = len({each.replica for each in sent} - {""}) > 1
+    heads = iter(_heads(sent, columns, names_replicas=names_replicas))
+    for each in excerpt:
+        if each.role == "never":
+            never = printable(f"(never: {f'{each.verb} {each.key}'.strip()})")
+            yield paint(f"    {clipped(never, columns)}", "dim")
+            continue
+        head, text = next(heads), printable(each.text)
+        if each.role == "point":
+            yield from (paint(line, "bold") for line in _point_lines(head, text, columns))
+        elif each.verb in (STARTS, EXITS) and not names_replicas:
+            how = f": {text}" if text else ""
+            yield f"    {clipped(f'({printable(each.replica)} {each.verb}{how})', columns)}"
+        else:
+            yield f"    {head}{_with_result(text, columns - width(head))}".rstrip()
+
+
+def _heads(rows: Sequence[ExcerptLine], columns: int, *, names_replicas: bool) -> list[str]:
+    """Return the replica, verb and key of each row. A long key does not widen the other rows."""
+    cells = [[printable(it) for it in (row.replica, row.verb, row.key)] for row in rows]
+    sizes = [min(max(map(width, column)), columns // 3) for column in zip(*cells, strict=True)]
+    heads = list[str]()
+    for row in cells:
+        padded = [it + " " * (size - width(it)) for it, size in zip(row, sizes, strict=True)]
+        head = GAP.join(padded if names_replicas else padded[1:])
+        heads.append(clipped(head, columns * 3 // 4) + GAP)
+    return heads
+
+
+def _point_lines(head: str, text: str, columns: int) -> list[str]:
+    if width(head + text) <= columns:
+        return [f"  > {head}{text}"]
+    request, arrow, effect = text.rpartition("←")
+    first = f"  > {head}{_with_result(request.rstrip(), columns - width(head))}".rstrip()
+    return [first, *fitted(arrow + effect, columns + len("  > "), "      ")]
+
+
+def _with_result(text: str, columns: int) -> str:
+    """Clip a request before its result, which says more."""
+    request, arrow, result = text.rpartition(" → ")
+    if width(text) <= columns or not arrow:
+        return clipped(text, columns)
+    room = max(columns - width(arrow + result), columns // 3, len(CUT))
+    return clipped(clipped(request, room) + arrow + result, columns)
