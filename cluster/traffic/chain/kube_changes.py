@@ -28,6 +28,7 @@ HIDDEN: Final = "(hidden)"
 NO_CHANGE: Final = "(no change)"
 MINOR: Final = frozenset(
     {"metadata", "selector", "ownerReferences", "lastTransitionTime", "lastUpdateTime"}
+    | {"involvedObject", "regarding"}
 )
 """Fields that say least about a write."""
 

@@ -8,6 +8,7 @@ from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.model.result import Injection, Retry, Symptom
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
+from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.run.kinds import FaultRun
 from conclave.tools.explore.search import Search
 from tests.tools.explore.recorded import APP, SECRET, record, run_of, scenario_of
@@ -172,3 +173,11 @@ def test_hint_suggests_a_ready_check_only_after_setup(search_of, text, hint):
 
     assert hint in report.hint
     assert ("ready" in report.hint) == ("ready" in hint)
+
+
+def test_fields_that_a_stand_in_lacks_are_a_minor_note(tmp_path):
+    notes = Notes(backend_for(scenario_of(APP + "steps: [exec: a]"), Workspace(tmp_path)), LOST)
+    notes.add("Deployment shop: these fields are not imitated: securityContext")
+    notes.add("Deployment shop: the variable A is ignored")
+
+    assert [each.is_minor for each in notes.collected(run_of([PUT]))] == [True, False]

@@ -42,6 +42,8 @@ UNAVAILABLE: Final = re.compile(
 """The errors of clients whose server is down, or passes on the injected error."""
 AFTER_ERROR: Final = re.compile(r"\s|\}?$|exit status \d|Node\.js v|make\b|\w+ at \S+:\d+")
 """A line with which a runtime, make or pytest follows an error."""
+NOT_IMITATED: Final = "these fields are not imitated"
+"""A stand-in says so about the limits and the security context of almost each operator."""
 
 
 class Note(NamedTuple):
@@ -200,7 +202,8 @@ class Notes:
             *self._of_retries(),
         )
         minor = *self._of_slow_starts(clean), *self._of_outages(), *self._of_harmless_runs()
-        notes = [*map(Note, texts), *(Note(text, is_minor=True) for text in minor)]
+        notes = [Note(text, is_minor=NOT_IMITATED in text) for text in texts]
+        notes += (Note(text, is_minor=True) for text in minor)
         # Notes also quote records, the names of objects, and the scenario.
         secrets = secrets_of(self._scenario.drill) | clean.secrets
         return [each._replace(text=secrets.hide(each.text)) for each in notes]

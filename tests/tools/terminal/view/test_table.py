@@ -45,7 +45,7 @@ def test_line_of_a_log_is_no_command_for_a_ci_system(line: str) -> None:
     shown = printable(line)
 
     assert not re.search(r"^\s*::\w+.*::|##\w*\[|section_\w+:\d", shown)
-    assert len(shown) == len(line) + 1
+    assert len(shown) == len(line.replace("\r", r"\r")) + 1
 
 
 @pytest.mark.parametrize(

@@ -39,7 +39,7 @@ COLOURS: Final = {
     "INCONCLUSIVE": ("bold", "yellow"),
 }
 """Other labels are yellow."""
-POINTER: Final = "add -v, or --html FILE"
+POINTER: Final = "see -v or --html"
 
 
 def suspect_lines(suspect: Finding, paint: Paint = PLAIN) -> list[str]:
@@ -96,7 +96,7 @@ def _omitted(report: SearchReport, mask_lines: int, notes: int) -> Iterator[str]
         yield counted(also, "more failed run")
     if len(report.masks) > mask_lines:
         count = counted(len(report.masks), "mask")
-        yield f"the values of {count}" if mask_lines else f"{count} (not compared)"
+        yield f"the full list of {count}" if mask_lines else f"{count} (not compared)"
     slow = [row for row in report.runs if row.outcome == "passed" and row.note]
     if report.findings and slow:
         yield counted(len(slow), "slow run")

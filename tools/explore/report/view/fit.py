@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from string import digits
 from typing import Final
 
 from conclave.cluster.model.trace import CUT
@@ -40,8 +41,8 @@ def fitted(text: str, columns: int, prefix: str = "", lines_max: int = LINES_MAX
 
 
 def clipped(text: str, columns: int) -> str:
-    """Return the beginning of a printable text."""
-    return text if width(text) <= columns else _beginning(text, columns - 1) + CUT
+    """Return the beginning of a printable text. A part of a number would look like another one."""
+    return text if width(text) <= columns else _beginning(text, columns - 1).rstrip(digits) + CUT
 
 
 def _without_middle(text: str, columns: int) -> str:

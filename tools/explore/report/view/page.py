@@ -155,11 +155,11 @@ def _untested(report: SearchReport) -> Iterator[str]:
 
 def _notes(report: SearchReport) -> list[Html]:
     main = *obsolete_texts(report), *origin_lines(report), *report.main_notes
-    minor = f"{plural(len(report.minor_notes), 'note')} without a need for action"
-    return [_list(main, "reasons yellow"), details(minor, _list(report.minor_notes, "note"))]
+    minor = f"{plural(len(report.minor_notes), 'note')} that you need not act on"
+    return [_list(main, "reasons yellow"), details(minor, _list(report.minor_notes))]
 
 
-def _list(texts: Sequence[str], style: str) -> Html:
+def _list(texts: Sequence[str], style: str = "wrapped") -> Html:
     items = (element("li", clipped(printable(each))) for each in texts)
     return element("ul", *items, class_=style) if texts else Html("")
 
@@ -167,8 +167,8 @@ def _list(texts: Sequence[str], style: str) -> Html:
 def _masks(report: SearchReport) -> list[Html]:
     grouped, single = list(grouped_mask_lines(report.masks)), list(mask_lines(report.masks))
     if len(grouped) == len(single):
-        return [_lines(grouped)]
-    return [_lines(grouped), details(f"All {len(single)} masks with their values", _lines(single))]
+        return [_list(grouped)]
+    return [_list(grouped), details(f"All {len(single)} masks with their values", _list(single))]
 
 
 def _failure(detail: Sequence[str], log: Sequence[str]) -> Html:

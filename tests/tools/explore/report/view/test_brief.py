@@ -77,7 +77,7 @@ def test_finding_is_first_and_the_rest_is_counted():
     assert shown.startswith("FOUND step 2 fails")
     assert "PANIC bank panics in 1 run" in shown
     assert (
-        "not shown: 1 more failed run, 8 masks (not compared), 1 slow run, 1 note; add -v" in shown
+        "not shown: 1 more failed run, 8 masks (not compared), 1 slow run, 1 note; see -v" in shown
     )
     assert shown.endswith("1 flaky, 1 not reached; 1 not started")
 
