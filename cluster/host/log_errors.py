@@ -70,6 +70,12 @@ def error_excerpt(output: Sequence[str], count: int = 0) -> list[str]:
     return [without_fields(lines[at]) for at in sorted(shown)]
 
 
+def error_messages(output: Sequence[str]) -> list[str]:
+    """Return the message of each error among the last lines, in their order."""
+    lines = unescaped_lines(output)[-SEARCHED_LINES_MAX:]
+    return [without_fields(lines[at]) for at in sorted(_errors_backwards(lines))]
+
+
 def without_fields(line: str) -> str:
     """Return the level, the message and the error of a line. One without a level stays whole."""
     if (level := _level_match(line)) is None:

@@ -290,7 +290,7 @@ def test_programs_do_not_outlive_a_killed_command(home, run, tmp_path):
 
 
 def test_missing_program_is_named_before_anything_starts(home):
-    result = home.finish("run", "--image", "app=no-such-program", "true")
+    result = home("run", "--image", "app=no-such-program", "true")
 
     assert result.returncode == 2
     assert "image app: command not found: 'no-such-program'" in result.stderr

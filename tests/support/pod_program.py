@@ -51,13 +51,13 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def on_sigterm(*_):
-    print("SIGTERM", flush=True)
+    sys.stderr.write("SIGTERM\n")
     if "graceful" in sys.argv:
         os._exit(5)
 
 
 if __name__ == "__main__":
-    print("started with", sys.argv[1:], flush=True)
+    sys.stderr.write(f"started with {sys.argv[1:]}\n")
     if sys.argv[1:2] == ["exit"]:
         sys.exit(int(sys.argv[2]))
     if {"graceful", "stubborn"} & {*sys.argv}:

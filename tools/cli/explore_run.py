@@ -36,8 +36,10 @@ from conclave.tools.explore.report.outcome import LIST
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.report.view import brief
 from conclave.tools.explore.report.view.extent import untried_lines
+from conclave.tools.explore.report.view.fit import columns_of, fitted
 from conclave.tools.explore.report.view.github import annotation_lines
 from conclave.tools.explore.report.view.masks import mask_lines
+from conclave.tools.explore.report.view.progress import step_texts, stuck_lines
 from conclave.tools.explore.report.view.text import (
     coverage_lines,
     finding_lines,
@@ -65,9 +67,14 @@ class Terminal(Listener):
         self._bar.move(done, total, text)
 
     def planned(self, report: SearchReport) -> None:
-        """Say how many runs follow."""
+        """Say how many runs follow, and how far the services have got."""
+        paint, whole = self._session.err, is_verbose(self._session)
+        lines = [plan_line(report)]
+        for text in step_texts(report.progress):
+            lines += fitted(text, columns_of(paint), "  ")
         with self._bar.lifted():
-            self._session.note(plan_line(report))
+            for line in (*lines, *stuck_lines(report.stuck, paint, whole=whole)):
+                self._session.note(line)
 
     def changed(self, report: SearchReport) -> None:
         """Save the report."""

@@ -6,12 +6,13 @@ import os
 from pathlib import Path
 
 import click
+import msgspec
 
 from conclave.cluster.model.file_mistake import as_argument
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.options.file_options import file_option, unmounted_option
+from conclave.tools.cli.framework.session import STEPS, Session, pass_session
+from conclave.tools.cli.options.file_options import file_option, image_option, unmounted_option
 from conclave.tools.settings.click_types import PathType
 from conclave.tools.settings.stand_in import FileOptions
 from conclave.tools.terminal.shell_words import shell_word
@@ -42,6 +43,7 @@ from conclave.tools.terminal.view.table import printable
 )
 @file_option
 @unmounted_option
+@image_option
 @click.option("--no-check", is_flag=True, help="Write the steps without trying them.")
 @click.argument("file", type=PathType(dir_okay=False, path_type=Path), default="scenario.yaml")
 @pass_session
@@ -53,15 +55,22 @@ def scenario_command(
     samples: tuple[str, ...],
     files: dict[str, str],
     unmounted: tuple[str, ...],
+    images: dict[str, str],
     no_check: bool,
     file: Path,
 ) -> None:
     """Write a scenario for `conclave explore` to a new FILE, by default scenario.yaml.
 
     Its steps create each sample, change it, delete it, and create it again. Each step is first
-    tried with the operator, on a temporary control plane. A kubebuilder or operator-sdk project
-    needs no options if it uses Go or Helm. The Deployment's arguments are appended to --run.
+    tried with the operator, on a temporary control plane. If the operator is stuck, the command
+    says why, and fixes the namespace, a storage class or the number of nodes.
+
+    A kubebuilder or operator-sdk project needs no options if it uses Go or Helm. The Deployment's
+    arguments are appended to --run.
     """
+    from conclave.tools.explore.model.result import RunResult
+    from conclave.tools.explore.report.view.progress import step_texts, stuck_lines
+    from conclave.tools.explore.scaffold.check import checked
     from conclave.tools.explore.scaffold.draft import Draft
     from conclave.tools.explore.scaffold.project import find_project
 
@@ -71,12 +80,16 @@ def scenario_command(
     if not os.access(file.parent, os.W_OK):
         raise Failure(f"{file.parent} is not a writable directory", code=Exit.USAGE, hint=other)
     project = find_project(install, run, deployment, samples)
-    draft = Draft(project, FileOptions(files, unmounted))
+    draft = Draft(project, FileOptions(files, unmounted), images)
+    clean = RunResult()
     if no_check:
         draft.guess_steps()
     else:
         session.note("trying the steps on a temporary control plane")
         draft.try_steps()
+        draft, clean = checked(draft, session.note)
+    if clean.symptom:
+        draft.notes.append(f"a search would be inconclusive: {clean.symptom.text} in a clean run")
     try:
         with open(file, "x", encoding="utf-8") as new:
             new.write(draft.text())
@@ -84,14 +97,20 @@ def scenario_command(
         raise Failure(f"cannot write {file}: {error.strerror}", hint=other) from error
     lines = [
         *(f"assumed: {each}" for each in draft.assumed),
+        *(f"fixed: {each}" for each in draft.fixed),
         *(f"note: {each}" for each in draft.notes),
-        f"wrote {file}; next: conclave explore {shell_word(as_argument(str(file)))} --for 5m",
+        *step_texts(clean.progress),
     ]
+    last = f"wrote {file}; next: conclave explore {shell_word(as_argument(str(file)))} --for 5m"
+    stuck = stuck_lines(clean.stuck, session.out, whole=session.verbosity >= STEPS)
     document = {
         "schema": "conclave/kube-scenario.v1",
         "file": str(file),
         "steps": draft.steps,
         "assumed": draft.assumed,
         "notes": draft.notes,
+        "fixed": draft.fixed,
+        "progress": msgspec.to_builtins(clean.progress),
+        "stuck": msgspec.to_builtins(clean.stuck),
     }
-    session.done(document, list(map(printable, lines)))
+    session.done(document, [*map(printable, lines), *stuck, printable(last)])

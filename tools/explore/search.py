@@ -183,6 +183,8 @@ class Search:
         runs, note = self._follow(first_runs(self._scenario), f"clean run 1 of {CLEAN_RUNS}")
         if note:
             self._notes.add(note)
+        progress, stuck = tuple(runs[0].progress), tuple(runs[0].stuck)
+        self._head = replace(self._head, progress=progress, stuck=stuck)
         self._count_clean(runs[0])
         self._clean = first = runs[0]
         if not requests_of(first):
@@ -247,6 +249,8 @@ class Search:
         """Return the likely cause of a clean run's failure."""
         if denied := missing_rules(run.records):
             return f"check the manifests' roles: {denied[0]}"
+        if run.stuck and symptom.kind in ("fails", "hangs"):
+            return run.stuck[0].hint
         if symptom.kind == "not-ready":
             return "; ".join(filter(None, (self._backend.hint_for(run.log), READY_HINT)))
         if hint := self._backend.hint_for([*symptom.detail, *run.log]):

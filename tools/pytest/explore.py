@@ -32,6 +32,7 @@ from conclave.tools.explore.plan.choice import Choice, read_choice
 from conclave.tools.explore.plan.scenario import PROGRAM, from_one_shot, from_program, with_entries
 from conclave.tools.explore.plan.selector import Selector, read_selection
 from conclave.tools.explore.report.document import SearchReport
+from conclave.tools.explore.report.view.progress import stuck_lines
 from conclave.tools.explore.report.view.text import finding_lines, obsolete_texts, summary_lines
 from conclave.tools.explore.search import Search
 from conclave.tools.settings.service_declaration import plan_of
@@ -179,10 +180,11 @@ def require_pass(report: SearchReport) -> None:
     if (
         report.main_notes
         or report.masks
+        or report.stuck
         or obsolete_texts(report)
         or any(row.note or row.panics for row in report.runs)
     ):
-        lines = summary_lines(report, whole=False)
+        lines = *stuck_lines(report.stuck, whole=True), *summary_lines(report, whole=False)
         text = "\n".join(["conclave explore has passed, with warnings:", *lines])
         warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test
 

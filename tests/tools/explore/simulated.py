@@ -435,6 +435,12 @@ class ScriptedKube(ScriptedCluster, KubeCluster):
     def resync(self):
         """The controllers poll."""
 
+    def log_sizes(self):
+        return {}
+
+    def failed_connections(self):
+        return []
+
     def is_at_rest(self):
         return True
 

@@ -13,6 +13,7 @@ import msgspec
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.explore.model.progress import Sign, StepProgress
 from conclave.tools.explore.model.records import count_requests, without_numbers
 from conclave.tools.explore.model.start import Start
 from conclave.tools.explore.objects.compare import Difference
@@ -270,6 +271,9 @@ class RunResult:
     """Of a clean run: the revisions at which an object that is not being deleted has changed."""
     deletions: dict[int, Deletion] = field(default_factory=dict)
     """Of a clean run: the revisions at which a terminating object has changed or gone."""
+    progress: list[StepProgress] = field(default_factory=list)
+    stuck: list[Sign] = field(default_factory=list)
+    """Both only of a `FirstRun`."""
 
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""

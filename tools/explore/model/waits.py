@@ -135,6 +135,8 @@ LEARN_QUIET_S: Final = 2.0
 """A controller may pause within a step, and the first clean run has nothing to compare with."""
 POLLING_QUIET_S: Final = 11.0
 """Replaces `LEARN_QUIET_S` for a controller without a watch, which may poll every 10 s."""
+UNFINISHED_QUIET_S: Final = 12.0
+"""Replaces it while a status says that more is to come. Many operators requeue after 10 s."""
 FAULT_QUIET_S: Final = 1.2
 """Once after the fault. It outlasts a retry after one second."""
 QUIET_TIMES_MAX: Final = 4

@@ -1,4 +1,4 @@
-"""Reads from a snapshot whether custom resources and pods have reached their desired state. Pure."""
+"""Reads whether the custom resources and pods of a snapshot are in their desired state. Pure."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import msgspec
 from conclave.tools.explore.objects.kinds import POD, GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
+from conclave.tools.kube.api import condition_status
 from conclave.tools.kube.client import Document
 
 HEALTHY: Final = ("Ready", "Available")
@@ -121,8 +122,16 @@ class Health:
         now = {it.stored.uid: it.document["metadata"].get("generation") for it in self.resources}
         return not self._generations_before.items() <= now.items()
 
-    def unfinished(self) -> Iterator[tuple[GroupKind, str]]:
-        """Yield the kinds whose status says that their controller has more to do, each with why."""
+    def unfinished(self, *, has_programs: bool) -> Iterator[tuple[GroupKind, str]]:
+        """Yield the kinds whose status says that more is to come, each with the field that does.
+
+        Args:
+            has_programs: pods may need time. A fake pod is ready at once, or never.
+        """
+        for pod in self.new_pods if has_programs else ():
+            is_running = pod.get("status", {}).get("phase") == "Running"
+            if is_running and condition_status(pod, "Ready") != "True":
+                yield POD, "Ready"
         for each in self.resources:
             kind, status = each.stored.kind, each.status
             observed = status.get("observedGeneration")

@@ -13,6 +13,7 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.faults.table import FaultName
+from conclave.tools.explore.model.progress import Sign, StepProgress
 from conclave.tools.explore.model.result import Panic, Retry, RunOutcome, SymptomKind
 from conclave.tools.explore.model.scenario import Source
 from conclave.tools.explore.objects.compare import Difference
@@ -201,6 +202,10 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """Runs without a fault that have passed before the search."""
     requests: int = 0
     """Requests and watch events of one clean run, without those that can never be points."""
+    progress: tuple[StepProgress, ...] = ()
+    """On Kubernetes: what the services did in each step of the first clean run."""
+    stuck: tuple[Sign, ...] = ()
+    """The signs that they did not finish their work there. The likely cause comes first."""
     points: int = 0
     left_out: tuple[LeftOut, ...] = ()
     """All requests and events of the clean runs that are not points, counted by reason."""

@@ -26,8 +26,10 @@ from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import LEARN_QUIET_S
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.history import has_template_with
 from conclave.tools.explore.objects.importance import by_importance, clauses_of
+from conclave.tools.explore.objects.kinds import GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.whole import whole_text
@@ -38,6 +40,7 @@ from conclave.tools.explore.run.rules.step import untested
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
+from conclave.tools.explore.run.stuck.observer import Observer
 
 DETAIL_LINES: Final = 8
 SHORT_FACTS_MAX: Final = 100
@@ -87,6 +90,7 @@ class Comparison:
         self._writes: list[tuple[int, Write]] = []
         """Of a clean run, each with its step."""
         self._secrets = Secrets()
+        self.observer = Observer(cluster) if isinstance(kind, FirstRun) else None
 
     def with_share(self, result: RunResult) -> RunResult:
         """Return a result with what the comparisons have shown."""
@@ -132,6 +136,8 @@ class Comparison:
                 accepted = self._check_job(step, self._kind)
             case _:
                 accepted = self._learn(step)
+        if self.observer:
+            self.observer.end_step(step)
         self._require_kept()
         self._kept, self.is_joined = None, False
         if step < len(self._scenario.drill.steps):
@@ -181,15 +187,26 @@ class Comparison:
 
     def _await_rest(self, step: int) -> Activity:
         seen = Activity(self._cluster, self._services, partial(self._differences, step))
+        noted_s = None
         while True:
-            match decide_clean(self._look(step, seen), self._clean.took_s.get(step, 0.0)):
+            look = self._look(step, seen)
+            if self.observer and seen.changed_s != noted_s:
+                noted_s = seen.changed_s
+                self.observer.note_change()
+            match decide_clean(look, self._clean.took_s.get(step, 0.0)):
                 case Next.AWAIT_WATCH:
                     seen.disturb()
                 case Next.RESTLESS:
                     self._clean.restless.add(step)
                     return seen
                 case Next.ACCEPT:
+                    if seen.differences != []:
+                        self._clean.stalled |= self._unfinished(seen)
                     return seen
+
+    def _unfinished(self, seen: Activity) -> set[tuple[GroupKind, str]]:
+        found = Health(seen.snapshot).unfinished(has_programs=bool(self._scenario.images))
+        return set(found) - self._clean.stalled
 
     # Runs with a fault.
 
@@ -280,6 +297,7 @@ class Comparison:
             is_late=partial(self._starts.is_late, seen.began_s),
             is_idle=seen.is_idle,
             has_lost_watch=lambda: bool(self._lost_watches(step, seen)),
+            is_unfinished=lambda: bool(self._unfinished(seen)),
         )
 
     def _differences(self, step: int, snapshot: Snapshot) -> list[Difference] | None:

@@ -28,6 +28,8 @@ def hidden_run(run: RunResult, known: Secrets) -> RunResult:
         failed_retries=[it._replace(output=hide(it.output)) for it in run.failed_retries],
         exits=[it._replace(reason=hide(it.reason), log=(*map(hide, it.log),)) for it in run.exits],
         panics=[hidden_texts(it, hide) for it in run.panics],
+        progress=[hidden_texts(it, hide) for it in run.progress],
+        stuck=[hidden_texts(it, hide) for it in run.stuck],
         log=tuple(map(hide, run.log)),
         marks=[it._replace(text=hide(it.text)) for it in run.marks],
     )

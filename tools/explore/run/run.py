@@ -372,8 +372,17 @@ class Run:
             two_leaders_ms=self._leaders.longest_ms,
         )
         if self._objects:
-            result = self._objects.with_share(result)
+            result = self._with_progress(self._objects.with_share(result))
         return self._with_logs(result)
+
+    def _with_progress(self, result: RunResult) -> RunResult:
+        """A step often fails because the operator is stuck, so that step counts too."""
+        observer = self._objects and self._objects.observer
+        if not (observer and result.steps) or (result.symptom and result.symptom.kind == "unknown"):
+            return result
+        if result.symptom:
+            observer.end_step(len(result.steps), has_passed=False)
+        return replace(result, progress=observer.progress(), stuck=observer.signs(result.panics))
 
     def _marks(self, injection: Injection | None) -> list[Mark]:
         scenario = self._scenario

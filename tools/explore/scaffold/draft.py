@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections.abc import Mapping
 from contextlib import ExitStack
+from dataclasses import replace
 from math import inf
 from textwrap import indent
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 import yaml
@@ -28,9 +30,15 @@ from conclave.tools.drill.run.secret import hiding_secrets
 from conclave.tools.drill.run.services import exec_variables
 from conclave.tools.explore.backend.kube.control_plane import new_kube
 from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.model.progress import Fix
 from conclave.tools.explore.model.scenario import ONE_NODE
 from conclave.tools.explore.scaffold.project import Project, Sample
-from conclave.tools.explore.scaffold.steps import create_command, delete_command, proposed_changes
+from conclave.tools.explore.scaffold.steps import (
+    create_command,
+    delete_command,
+    proposed_changes,
+    storage_class_command,
+)
 from conclave.tools.kube.manifests.documents import of_kind
 from conclave.tools.kube.stand_in.report import read_report
 from conclave.tools.settings.shell_command import shell_command
@@ -41,10 +49,20 @@ STEP_S: Final = 30.0
 
 
 class Draft:
-    """The scenario of one project."""
+    """The scenario of one project.
 
-    def __init__(self, project: Project, options: FileOptions) -> None:
+    Args:
+        images: the value of that key.
+    """
+
+    def __init__(
+        self, project: Project, options: FileOptions, images: Mapping[str, str] | None = None
+    ) -> None:
         self._project = project
+        self._options = options
+        self._plane: dict[str, Any] = {"install": list(project.install)}
+        if images:
+            self._plane["images"] = dict(images)
         self._service = {"run": project.run, "deployment": project.deployment}
         self._service |= msgspec.to_builtins(options)
         self._variables = dict[str, str]()
@@ -53,6 +71,7 @@ class Draft:
         self.steps = list[str]()
         self.assumed = list(project.assumed)
         self.notes = list[str]()
+        self.fixed = list[str]()
 
     def try_steps(self) -> None:
         """Find the steps, on a temporary control plane.
@@ -90,10 +109,40 @@ class Draft:
         self._create_namespaces()
         self._add_steps()
 
+    def with_fix(self, fix: Fix) -> Draft:
+        """Return a draft with a fix. It may be this one.
+
+        Raises:
+            ClusterError: as `try_steps`.
+        """
+        match fix.kind:
+            case "namespace":
+                return self._in_namespace(fix.value)
+            case "nodes":
+                self._plane["nodes"] = int(fix.value)
+                self.fixed.append(f"the pods need different nodes, so there are {fix.value}")
+            case "storage-class":
+                self._setup.append(storage_class_command(fix.value))
+                self.fixed.append(f"'setup' creates the missing storage class {fix.value}")
+        return self
+
+    def _in_namespace(self, namespace: str) -> Draft:
+        """The steps change, so they are tried again."""
+        samples = list[Sample]()
+        for sample in self._project.samples:
+            is_free = all(each["metadata"]["namespace"] == "default" for each in sample.objects)
+            samples.append(sample.moved_to(namespace) if is_free else sample)
+        if samples == self._project.samples:
+            return self
+        project = replace(self._project, samples=samples)
+        draft = Draft(project, self._options, self._plane.get("images"))
+        draft.try_steps()
+        draft.fixed.append(f"the steps use the namespace {namespace}, which the operator watches")
+        return draft
+
     def text(self) -> str:
         """Return the scenario's file."""
-        install = list(self._project.install)
-        keys = {"kubernetes": {"install": install}, "faults": "all", "jobs": "auto"}
+        keys: dict[str, Any] = {"kubernetes": self._plane, "faults": "all", "jobs": "auto"}
         if self._setup:
             keys["setup"] = self._setup
         keys["services"] = {SERVICE: self._service}

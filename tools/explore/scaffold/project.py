@@ -30,6 +30,15 @@ class Sample(NamedTuple):
 
     path: str
     objects: list[Document]
+    namespace: str | None = None
+    """For the objects that name none; None = `default`."""
+
+    def moved_to(self, namespace: str) -> Sample:
+        """Return the sample in another namespace. kubectl refuses that if the file names one."""
+        objects = [
+            it | {"metadata": it["metadata"] | {"namespace": namespace}} for it in self.objects
+        ]
+        return Sample(self.path, objects, namespace)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from conclave.tools.explore.scaffold.project import Sample
 from conclave.tools.kube.client import Document
+from conclave.tools.kube.fake_nodes.claim import PROVISIONER
 from conclave.tools.kube.manifests.documents import DEFINITION, kind_of, of_kind, title_of
 
 COUNT: Final = re.compile("(?i)(replicas|size|count|instances)$")
@@ -29,19 +30,31 @@ class Proposal(NamedTuple):
 
 def create_command(sample: Sample) -> str:
     """A new kubebuilder sample has `spec: null`, which its own CRD refuses."""
-    file = shlex.quote(sample.path)
+    file, place = shlex.quote(sample.path), _namespace_option(sample)
     if _needs_name(sample):
         patch = _patch(("metadata", "name"), _name_of(sample.objects[0]))
     elif all(each.get("spec", {}) is None for each in sample.objects):
         patch = _patch(("spec",), {})
     else:
-        return f"kubectl apply -f {file}"
-    return f"kubectl patch --local -f {file} {patch} -o yaml | kubectl apply -f -"
+        return f"kubectl apply -f {file}{place}"
+    return f"kubectl patch --local -f {file} {patch} -o yaml | kubectl apply -f -{place}"
 
 
 def delete_command(sample: Sample) -> str:
     """Return a command that a search can retry."""
     return f"kubectl delete {_words_for_all(sample)} --ignore-not-found"
+
+
+def storage_class_command(name: str) -> str:
+    """Return a command that creates a class for which the fake nodes provision volumes."""
+    document = {
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": name},
+        "provisioner": PROVISIONER,
+        "allowVolumeExpansion": True,
+    }
+    return f"echo {shlex.quote(json.dumps(document, separators=(',', ':')))} | kubectl apply -f -"
 
 
 def proposed_changes(sample: Sample, installed: Sequence[Document]) -> Iterator[Proposal]:
@@ -80,7 +93,13 @@ def _words_for(document: Document) -> str:
 
 
 def _words_for_all(sample: Sample) -> str:
-    return _words_for(sample.objects[0]) if _needs_name(sample) else shlex.join(["-f", sample.path])
+    if _needs_name(sample):
+        return _words_for(sample.objects[0])
+    return shlex.join(["-f", sample.path]) + _namespace_option(sample)
+
+
+def _namespace_option(sample: Sample) -> str:
+    return f" -n {shlex.quote(sample.namespace)}" if sample.namespace else ""
 
 
 def _spec_schema(document: Document, installed: Sequence[Document]) -> Document:

@@ -110,7 +110,7 @@ def main():
                 reconcile(queue)
                 report(queue, True)
             except OSError as error:
-                print(f"ERROR cannot reconcile: {error}", flush=True)
+                sys.stderr.write(f"ERROR cannot reconcile: {error}\n")
                 has_failed = True
                 with suppress(OSError):
                     report(queue, False)

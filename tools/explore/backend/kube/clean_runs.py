@@ -17,6 +17,7 @@ from conclave.tools.explore.model.waits import CLEAN_S
 from conclave.tools.explore.model.words import LISTED_MAX
 from conclave.tools.explore.objects.compare import ABSENT, Difference
 from conclave.tools.explore.objects.expected import Expected
+from conclave.tools.explore.objects.kinds import GroupKind
 
 INTO_CONTAINER: Final = re.compile(r"/pods/[^/]+/(exec|attach|portforward)$")
 
@@ -38,6 +39,8 @@ class CleanRuns:
         self._scenario = scenario
         self.lock = RLock()
         """Guards `objects`."""
+        self.stalled = set[tuple[GroupKind, str]]()
+        """The values of `Health.unfinished` that have outlasted a wait."""
         self.forget()
 
     def forget(self) -> None:

@@ -9,12 +9,13 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime
-from functools import partial
+from functools import cached_property, partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.host.log_file import last_lines, plain_lines, size_of, text_after
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.trace import KUBERNETES, Record
 from conclave.tools.api.kv import KeyValues
@@ -30,15 +31,19 @@ from conclave.tools.explore.model.waits import TTL_MAX_S
 from conclave.tools.explore.objects.expected import OwnValues
 from conclave.tools.explore.objects.fields import INJECTED_FINALIZERS
 from conclave.tools.explore.objects.store import Store
-from conclave.tools.kube.client import MERGE, KubeClient
+from conclave.tools.kube.client import MERGE, Document, KubeClient
 from conclave.tools.kube.control_plane.files import CUT_OFF, PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER
 from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.images import stand_in_name
 from conclave.tools.kube.kubeconfig import load_kubeconfig
 from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.stand_in.namespaces import refusal
+from conclave.tools.kube.stand_in.pod_network.failures import Failure, read_failures
 
 CONFLICTS_MAX: Final = 20
+LOG_BYTES_MAX: Final = 4 << 20
+PROGRAM_LINES: Final = 50
 FAIL_OPEN: Final = re.compile(r'apiserver_admission_webhook_fail_open_count\{name="(.+?)".* (\d+)')
 REFUSALS: Final = re.compile(
     r"(?m)^apiserver_(?:admission_webhook_rejection_count\{.*"
@@ -160,6 +165,37 @@ class KubeCluster(RunCluster):
 
         asyncio.run(write_until_no_conflict())
 
+    # What the programs say.
+
+    def log_sizes(self) -> dict[str, int]:
+        """Return the size of each replica's log in bytes."""
+        return {replica: size_of(path) for replica, path in self._log_paths.items()}
+
+    def log_between(self, replica: str, begin: int, end: int) -> list[str]:
+        """Return the lines of a log between two offsets, or the last ones of these."""
+        begin = max(begin, end - LOG_BYTES_MAX)
+        return plain_lines(text_after(self._log_paths[replica], begin, max(0, end - begin)))
+
+    def failed_connections(self) -> list[tuple[str, Failure]]:
+        """Return the destinations that each replica cannot reach. Only a stand-in knows them."""
+        replicas = self.scenario.owners
+        return [(it, failure) for it in replicas for failure in read_failures(self._files, it)]
+
+    def program_log(self, pod: Document) -> list[str] | None:
+        """Return the last lines of a pod's program; None = the pod is fake."""
+        directory = self._files.of_pod(stand_in_name(pod["metadata"]["uid"]))
+        logs = sorted(directory.glob("*.log"), key=lambda path: (len(path.name), path.name))
+        return last_lines(logs[-1], PROGRAM_LINES) if logs else None
+
+    @cached_property
+    def _log_paths(self) -> dict[str, Path]:
+        paths = self._client.logs(list(self.scenario.owners))
+        return {replica: Path(paths[replica]) for replica in self.scenario.owners}
+
+    @cached_property
+    def _files(self) -> PlaneFiles:
+        return PlaneFiles(Path(self._client.status()["directory"]))
+
     # The control plane.
 
     def is_at_rest(self) -> bool:
@@ -176,8 +212,7 @@ class KubeCluster(RunCluster):
         is_stand_in = self.scenario.plan_of(replica).deployment or self.scenario.images
         if not is_stand_in or refusal():
             return False
-        files = PlaneFiles(Path(self._client.status()["directory"]))
-        (files.stand_ins / replica / CUT_OFF).touch()
+        (self._files.stand_ins / replica / CUT_OFF).touch()
         return True
 
     def ignored_webhook_failures(self) -> Counter[str]:

@@ -18,6 +18,7 @@ from conclave.tools.explore.report.logs import LOG_LINES, detail_and_errors
 from conclave.tools.explore.report.view.extent import untried_lines
 from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted
 from conclave.tools.explore.report.view.masks import grouped_mask_lines
+from conclave.tools.explore.report.view.progress import stuck_lines
 from conclave.tools.explore.report.view.text import (
     WORDS,
     advice_notes,
@@ -67,6 +68,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
         lines += _run_lines(report, outcome, paint)
     lines += remark_lines(report, paint)
     if report.outcome == "inconclusive":
+        lines += stuck_lines(report.stuck, paint, whole=False)
         lines += _labelled("INCONCLUSIVE", report.reason, paint)
         return lines + _failure_lines(report.detail, report.log, "", paint)
     selectable = {name: runs for name, runs in report.untried_faults.items() if runs}

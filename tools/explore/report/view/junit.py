@@ -1,7 +1,8 @@
 """A search in JUnit's XML format, with one test case for each run. Pure.
 
 Only a run that has passed is a pass. A search that is inconclusive or was interrupted has one more
-case, which is an error. A shard, and a search that has run out of time, have one that is skipped.
+case, which is an error. A shard, a search that has run out of time, and a stuck operator have one
+that is skipped.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Final
 from conclave.tools.drill.view.junit import Case, Suite, suites_xml
 from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.view.extent import origin_text, partial_text, uncovered_lines
+from conclave.tools.explore.report.view.progress import sign_texts, stuck_clause
 from conclave.tools.explore.report.view.text import finding_lines, report_lines
 
 NOT_REPEATED: Final = "This run was not repeated. It has the same symptom as this finding:"
@@ -22,6 +24,8 @@ def junit_xml(report: SearchReport) -> str:
     properties: dict[str, object] = {"engine": report.engine, "points": report.points}
     if partial := partial_text(report):
         properties["partial"] = partial
+    if stuck := stuck_clause(report.stuck):
+        properties["stuck"] = stuck
     suite = Suite(
         name=f"explore.{report.name}",
         began=report.began,
@@ -34,6 +38,8 @@ def junit_xml(report: SearchReport) -> str:
 
 
 def _search_cases(report: SearchReport) -> Iterator[Case]:
+    if stuck := stuck_clause(report.stuck):
+        yield Case("progress", "skipped", stuck, "\n".join(sign_texts(report.stuck)))
     if report.outcome == "inconclusive":
         yield Case("search", "error", f"inconclusive: {report.reason}", "\n".join(report.detail))
     elif report.outcome == "interrupted":

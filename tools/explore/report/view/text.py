@@ -26,6 +26,7 @@ from conclave.tools.explore.report.logs import LOG_LINES, has_log
 from conclave.tools.explore.report.view.extent import origin_lines, partial_text, untried_lines
 from conclave.tools.explore.report.view.fit import TAB
 from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
+from conclave.tools.explore.report.view.progress import step_texts, stuck_clause, stuck_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, row_lines
 
@@ -126,6 +127,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = T
     notes += (*origin_lines(report), *advice_notes(report))
     lines += (f"note: {printable(note)}" for note in notes)
     if report.outcome == "inconclusive":
+        lines += stuck_lines(report.stuck, paint, whole=True)
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
     return [*lines, *untried_lines(report.untried_faults), count_line(report)]
@@ -204,7 +206,7 @@ def obsolete_texts(report: SearchReport) -> list[str]:
 
 
 def count_line(report: SearchReport) -> str:
-    """Return how many runs have each outcome, and what a partial search lacks."""
+    """Return how many runs have each outcome, and what the search has not tested."""
     left = report.count("left")
     line = f"{counted(len(report.runs) - left, 'run')}: {report.count('failed')} failed"
     if report.findings:
@@ -223,12 +225,17 @@ def count_line(report: SearchReport) -> str:
         line += f"; {left} not started"
     if partial := partial_text(report):
         line += f"; {partial}"
+    if stuck := stuck_clause(report.stuck):
+        line += f"; {stuck}"
     return line
 
 
 def report_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     """Return the whole report."""
     lines = [plan_line(report)] if report.points else []
+    lines += map(printable, step_texts(report.progress))
+    if report.outcome != "inconclusive":  # its summary has the signs
+        lines += stuck_lines(report.stuck, paint, whole=True)
     for finding in report.findings:
         lines += finding_lines(finding, paint)
     return lines + summary_lines(report, paint)

@@ -24,6 +24,7 @@ from conclave.tools.explore.model.waits import (
     QUIET_S,
     QUIET_TIMES_MAX,
     SHORT_WAIT_S,
+    UNFINISHED_QUIET_S,
 )
 
 
@@ -59,6 +60,8 @@ class Look(NamedTuple):
     """Neither the services nor Kubernetes are at work."""
     has_lost_watch: Callable[[], bool]
     """A service has given a watch up for good."""
+    is_unfinished: Callable[[], bool] = lambda: False
+    """A status says that more is to come, and no earlier wait for that was in vain."""
 
 
 def decide_clean(look: Look, usual_s: float) -> Next:
@@ -71,7 +74,10 @@ def decide_clean(look: Look, usual_s: float) -> Next:
         return Next.RESTLESS
     # These objects will be the measure, or teach a mask. So they must not be a state on the way.
     quiet_s = LEARN_QUIET_S if look.has_watch else POLLING_QUIET_S
-    return Next.ACCEPT if look.waited_s > usual_s and _is_at_rest(look, quiet_s) else Next.WAIT
+    if look.waited_s <= usual_s or not _is_at_rest(look, quiet_s):
+        return Next.WAIT
+    is_early = look.unchanged_s < UNFINISHED_QUIET_S and look.is_unfinished()
+    return Next.WAIT if is_early else Next.ACCEPT
 
 
 def decide(look: Look, usual_s: float, limit_s: float, phase: Phase, *, is_first: bool) -> Next:

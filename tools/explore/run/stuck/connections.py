@@ -58,8 +58,8 @@ def _explained(failure: Failure, end: StepEnd, *, is_lasting: bool) -> tuple[str
         return None
     text = f"cannot connect to {title_of(target)} on port {failure.port}"
     fake = [each for each in pods if each["metadata"]["uid"] not in end.programs]
-    if failure.cause == "no-program" and (hint := images_hint(fake)):
-        return f"{text}: fake pods run no program", hint
+    if failure.cause == "no-program" and (with_images := images_hint(fake)):
+        return f"{text}: fake pods run no program", with_images
     if not is_lasting:
         return None
     if failure.cause == "refused":

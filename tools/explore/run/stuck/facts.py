@@ -29,8 +29,9 @@ class StepEnd:
 
     step: int
     health: Health
+    has_passed: bool = True
     is_checked: bool = False
-    """An `expect` has confirmed its result."""
+    """It has an `expect`."""
     records: Sequence[Record] = ()
     """The services' requests during the step."""
     earlier_records: Sequence[Record] = ()
@@ -41,6 +42,11 @@ class StepEnd:
     """The connections that replicas have tried during the step, and have not made since."""
     programs: Mapping[str, str] = field(default_factory=dict)
     """For the UID of each pod with a program: what its log says last."""
+
+    @property
+    def needs_write(self) -> bool:
+        """Whether only a write could show a reaction. An `expect` may have seen another one."""
+        return self.has_passed != self.is_checked
 
     @property
     def writes(self) -> list[Record]:

@@ -44,13 +44,18 @@ class Observer:
             action -= 1
         if self._ends and self._ends[-1].step >= action:
             return
-        health, records, sizes = Health(cluster.store.snapshot()), cluster.records(), cluster.log_sizes()
+        health, records, sizes = (
+            Health(cluster.store.snapshot()),
+            cluster.records(),
+            cluster.log_sizes(),
+        )
         failures = [it for it in cluster.failed_connections() if it[1].time_ms >= self._began_ms]
         self._ends.append(
             StepEnd(
                 step=action,
+                has_passed=has_passed,
                 health=health,
-                is_checked=has_passed and any(map(is_check, steps[action:number])),
+                is_checked=any(map(is_check, steps[action:number])),
                 records=[each for each in records if each.time_ms >= self._began_ms],
                 earlier_records=[each for each in records if each.time_ms < self._began_ms],
                 changed_ms=self._changed_ms,

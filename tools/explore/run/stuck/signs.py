@@ -64,6 +64,8 @@ def _is_resolved(sign: Sign, ends: Sequence[StepEnd], signs: Sequence[Sequence[S
 
 
 def _signs_at(end: StepEnd) -> Iterator[Sign]:
+    if not (end.has_passed or end.is_checked):  # the objects may still be on their way
+        return
     of_objects = [*pod_signs(end), *_false_conditions(end)]
     of_connections = list(connection_signs(end, has_other_sign=bool(of_objects)))
     yield from (*of_objects, *of_connections)
@@ -105,7 +107,7 @@ def _repeated_errors(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:
 
 def _ignored_resources(end: StepEnd) -> Iterator[Sign]:
     """A new custom resource that the operator receives may only be meant for later ones."""
-    if end.writes or end.is_checked:
+    if end.writes or not end.needs_write:
         return
     for resource in end.health.changed_resources():
         is_new = end.health.is_new_in_step(resource)
@@ -134,6 +136,8 @@ def _without_any_reaction(ends: Sequence[StepEnd], found: Sequence[Sign]) -> Ite
     """This also covers the controllers of built-in kinds."""
     steps = [each for each in ends if each.step]
     is_named = any(each.kind == "no-reaction" for each in found)
-    if steps and not is_named and not any(each.writes or each.is_checked for each in steps):
-        hint = f"check the samples' namespace and labels against the operator's watches; {LATE_HINT}"
+    if steps and not is_named and all(it.needs_write and not it.writes for it in steps):
+        hint = (
+            f"check the samples' namespace and labels against the operator's watches; {LATE_HINT}"
+        )
         yield Sign("no-reaction", steps[0].step, "no write follows any step", hint)

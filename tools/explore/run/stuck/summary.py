@@ -26,7 +26,9 @@ def summary_of(end: StepEnd) -> str:
 def _writes(end: StepEnd) -> str:
     if not end.writes:
         return "no write"
-    names = Counter("status" if it.key.endswith("/status") else resource_of(it) for it in end.writes)
+    names = Counter(
+        "status" if it.key.endswith("/status") else resource_of(it) for it in end.writes
+    )
     named = sorted(names, key=lambda name: name == "status")  # children say more
     others = f" and {len(named) - NAMED_MAX} more" if len(named) > NAMED_MAX else ""
     return f"{counted(len(end.writes), 'write')} to {', '.join(named[:NAMED_MAX])}{others}"

@@ -1,0 +1,57 @@
+"""Performs a clean run of a draft, as a search would, and fixes what keeps the operator stuck."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Final
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.tools.drill.plan.file import read_drill
+from conclave.tools.drill.run.secret import secrets_of
+from conclave.tools.explore.backend.choose import backend_for
+from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.plan.scenario import from_drill
+from conclave.tools.explore.run.hidden import hidden_run
+from conclave.tools.explore.run.run import perform_run
+from conclave.tools.explore.scaffold.draft import Draft
+from conclave.tools.explore.verdict.baseline import first_runs
+
+ROUNDS_MAX: Final = 3
+"""A fix may uncover the next trouble: first the namespace, then the storage class."""
+
+
+def checked(draft: Draft, say: Callable[[str], None]) -> tuple[Draft, RunResult]:
+    """Return a draft with the fixes that it needs, and its clean run.
+
+    Raises:
+        ClusterError: a control plane did not start.
+    """
+    say("checking how far the operator gets")
+    run = _clean_run(draft)
+    for _ in range(ROUNDS_MAX):
+        earlier = draft.text()
+        for fix in filter(None, dict.fromkeys(each.fix for each in run.stuck)):
+            with suppress(BadRequest):  # the samples name their namespace
+                draft = draft.with_fix(fix)
+        if draft.text() == earlier:
+            break
+        say("checking again with a fix")
+        run = _clean_run(draft)
+    return draft, run
+
+
+def _clean_run(draft: Draft) -> RunResult:
+    with open_workspace() as workspace:
+        scenario = from_drill(read_drill(draft.text(), "draft", workspace.file_variables()), {})
+        rule = first_runs(scenario)
+        needed = next(rule)
+        with closing(backend_for(scenario, workspace)) as backend:
+            while True:
+                run = hidden_run(perform_run(backend, needed.kind), secrets_of(scenario.drill))
+                try:
+                    needed = rule.send(run)
+                except StopIteration as end:
+                    first: RunResult = end.value.runs[0]
+                    return first
