@@ -15,6 +15,8 @@ from conclave.node.options.settings import EtcdSettings
 from conclave.node.release import ETCD_VERSION as ETCD_VERSION
 from conclave.transport.tls.files import ServerFiles
 
+IN_POD_VARIABLE = "CONCLAVE_IN_POD"
+"""Set for a program that stands in for an image. Its peers are in other pods of this machine."""
 QUOTA_BYTES = 2 << 30
 """etcd's default for --quota-backend-bytes."""
 

@@ -248,6 +248,30 @@ def test_deletion_sends_sigterm_and_then_sigkill(run, word, code):
     assert run(script, held) == [code, "SIGTERM"]
 
 
+def test_members_of_conclave_etcd_form_a_cluster(run):
+    members = ",".join(f"etcd-{each}=http://etcd-{each}.etcd:2380" for each in range(2))
+    words = [
+        *("--name=$(NAME)", "--data-dir=/var/lib/app/data", f"--initial-cluster={members}"),
+        *("--listen-peer-urls=http://0.0.0.0:2380", "--listen-client-urls=http://0.0.0.0:2379"),
+        "--initial-advertise-peer-urls=http://$(NAME).etcd:2380",
+        "--advertise-client-urls=http://$(NAME).etcd:2379",
+    ]
+    name = {"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
+    objects = (
+        stateful_set("etcd", 2, image="quay.io/coreos/etcd:v3.6.0", args=words, env=[name]),
+        service("etcd", "etcd", clusterIP="None", publishNotReadyAddresses=True),
+    )
+    script = """
+    echo '{"key":"YQ=="}' > key
+    await 'curl -sf etcd-0.etcd:2379/v3/kv/put -d @key'
+    get etcd-1.etcd:2379/v3/kv/range -d @key
+    """
+
+    (response,) = run(script, *objects, options=["--image=*/etcd:*=conclave-etcd"])
+
+    assert '"count":"1"' in response
+
+
 def test_drill_pauses_and_kills_a_program_with_its_node(home, tmp_path):
     (tmp_path / "m.yaml").write_text(yaml.safe_dump(pod("drilled", ports=[WEB])))
     name = "kubectl get --raw /api/v1/namespaces/default/pods/drilled:8080/proxy/name"

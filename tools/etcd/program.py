@@ -24,7 +24,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
-from conclave.node.config import ETCD_VERSION
+from conclave.node.config import ETCD_VERSION, IN_POD_VARIABLE
 from conclave.tools.etcd.data_directory import former_peer_port
 from conclave.tools.etcd.errors import Refused, UsageError
 from conclave.tools.etcd.flag import ParsedFlags, file_of, read
@@ -63,10 +63,15 @@ Prepare = Callable[[ParsedFlags], Settings]
 """Turns flags into settings. The container image passes its own (`tools.image.member`)."""
 
 
+def usual_settings(parsed: ParsedFlags) -> Settings:
+    """Members use loopback, unless each of them has the network of a pod."""
+    return build_settings(parsed, peers_on_network=IN_POD_VARIABLE in os.environ)
+
+
 def main(
     arguments: Sequence[str] | None = None,
     environment: Mapping[str, str] = os.environ,
-    prepare: Prepare = build_settings,
+    prepare: Prepare = usual_settings,
 ) -> NoReturn:
     """Run the `conclave-etcd` program; by default, with the arguments of this process."""
     code = EXIT_FAILED
@@ -81,7 +86,7 @@ def main(
 
 
 def run(
-    arguments: Sequence[str], environment: Mapping[str, str], prepare: Prepare = build_settings
+    arguments: Sequence[str], environment: Mapping[str, str], prepare: Prepare = usual_settings
 ) -> int:
     """Run the program, and return its exit code, if it returns."""
     journal = Journal([2], "info", "json")  # until the flags are known

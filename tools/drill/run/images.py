@@ -19,6 +19,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.cluster.settings.certificate import write_private
+from conclave.node.config import IN_POD_VARIABLE
 from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.variable import for_shell, variables_in
@@ -66,7 +67,7 @@ def images_of(drill: Drill) -> Images:
     return Images(
         commands=commands,
         directory=os.getcwd(),
-        inherited=inherited | shell_variables(),
+        inherited=inherited | shell_variables() | {IN_POD_VARIABLE: "1"},
         variables=variables_in(tuple(given.values())),
         served=tuple(str(it.deployment) for it in drill.services.values() if it.deployment),
     )
