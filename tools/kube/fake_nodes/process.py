@@ -170,7 +170,11 @@ class Process:
             if not (self._is_stopping or self._is_killed):
                 self._activity = None
             self._change(ready=change == "ready")
-        return await process.wait()
+        code = await process.wait()
+        if code == -signal.SIGKILL:  # the stand-in itself may have been killed
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+        return code
 
     def _change(self, **fields: Any) -> None:
         self.state = self.state._replace(**fields)

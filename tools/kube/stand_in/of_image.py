@@ -13,6 +13,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable
+from functools import partial
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -56,7 +57,7 @@ class Kubelet:
 async def run(words: list[str], kubelet: Kubelet) -> int:
     """Run the program, and return its exit code, or minus the signal."""
     directory, at_once, namespace, name, container, variables, *command = words
-    kubelet.on_end(lambda: exit_with(-signal.SIGKILL))
+    kubelet.on_end(partial(_give_up, -signal.SIGKILL))
     files = PlaneFiles(Path(directory))
     client = KubeClient(own_server(files, ""))
     pod = await read_running_pod(client, namespace, name, container)
@@ -91,6 +92,11 @@ async def _limit_log() -> None:
             os.ftruncate(2, 0)
 
 
+def _give_up(code: int) -> None:
+    kill_descendants()
+    exit_with(code)
+
+
 def main(words: list[str]) -> None:
     """Run the stand-in, or say why it cannot start."""
     kubelet = Kubelet()
@@ -100,8 +106,7 @@ def main(words: list[str]) -> None:
         exit_with(asyncio.new_event_loop().run_until_complete(run(words, kubelet)))
     except (ClusterError, OSError) as error:
         say(f"the stand-in cannot start: {error}")
-        kill_descendants()
-        exit_with(CANNOT_START)
+        _give_up(CANNOT_START)
 
 
 if __name__ == "__main__":

@@ -96,6 +96,7 @@ def look(words, waited_s, silent_s, unchanged_s=None):
         is_late=lambda limit_s: waited_s > limit_s,
         is_idle=lambda: "busy" not in words,
         has_lost_watch=lambda: "lost" in words,
+        is_unfinished=lambda: "unfinished" in words,
     )
 
 
@@ -113,6 +114,9 @@ def look(words, waited_s, silent_s, unchanged_s=None):
         (look("other busy", 8, 0, 8), "ACCEPT"),
         (look("other polls", 10, 10), "WAIT"),
         (look("other polls", 11, 11), "ACCEPT"),
+        (look("other unfinished", 11, 11), "WAIT"),
+        (look("other unfinished", 12, 12), "ACCEPT"),
+        (look("right unfinished", 0.2, 0.1), "ACCEPT"),
         (look("other", 31, 0), "RESTLESS"),
     ],
 )

@@ -60,7 +60,7 @@ class Look(NamedTuple):
     """Neither the services nor Kubernetes are at work."""
     has_lost_watch: Callable[[], bool]
     """A service has given a watch up for good."""
-    is_unfinished: Callable[[], bool] = lambda: False
+    is_unfinished: Callable[[], bool]
     """A status says that more is to come, and no earlier wait for that was in vain."""
 
 
