@@ -42,7 +42,7 @@ def log_pieces(
 ) -> Iterator[bytes]:
     """As `log_of`, for any container. An empty piece means that a followed log has nothing new."""
     run, restarts = _run_of(pod, container, options)
-    uid = pod["metadata"]["uid"]
+    uid = pod["metadata"].get("uid", "")
     path = log_path(files, uid, container, restarts)
     try:
         content = path.read_bytes()

@@ -51,8 +51,6 @@ class Pod:
     container: Container
     metadata: Document
     node: str
-    address: str = HOST
-    """Its IP address; loopback = it has none."""
     objects: dict[str, Document] = field(default_factory=dict)
     """The Secrets, ConfigMaps and claims that exist, by paths such as `secrets/NAME`."""
     tokens: dict[str, str] = field(default_factory=dict)
@@ -61,6 +59,8 @@ class Pod:
     """It gets its token without a volume of its own."""
     services: list[Document] = field(default_factory=list)
     """The Services that a kubelet would announce in variables, except the API server's."""
+    address: str = HOST
+    """Its IP address; loopback = it has none."""
 
     @property
     def account(self) -> str:
@@ -148,7 +148,8 @@ async def read_running_pod(client: KubeClient, namespace: str, name: str, contai
     async def identify() -> Pod:
         found = await client.get(f"/api/v1/namespaces/{namespace}/pods/{name}")
         node, address = found["spec"]["nodeName"], found["status"].get("podIP", HOST)
-        return Pod(container_of_pod("Pod", found, container), found["metadata"], node, address)
+        own = container_of_pod("Pod", found, container)
+        return Pod(own, found["metadata"], node, address=address)
 
     return await _read(client, name, identify)
 
@@ -197,7 +198,7 @@ async def _identify(client: KubeClient, reference: str, replica: int) -> Pod:
     template = container.template | {"spec": workload.pod_spec(owner, metadata["name"])}
     own = replace(container, workload=owner | {"spec": owner["spec"] | {"template": template}})
     address = found.get("status", {}).get("podIP", HOST)
-    return Pod(own, metadata, found["spec"].get("nodeName", ""), address)
+    return Pod(own, metadata, found["spec"].get("nodeName", ""), address=address)
 
 
 async def _workloads(client: KubeClient) -> list[Document]:

@@ -62,7 +62,7 @@ def sections_of(text: str) -> dict[str, list[str]]:
             "run",
             {
                 "Options": "nodes data ephemeral timeout ports from-snapshot trace kube"
-                " install deployment file unmounted",
+                " install deployment file unmounted image",
                 "Drill": "drill service probe budget",
             },
         ),
