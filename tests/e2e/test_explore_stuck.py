@@ -67,7 +67,7 @@ def test_search_without_images_says_where_the_operator_is_stuck(explore, tmp_pat
     assert (
         "step 1: 3 writes to services, statefulsets and 1 more; Queue mine has Ready=False" in said
     )
-    assert "STUCK the operator is stuck" in said
+    assert "STUCK the operator is stuck after step 1" in said
     assert "cannot connect to Pod mail/mine-0 on port 8080: fake pods run no program" in said
     assert """add 'images: {"*/broker:*": PROGRAM}' to 'kubernetes'""" in said
     assert " ".join(result.stdout.split()).endswith("the operator is stuck after step 1")

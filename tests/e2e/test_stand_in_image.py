@@ -3,6 +3,7 @@
 All commands run without root.
 """
 
+import os
 import subprocess
 import sys
 from itertools import count
@@ -165,6 +166,22 @@ def test_program_writes_only_to_its_own_files(run, tmp_path, home):
     assert lines[: len(private)] == len(private) * ["1"]
     assert ["Read-only" in each for each in lines[len(private) :]] == [True, True]
     assert not [each for each in private + real if (tmp_path / each).exists()]
+
+
+def test_script_runs_as_in_a_container(run, tmp_path):
+    (tmp_path / "start.sh").write_text(
+        "echo first; echo second > /dev/stderr; echo hidden > /dev/null\n"
+        "stat -c %a /dev\n"
+        f"kill -0 {os.getpid()} 2>/dev/null || echo alone\n"
+    )
+    script = """
+    kubectl wait --for=jsonpath='{.status.phase}'=Succeeded pod/started --timeout=2m >&2
+    kubectl logs started
+    """
+
+    lines = run(script, pod("started", restart="Never"), options=["--image=app=sh start.sh"])
+
+    assert lines == ["first", "second", "755", "alone"]
 
 
 def test_claim_outlives_the_pod_and_other_files_do_not(run):

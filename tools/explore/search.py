@@ -249,8 +249,6 @@ class Search:
         """Return the likely cause of a clean run's failure."""
         if denied := missing_rules(run.records):
             return f"check the manifests' roles: {denied[0]}"
-        if run.stuck and symptom.kind in ("fails", "hangs"):
-            return run.stuck[0].hint
         if symptom.kind == "not-ready":
             return "; ".join(filter(None, (self._backend.hint_for(run.log), READY_HINT)))
         if hint := self._backend.hint_for([*symptom.detail, *run.log]):

@@ -44,8 +44,10 @@ class Images(msgspec.Struct, frozen=True):
         """Return the container that gets a stand-in, with its command. The first pattern wins."""
         served = {each.partition(":")[0] for each in self.served}
         if self.commands and served.isdisjoint(_workload_names(pod)):
+            # A helper often has the server's image, but no port.
+            containers = sorted(pod["spec"]["containers"], key=lambda each: "ports" not in each)
             for pattern, command in self.commands.items():
-                for container in pod["spec"]["containers"]:
+                for container in containers:
                     if matches(pattern, container["image"]):
                         return container, command
         return None

@@ -29,7 +29,9 @@ def read_manifests(drill: Drill, *, has_objects: bool = False) -> Manifests:
     objects = [each for it in sources for each in read_source(it, for_shell(it), variables_in(it))]
     stand_ins = {it.deployment: it.replicas or 1 for it in drill.services.values() if it.deployment}
     is_complete = not (drill.setup or has_objects)
-    found = prepare(objects, stand_ins, is_complete=is_complete) if objects else Manifests()
+    found = Manifests()
+    if objects and drill.kubernetes:
+        found = prepare(objects, stand_ins, is_complete=is_complete, images=drill.kubernetes.images)
     if stand_ins and refusal():
         found.notes.append(
             f"{refusal()}, so a service with 'deployment' has no in-cluster configuration, no"

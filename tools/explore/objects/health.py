@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from functools import cached_property, lru_cache
 from typing import Any, Final, NamedTuple
@@ -17,6 +18,8 @@ from conclave.tools.kube.client import Document
 HEALTHY: Final = ("Ready", "Available")
 BUSY: Final = ("Progressing", "Reconciling")
 """Types of conditions, by the conventions of Kubernetes and of kstatus."""
+FAILED_PHASE: Final = re.compile(r"(?i)fail|error|invalid|degraded|unhealthy")
+BUSY_PHASE: Final = re.compile(r"(?i)pending|waiting|(creat|provision|initiali[sz]|reconcil)ing")
 
 
 class Definition(NamedTuple):
@@ -60,8 +63,26 @@ class Resource(NamedTuple):
             return "is terminating"
         if conditions := self.conditions(HEALTHY):
             return "has " + ", ".join(f"{it['type']}={it.get('status')}" for it in conditions)
+        return f"is {self.phase}" if self.phase else None
+
+    @property
+    def phase(self) -> str:
+        """Its `phase` or `state`; "" = it has none. A condition says more, so it comes first."""
         phase = self.status.get("phase") or self.status.get("state")
-        return f"is {phase}" if isinstance(phase, str) else None
+        return phase if isinstance(phase, str) and not self.conditions(HEALTHY) else ""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether its phase reports a failure."""
+        return bool(FAILED_PHASE.search(self.phase))
+
+    def activity(self) -> str | None:
+        """Return the condition or the phase which says that its controller is at work."""
+        for condition in filter(_is_true, self.conditions(BUSY)):
+            # As in a Deployment, the condition may stay true after the work.
+            if not re.search("Available|Complete|Succe", str(condition.get("reason"))):
+                return str(condition["type"])
+        return self.phase if BUSY_PHASE.match(self.phase) else None
 
 
 class Health:
@@ -139,8 +160,9 @@ class Health:
                 yield kind, "no status"
             if isinstance(observed, int) and observed < each.document["metadata"]["generation"]:
                 yield kind, "observedGeneration"
-            for condition in (*each.false_conditions(), *filter(_is_true, each.conditions(BUSY))):
-                yield kind, condition["type"]
+            yield from ((kind, condition["type"]) for condition in each.false_conditions())
+            if activity := each.activity():
+                yield kind, activity
 
     @cached_property
     def _generations_before(self) -> dict[str, Any]:

@@ -42,8 +42,10 @@ UNAVAILABLE: Final = re.compile(
 """The errors of clients whose server is down, or passes on the injected error."""
 AFTER_ERROR: Final = re.compile(r"\s|\}?$|exit status \d|Node\.js v|make\b|\w+ at \S+:\d+")
 """A line with which a runtime, make or pytest follows an error."""
-NOT_IMITATED: Final = "these fields are not imitated"
-"""A stand-in says so about the limits and the security context of almost each operator."""
+NOT_IMITATED: Final = re.compile(
+    "these fields are not imitated|probe is a command|hooks do not run"
+)
+"""A stand-in says so about almost each container, and no setting changes it."""
 
 
 class Note(NamedTuple):
@@ -202,7 +204,7 @@ class Notes:
             *self._of_retries(),
         )
         minor = *self._of_slow_starts(clean), *self._of_outages(), *self._of_harmless_runs()
-        notes = [Note(text, is_minor=NOT_IMITATED in text) for text in texts]
+        notes = [Note(text, is_minor=bool(NOT_IMITATED.search(text))) for text in texts]
         notes += (Note(text, is_minor=True) for text in minor)
         # Notes also quote records, the names of objects, and the scenario.
         secrets = secrets_of(self._scenario.drill) | clean.secrets

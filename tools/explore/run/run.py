@@ -382,6 +382,8 @@ class Run:
             return result
         if result.symptom:
             observer.end_step(len(result.steps), has_passed=False)
+        else:  # the result is complete, so no request of this becomes a point
+            observer.resync(self._timeline.sleep)
         return replace(result, progress=observer.progress(), stuck=observer.signs(result.panics))
 
     def _marks(self, injection: Injection | None) -> list[Mark]:

@@ -28,7 +28,7 @@ def checked(draft: Draft, say: Callable[[str], None]) -> tuple[Draft, RunResult]
     Raises:
         ClusterError: a control plane did not start.
     """
-    say("checking how far the operator gets")
+    say(f"checking how far the operator gets; each of {len(draft.steps)} steps takes 2 to 30 s")
     run = _clean_run(draft)
     for _ in range(ROUNDS_MAX):
         earlier = draft.text()

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.errors import BadManifest, NoDeployment
+from conclave.tools.kube.images import matches
 from conclave.tools.kube.manifests.certificates import issue_certificates
 from conclave.tools.kube.manifests.documents import (
     DEFINITION,
@@ -43,13 +44,18 @@ class Manifests:
 
 
 def prepare(
-    objects: Sequence[Document], stand_ins: Mapping[str, int], *, is_complete: bool
+    objects: Sequence[Document],
+    stand_ins: Mapping[str, int],
+    *,
+    is_complete: bool,
+    images: Collection[str] = (),
 ) -> Manifests:
     """Return the manifests for these objects, which it changes.
 
     Args:
         stand_ins: the values of the key `deployment`, each with its number of replicas.
         is_complete: nothing else will create a workload.
+        images: the patterns of that key.
 
     Raises:
         BadManifest: an object is malformed, or a workload is missing.
@@ -67,7 +73,9 @@ def prepare(
             if container.workload["kind"] != "DaemonSet":
                 container.workload["spec"]["replicas"] = replicas
             found.served.append(container.workload)
-        found.notes += (f"{title_of(it)} runs no container" for it in of_kind(objects, "Job.batch"))
+        for job in of_kind(objects, "Job.batch"):
+            if not (images and _has_image(job, images)):
+                found.notes.append(f"{title_of(job)} runs no container")
         objects = list(without_unserved(objects, found.served, found.notes))
         objects = _installed([*objects, *issue_certificates(objects, found.notes)])
     except (LookupError, TypeError, AttributeError, ValueError) as error:
@@ -78,6 +86,11 @@ def prepare(
         ) from error
     found.objects = sorted(objects, key=lambda each: RANKS.get(kind_of(each), 0))
     return found
+
+
+def _has_image(job: Document, patterns: Collection[str]) -> bool:
+    containers = job["spec"]["template"]["spec"]["containers"]
+    return any(matches(pattern, each["image"]) for each in containers for pattern in patterns)
 
 
 def _installed(objects: Sequence[Document]) -> list[Document]:

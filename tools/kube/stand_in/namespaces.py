@@ -23,7 +23,11 @@ from conclave.tools.kube.stand_in.pod_network.cable import bring_up
 CLONE_NEWNS: Final = 0x20000
 CLONE_NEWUTS: Final = 0x4000000
 CLONE_NEWUSER: Final = 0x10000000
+CLONE_NEWPID: Final = 0x20000000
 CLONE_NEWNET: Final = 0x40000000
+PROC_FLAGS: Final = 2 | 4 | 8
+"""nosuid, nodev and noexec."""
+NOBODY: Final = 65_534
 TRIAL_S: Final = 30.0
 HOW_TO_ALLOW: Final = (
     "on Ubuntu: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0; in Docker:"
@@ -46,13 +50,32 @@ def refusal() -> str:
     return f"user namespaces are not allowed here ({reason})" if trial.returncode else ""
 
 
-def enter_user_namespace() -> None:
-    """Keep the user's IDs, and gain the rights for `isolate_thread`. No other thread may exist."""
+def enter_user_namespace(*, avoid_root: bool = False) -> None:
+    """Gain the rights for `isolate_thread`, and keep the user's IDs. No other thread may exist.
+
+    Args:
+        avoid_root: root becomes `nobody`. As root, many servers refuse to run, or try to switch to
+            a second user, which the namespace lacks.
+    """
     user, group = os.geteuid(), os.getegid()
+    own_user, own_group = (NOBODY, NOBODY) if avoid_root and user == 0 else (user, group)
     syscalls.unshare(CLONE_NEWUSER)
     Path("/proc/self/setgroups").write_text("deny")
-    Path("/proc/self/uid_map").write_text(f"{user} {user} 1")
-    Path("/proc/self/gid_map").write_text(f"{group} {group} 1")
+    Path("/proc/self/uid_map").write_text(f"{own_user} {user} 1")
+    Path("/proc/self/gid_map").write_text(f"{own_group} {group} 1")
+
+
+def isolate_processes() -> None:
+    """Let this thread's next child and its descendants see and signal only each other. They all
+    end with that child."""
+    syscalls.unshare(CLONE_NEWPID)
+
+
+def mount_own_proc() -> None:
+    """In that child: show the new process IDs in /proc. The other threads keep theirs."""
+    syscalls.unshare(CLONE_NEWNS)
+    with suppress(OSError):  # a container may forbid that
+        syscalls.mount("proc", "/proc", "proc", PROC_FLAGS)
 
 
 def isolate_thread(host_name: str) -> None:

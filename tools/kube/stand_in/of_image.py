@@ -13,10 +13,12 @@ import os
 import signal
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import Final
+from threading import Thread
+from typing import Final, NoReturn
 
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.kube.client import KubeClient
@@ -25,6 +27,7 @@ from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.images import CANNOT_START, REPORT_PREFIX, Change, stand_in_name
 from conclave.tools.kube.stand_in import namespaces
 from conclave.tools.kube.stand_in.launch import Request
+from conclave.tools.kube.stand_in.network import PIECE_BYTES
 from conclave.tools.kube.stand_in.pod import read_running_pod
 from conclave.tools.kube.stand_in.probes import Prober
 from conclave.tools.kube.stand_in.program import exit_with, kill_descendants
@@ -34,16 +37,32 @@ from conclave.tools.settings.stand_in import FileOptions
 
 LOG_BYTES_MAX: Final = 10 << 20
 """A kubelet rotates a log at this size, and `kubectl logs` then shows only the new one."""
-LOG_POLL_S: Final = 1.0
+LOG_END_S: Final = 1.0
 
 
 class Kubelet:
-    """The pipes to the fake nodes. The program gets neither."""
+    """The pipes to the fake nodes, and the log. The program gets none of them.
+
+    It writes to a pipe instead, because `echo >/dev/stderr` would empty a file.
+    """
 
     def __init__(self) -> None:
-        self._lifeline, self._changes = os.dup(0), os.dup(1)
+        self._lifeline, self._changes, log = os.dup(0), os.dup(1), os.dup(2)
+        output, writer = os.pipe()
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-        os.dup2(2, 1)
+        os.dup2(writer, 1)
+        os.dup2(writer, 2)
+        os.close(writer)
+        self._copier = Thread(target=_copy_log, args=(output, log), daemon=True)
+        self._copier.start()
+
+    def exit(self, code: int) -> NoReturn:
+        """Kill what is left of the program, complete the log, and end this process."""
+        kill_descendants()
+        os.close(1)
+        os.close(2)
+        self._copier.join(LOG_END_S)
+        exit_with(code)
 
     def report(self, change: Change) -> None:
         """Report a change of the probes."""
@@ -57,7 +76,7 @@ class Kubelet:
 async def run(words: list[str], kubelet: Kubelet) -> int:
     """Run the program, and return its exit code, or minus the signal."""
     directory, at_once, namespace, name, container, variables, *command = words
-    kubelet.on_end(partial(_give_up, -signal.SIGKILL))
+    kubelet.on_end(partial(kubelet.exit, -signal.SIGKILL))
     files = PlaneFiles(Path(directory))
     client = KubeClient(own_server(files, ""))
     pod = await read_running_pod(client, namespace, name, container)
@@ -69,44 +88,36 @@ async def run(words: list[str], kubelet: Kubelet) -> int:
     stand_in.report.publish(f"image {image}", report_path(files, REPORT_PREFIX + digest))
     prober = Prober(pod.container, stand_in.wiring.inside, at_once=bool(at_once))
 
-    async def restart_if_unhealthy() -> None:
+    async def attend() -> None:
+        kubelet.on_end(kill_descendants)
         say(f"{await prober.run(kubelet.report, say)}, so the program is stopped")
         os.killpg(0, signal.SIGTERM)
         await asyncio.sleep(pod.container.template["spec"]["terminationGracePeriodSeconds"])
         kill_descendants()
 
-    async def attend() -> None:
-        kubelet.on_end(kill_descendants)
-        await asyncio.gather(restart_if_unhealthy(), _limit_log())
-
     code = await stand_in.run(attend)
-    kill_descendants()
     stand_in.close()
     return code
 
 
-async def _limit_log() -> None:
-    while True:
-        await asyncio.sleep(LOG_POLL_S)
-        if os.fstat(2).st_size > LOG_BYTES_MAX:
-            os.ftruncate(2, 0)
-
-
-def _give_up(code: int) -> None:
-    kill_descendants()
-    exit_with(code)
+def _copy_log(output: int, log: int) -> None:
+    while piece := os.read(output, PIECE_BYTES):
+        with suppress(OSError):  # a full disk must not block the program
+            if os.fstat(log).st_size > LOG_BYTES_MAX:
+                os.ftruncate(log, 0)
+            os.write(log, piece)
 
 
 def main(words: list[str]) -> None:
     """Run the stand-in, or say why it cannot start."""
+    namespaces.enter_user_namespace(avoid_root=True)
     kubelet = Kubelet()
     try:
-        namespaces.enter_user_namespace()
         # `asyncio.run` would wait for the program after an error.
-        exit_with(asyncio.new_event_loop().run_until_complete(run(words, kubelet)))
+        kubelet.exit(asyncio.new_event_loop().run_until_complete(run(words, kubelet)))
     except (ClusterError, OSError) as error:
         say(f"the stand-in cannot start: {error}")
-        _give_up(CANNOT_START)
+        kubelet.exit(CANNOT_START)
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ from typing import Final, NoReturn
 import psutil
 
 from conclave import syscalls
+from conclave.tools.kube.stand_in.namespaces import isolate_processes, mount_own_proc
 from conclave.tools.kube.stand_in.network import Side
 
 SIGNALS: Final = (
@@ -29,6 +30,7 @@ class Program:
     Args:
         is_supervised: each signal reaches all of its processes already. A second SIGTERM would
             end many programs without their clean-up.
+        is_alone: it sees no other process.
         ignored: the signals that this process ignored at its start, as under `nohup`.
     """
 
@@ -40,14 +42,19 @@ class Program:
         inside: Side,
         *,
         is_supervised: bool,
+        is_alone: bool,
         ignored: Collection[int],
     ) -> None:
         def prepare() -> None:
             syscalls.die_with_parent()
+            if is_alone:
+                mount_own_proc()
             for number in ignored:
                 signal.signal(number, signal.SIG_IGN)
 
         syscalls.adopt_orphans()
+        if is_alone:
+            inside.call(isolate_processes)
         self._is_supervised = is_supervised
         self._process = inside.call(
             partial(

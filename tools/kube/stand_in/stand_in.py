@@ -111,6 +111,7 @@ class StandIn:
             self._launch.working_directory,
             self.wiring.inside,
             is_supervised=self._place.is_supervised,
+            is_alone=self._pod.container.replaces_image,
             ignored=ignored,
         )
         exited = asyncio.ensure_future(asyncio.to_thread(program.wait))

@@ -114,7 +114,9 @@ def test_sign_is_dropped_only_if_the_same_desired_state_is_reached_later(later, 
     ("message", "times", "is_unresolved", "conditions", "is_sign"),
     [
         ("no licence", 3, True, {}, True),
-        ("no licence", 2, True, {}, False),
+        ("no licence", 1, True, {}, True),
+        ("secrets x already exists", 2, True, {}, False),
+        ("secrets x already exists", 3, True, {}, True),
         ("no licence", 9, False, {}, False),
         ("TLS is recommended", 9, True, {"Ready": True}, False),
         ("Reconciler error: no licence", 3, True, {"Ready": True}, True),
@@ -200,6 +202,60 @@ def test_sample_without_any_reaction_gets_the_watched_namespace(watched, fix):
     (sign,) = signs_of([end(database(), records=[], earlier_records=watches)], [])
 
     assert (sign.kind, sign.fix) == ("no-reaction", fix)
+
+
+@pytest.mark.parametrize(("records", "found"), [([WRITE], []), ([], [("error", 1)])])
+def test_error_is_dropped_only_if_the_operator_goes_on(records, found):
+    first = end(database(), errors=[LoggedError("op", "no licence", 3, True)])
+
+    assert kinds(first, end(database(), step=2, before=[database()], records=records)) == found
+
+
+def test_failed_handler_counts_at_once():
+    errors = [LoggedError("op", "Handler 'create' failed", 1, False, is_pending=True)]
+
+    assert kinds(end(database(), errors=errors)) == [("error", 1)]
+
+
+@pytest.mark.parametrize(
+    ("resource", "facts", "found"),
+    [
+        (database(Ready=False, Progressing=True), {}, ["unfinished"]),
+        (database(status={"phase": "Pending"}), {}, ["unfinished"]),
+        (database(status={"phase": "Pending"}), {"is_checked": True}, []),
+        (database(status={"phase": "Failed"}), {}, ["condition"]),
+        (database(status={"phase": "Running"}), {}, []),
+        (
+            database(Ready=False, Progressing=True),
+            {"failures": [("op", Failure(ADDRESS, 80, "no-program", 0))]},
+            ["connection", "condition"],
+        ),
+    ],
+)
+def test_operator_at_work_is_stuck_only_with_another_sign(resource, facts, found):
+    assert [kind for kind, _ in kinds(end(resource, pod(), **facts))] == found
+
+
+@pytest.mark.parametrize(
+    ("key", "found"), [("pods/default/mine", [("unfinished", 1)]), (WRITE.key, [])]
+)
+def test_write_to_another_object_at_a_resync_is_unfinished_work(key, found):
+    facts = {"records": [request("patch", key)], "earlier_records": [WRITE], "is_resync": True}
+
+    assert kinds(end(database()), end(database(), before=[database()], **facts)) == found
+
+
+def test_exit_code_is_that_of_the_program_and_not_of_an_init_container():
+    def ended(name, code):
+        return [{"name": name, "state": {"terminated": {"exitCode": code}}}]
+
+    statuses = {"initContainerStatuses": ended("init", 0), "containerStatuses": ended("db", 1)}
+    crashed = pod(conditions=[], **statuses)
+    crashed["spec"]["initContainers"] = [{"name": "init"}]
+
+    (sign,) = signs_of([end(crashed, programs={"Pod/mine": "no licence"})], [])
+
+    assert sign.text == "the program in Pod default/mine exits with code 1: no licence"
 
 
 def test_panic_is_a_sign_with_its_message():

@@ -40,6 +40,7 @@ from conclave.tools.kube.kubeconfig import load_kubeconfig
 from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.stand_in.namespaces import refusal
 from conclave.tools.kube.stand_in.pod_network.failures import Failure, read_failures
+from conclave.tools.kube.stand_in.report import image_reports, read_report
 
 CONFLICTS_MAX: Final = 20
 LOG_BYTES_MAX: Final = 4 << 20
@@ -186,6 +187,11 @@ class KubeCluster(RunCluster):
         directory = self._files.of_pod(stand_in_name(pod["metadata"]["uid"]))
         logs = sorted(directory.glob("*.log"), key=lambda path: (len(path.name), path.name))
         return last_lines(logs[-1], PROGRAM_LINES) if logs else None
+
+    def program_hint(self) -> str | None:
+        """Return what the pods of such programs lack."""
+        status = self._client.status()
+        return read_report(status, *image_reports(status)).hint
 
     @cached_property
     def _log_paths(self) -> dict[str, Path]:

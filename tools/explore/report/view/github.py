@@ -10,7 +10,7 @@ from conclave.tools.drill.view.word import clipped
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.view.extent import partial_text
 from conclave.tools.explore.report.view.page import tone_of
-from conclave.tools.explore.report.view.progress import sign_texts
+from conclave.tools.explore.report.view.progress import sign_texts, stuck_clause
 from conclave.tools.explore.report.view.text import (
     count_line,
     finding_lines,
@@ -39,8 +39,8 @@ def annotation_lines(report: SearchReport, file: str | None) -> Iterator[str]:
         yield command("error", finding.title, finding_lines(finding))
     if report.outcome == "inconclusive":
         yield command("error", "The search is inconclusive", [report.reason, *report.detail])
-    if report.stuck:
-        yield command("warning", "The operator is stuck", sign_texts(report.stuck))
+    if stuck := stuck_clause(report.stuck):
+        yield command("warning", stuck.capitalize(), sign_texts(report.stuck))
     if panics := list(panic_lines(report)):
         yield command("warning", "A controller panics or exits after a fault", panics)
     for text in obsolete_texts(report):

@@ -33,7 +33,13 @@ from conclave.tools.explore.report.view.extent import (
 )
 from conclave.tools.explore.report.view.fit import TAB
 from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
-from conclave.tools.explore.report.view.progress import sign_texts, step_texts, stuck_clause
+from conclave.tools.explore.report.view.progress import (
+    CONSEQUENCE,
+    label_of,
+    sign_texts,
+    step_texts,
+    stuck_clause,
+)
 from conclave.tools.explore.report.view.text import (
     REGRESSION,
     accept_lines,
@@ -87,7 +93,7 @@ def html_page(report: SearchReport) -> str:
     parts = [
         ("cause", "Cause", [_failure(report.detail, report.log), hint, _log(report.log)]),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
-        ("stuck", "The operator is stuck", [_list(sign_texts(report.stuck), "reasons yellow")]),
+        ("stuck", "Where the operator stops", [_list(sign_texts(report.stuck), "reasons yellow")]),
         ("progress", "Steps of a clean run", [_list(step_texts(report.progress))]),
         ("panics", "Panics and exits", [_lines(panic_lines(report))]),
         ("notes", "Notes", _notes(report)),
@@ -115,7 +121,7 @@ def tone_of(report: SearchReport) -> Tone:
         return SEARCH_TONES[report.outcome]
     word = "NO NEW FINDING" if report.count("accepted") else SEARCH_TONES["passed"].word
     if report.stuck:
-        return Tone(f"{word}, STUCK", "?", "yellow")
+        return Tone(f"{word}, {label_of(report.stuck)}", "?", "yellow")
     if partial_text(report) or any(row.program_changed for row in report.runs):
         return Tone(f"{word}, PARTIAL", "?", "yellow")
     return Tone(word, "✓", "green")
@@ -151,7 +157,7 @@ def _highlights(report: SearchReport) -> Iterator[Highlight]:
 
 def _untested(report: SearchReport) -> Iterator[str]:
     if stuck := stuck_clause(report.stuck):
-        yield f"{stuck.capitalize()}, so the rest of its code is not tested."
+        yield f"{stuck.capitalize()}, {CONSEQUENCE}."
     if partial := partial_text(report):
         yield f"This is a {partial}."
     if left := report.count("left"):

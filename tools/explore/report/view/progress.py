@@ -10,18 +10,24 @@ from conclave.tools.explore.report.view.fit import columns_of, fitted
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import GAP, printable
 
-LABEL: Final = "STUCK"
-TITLE: Final = "the operator is stuck without a fault, so the rest of its code is not tested"
+CONSEQUENCE: Final = "so the rest of its code is not tested"
 SIGNS_MAX: Final = 3
 """Without `-v`."""
 SIGN_LINES: Final = 3
+
+
+def label_of(signs: Sequence[Sign]) -> str:
+    """Return `STUCK`, or `UNFINISHED` for an operator that may only be slow."""
+    return "UNFINISHED" if all(each.kind == "unfinished" for each in signs) else "STUCK"
 
 
 def stuck_clause(signs: Sequence[Sign]) -> str | None:
     """Return a few words for a headline; None = there is no sign."""
     if not signs:
         return None
-    step = min(each.step for each in signs)
+    if label_of(signs) == "UNFINISHED":
+        return f"the clean runs do not wait for the operator after step {signs[0].step}"
+    step = min(each.step for each in signs if each.kind != "unfinished")
     return f"the operator is stuck {f'after step {step}' if step else 'from its start'}"
 
 
@@ -44,8 +50,9 @@ def stuck_lines(signs: Sequence[Sign], paint: Paint = PLAIN, *, whole: bool) -> 
     """
     if not signs:
         return
-    first, *others = fitted(f"{LABEL}{GAP}{TITLE}", columns_of(paint))
-    yield from (paint(LABEL, "bold", "yellow") + first.removeprefix(LABEL), *others)
+    label, title = label_of(signs), f"{stuck_clause(signs)}, {CONSEQUENCE}"
+    first, *others = fitted(f"{label}{GAP}{title}", columns_of(paint))
+    yield from (paint(label, "bold", "yellow") + first.removeprefix(label), *others)
     if whole:
         yield from (f"  {printable(text)}" for text in sign_texts(signs))
         return

@@ -20,7 +20,7 @@ OUTSIDE_HINT: Final = (
     "a stand-in reaches no other machine; start a mock as another service, and point the operator"
     " at it with the service's 'env'"
 )
-LATE_HINT: Final = "if the operator only needs more time, add an `expect` that waits for its result"
+LATE_HINT: Final = "if the operator only needs more time, wait for its result with an `expect`"
 
 
 def connection_signs(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:

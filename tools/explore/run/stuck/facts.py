@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.model.records import is_change
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.kube.stand_in.pod_network.failures import Failure
+
+OLD_ELECTION: Final = "control-plane.alpha.kubernetes.io/leader"
+"""Older controllers renew their leadership in this annotation of a ConfigMap."""
 
 
 class LoggedError(NamedTuple):
@@ -21,6 +24,8 @@ class LoggedError(NamedTuple):
     """In the whole run so far, whatever its numbers."""
     is_unresolved: bool
     """It was logged again after the last change of an object."""
+    is_pending: bool = False
+    """The log names a handler that has failed, and does not say that it has succeeded since."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -42,6 +47,10 @@ class StepEnd:
     """The connections that replicas have tried during the step, and have not made since."""
     programs: Mapping[str, str] = field(default_factory=dict)
     """For the UID of each pod with a program: what its log says last."""
+    program_hint: str | None = None
+    """What the pods of these programs lack."""
+    is_resync: bool = False
+    """These are the facts of the moment after the last step, in which all objects had an event."""
 
     @property
     def needs_write(self) -> bool:
@@ -51,4 +60,5 @@ class StepEnd:
     @property
     def writes(self) -> list[Record]:
         """The requests of the step that have changed an object."""
-        return list(filter(is_change, self.records))
+        changes = filter(is_change, self.records)
+        return [each for each in changes if OLD_ELECTION not in each.request + each.changes]

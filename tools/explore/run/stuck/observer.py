@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
 
 from conclave.cluster.host.log_errors import error_excerpt, error_messages
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.progress import Sign, StepProgress
-from conclave.tools.explore.model.records import without_numbers
+from conclave.tools.explore.model.records import is_routine, without_numbers
 from conclave.tools.explore.model.result import Panic
 from conclave.tools.explore.model.scenario import is_check, is_wait
+from conclave.tools.explore.model.waits import LEARN_QUIET_S, QUIET_TIMES_MAX
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.kinds import POD
 from conclave.tools.explore.run.stuck.facts import LoggedError, StepEnd
 from conclave.tools.explore.run.stuck.signs import signs_of
 from conclave.tools.explore.run.stuck.summary import summary_of
+
+HANDLER: Final = re.compile(r"(\[\S+\] Handler '.+?') (failed|succeeded)")
+"""kopf logs this for an object. It records a failure in that object, and retries after 60 s."""
 
 
 class Observer:
@@ -38,51 +45,76 @@ class Observer:
 
     def end_step(self, number: int, *, has_passed: bool = True) -> None:
         """The objects have come to rest after a step, or the step has failed."""
-        cluster, steps = self._cluster, self._scenario.drill.steps
-        action = number
+        steps, action = self._scenario.drill.steps, number
         while action and is_wait(steps[action - 1]):
             action -= 1
-        if self._ends and self._ends[-1].step >= action:
-            return
-        health, records, sizes = (
-            Health(cluster.store.snapshot()),
-            cluster.records(),
-            cluster.log_sizes(),
-        )
-        failures = [it for it in cluster.failed_connections() if it[1].time_ms >= self._began_ms]
-        self._ends.append(
-            StepEnd(
-                step=action,
-                has_passed=has_passed,
-                health=health,
-                is_checked=any(map(is_check, steps[action:number])),
-                records=[each for each in records if each.time_ms >= self._began_ms],
-                earlier_records=[each for each in records if each.time_ms < self._began_ms],
-                changed_ms=self._changed_ms,
-                errors=[it for replica in sizes for it in self._errors(replica, sizes[replica])],
-                failures=failures,
-                programs=dict(self._programs(health)),
+        if not self._ends or self._ends[-1].step < action:
+            is_checked = any(map(is_check, steps[action:number]))
+            self._ends.append(
+                replace(self._facts(action), has_passed=has_passed, is_checked=is_checked)
             )
-        )
-        self._began_ms, self._began_at, self._changed_at = cluster.clock.now_ms(), sizes, sizes
+
+    def resync(self, sleep: Callable[[float], None]) -> None:
+        """After the last step, let the services look at the objects again, if that may show more.
+
+        Some operators turn to their pods only at their next periodic resync, which no run awaits.
+        """
+        cluster, last = self._cluster, self._ends[-1]
+        if not last.health.new_pods or last.health.is_confirmed or self.signs(()):
+            return
+        cluster.store.begin_step(cluster.store.snapshot())
+        cluster.resync()
+        requests = set[tuple[str, str]]()
+        for _ in range(QUIET_TIMES_MAX):
+            sleep(LEARN_QUIET_S)
+            new = (it for it in cluster.records() if it.time_ms >= self._began_ms)
+            known, requests = requests, {(it.verb, it.key) for it in new if not is_routine(it)}
+            if requests == known:
+                break
+        self._ends.append(replace(self._facts(last.step), is_resync=True))
 
     def progress(self) -> list[StepProgress]:
         """Return a line for each step."""
-        return [StepProgress(each.step, summary_of(each)) for each in self._ends if each.step]
+        ends = (each for each in self._ends if each.step and not each.is_resync)
+        return [StepProgress(each.step, summary_of(each)) for each in ends]
 
     def signs(self, panics: Sequence[Panic]) -> list[Sign]:
         """Return the signs that a service is stuck."""
         return signs_of(self._ends, [(it, "".join(error_excerpt(it.log)[:1])) for it in panics])
 
+    def _facts(self, step: int) -> StepEnd:
+        """Return the facts since the last call."""
+        cluster, began_ms = self._cluster, self._began_ms
+        health, records = Health(cluster.store.snapshot()), cluster.records()
+        sizes, programs = cluster.log_sizes(), dict(self._programs(health))
+        facts = StepEnd(
+            step=step,
+            health=health,
+            records=[each for each in records if each.time_ms >= began_ms],
+            earlier_records=[each for each in records if each.time_ms < began_ms],
+            changed_ms=self._changed_ms,
+            errors=[it for replica in sizes for it in self._errors(replica, sizes[replica])],
+            failures=[it for it in cluster.failed_connections() if it[1].time_ms >= began_ms],
+            programs=programs,
+            program_hint=cluster.program_hint() if programs else None,
+        )
+        self._began_ms, self._began_at, self._changed_at = cluster.clock.now_ms(), sizes, sizes
+        return facts
+
     def _errors(self, replica: str, end: int) -> Iterator[LoggedError]:
-        begin, changed = self._began_at[replica], self._changed_at[replica]
+        changed = self._changed_at[replica]
+        before = self._cluster.log_between(replica, self._began_at[replica], changed)
+        after = self._cluster.log_between(replica, changed, end)
         last = dict[str, tuple[str, bool]]()
-        for is_unresolved, part in ((False, (begin, changed)), (True, (changed, end))):
-            for message in error_messages(self._cluster.log_between(replica, *part)):
+        for lines in (before, after):
+            for message in error_messages(lines):
                 self._logged[replica, without_numbers(message)] += 1
-                last[without_numbers(message)] = message, is_unresolved
+                last[without_numbers(message)] = message, lines is after
+        outcomes = dict(HANDLER.findall("\n".join([*before, *after])))
         for key, (message, is_unresolved) in last.items():
-            yield LoggedError(replica, message, self._logged[replica, key], is_unresolved)
+            is_pending = any(outcomes.get(name) == "failed" for name, _ in HANDLER.findall(message))
+            times = self._logged[replica, key]
+            yield LoggedError(replica, message, times, is_unresolved, is_pending)
 
     def _programs(self, health: Health) -> Iterator[tuple[str, str]]:
         for pod in health.documents(POD) if self._scenario.images else ():

@@ -13,7 +13,7 @@ from conclave.tools.kube.api import condition_status, conditions_of
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.fake_nodes import references
 from conclave.tools.kube.fake_nodes.claim import PROVISIONER, class_of
-from conclave.tools.kube.fake_nodes.container import containers_of
+from conclave.tools.kube.fake_nodes.container import Role, containers_of
 from conclave.tools.kube.images import pattern_for
 
 STORAGE_CLASS: Final = GroupKind("storage.k8s.io", "StorageClass")
@@ -35,7 +35,7 @@ def pod_signs(end: StepEnd) -> Iterator[Sign]:
         if log is not None and (trouble := _program_trouble(pod)):
             text = f"the program in {title_of(pod)} {trouble}" + (f": {log}" if log else "")
             hint = "check its command in 'images'; it gets the container's arguments and probes"
-            yield Sign("pod", end.step, text, hint)
+            yield Sign("pod", end.step, text, end.program_hint or hint)
 
 
 def images_hint(pods: Iterable[Document]) -> str | None:
@@ -53,7 +53,8 @@ def _program_trouble(pod: Document) -> str | None:
     if is_leaving or status.get("phase") == "Pending" or condition_status(pod, "Ready") == "True":
         return None
     for container in containers_of(pod):
-        if (ended := container.terminated or container.last_exit) and container.running is None:
+        ended = container.terminated or container.last_exit
+        if ended and container.running is None and container.role is Role.APP:
             return f"exits with code {ended.get('exitCode', 0)}"
     return "is not ready"
 

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final, get_args
 
+from conclave.cluster.model.trace import KUBERNETES_WRITES
 from conclave.tools.explore.model.progress import Fix, Sign, SignKind
 from conclave.tools.explore.model.records import resource_of, without_numbers
 from conclave.tools.explore.model.result import Panic
@@ -20,8 +21,10 @@ from conclave.tools.explore.run.stuck.pods import images_hint, pod_signs
 
 REPEATED_MIN: Final = 3
 ERRORS_MAX: Final = 2
-USUAL_ERROR: Final = re.compile(r"the object has been modified|Operation cannot be fulfilled")
+CONFLICT: Final = re.compile(r"the object has been modified|Operation cannot be fulfilled")
 """Each controller has conflicts, and its next attempt succeeds."""
+STALE_CACHE: Final = re.compile(r"(?i)already exists|not ?found")
+"""These are as usual, unless they repeat."""
 SERIOUS_ERROR: Final = re.compile(
     r"(?i)Reconciler error|dial tcp|connection (refused|reset)|no such host|unreachable|timed? ?out"
 )
@@ -34,7 +37,7 @@ def signs_of(ends: Sequence[StepEnd], panics: Sequence[tuple[Panic, str]]) -> li
     Args:
         panics: each with its message.
     """
-    by_step = [list(_signs_at(end)) for end in ends]
+    by_step = [_signs_at(end) for end in ends]
     found = dict[str, Sign]()
     for number, signs in enumerate(by_step):
         for sign in signs:
@@ -58,19 +61,27 @@ def _is_resolved(sign: Sign, ends: Sequence[StepEnd], signs: Sequence[Sequence[S
     if sign.kind == "no-reaction":
         return False
     for end, later in zip(ends, signs, strict=True):
-        if _identity(sign) not in map(_identity, later):
+        if not end.is_resync and _identity(sign) not in map(_identity, later):
+            if sign.kind in ("error", "connection"):  # a backoff may only have delayed the next one
+                has_other_cause = not end.writes or end.health.changed_resources()
+                return not (has_other_cause or end.health.has_new_desired_state)
             return not end.health.has_new_desired_state
     return False
 
 
-def _signs_at(end: StepEnd) -> Iterator[Sign]:
+def _signs_at(end: StepEnd) -> list[Sign]:
     if not (end.has_passed or end.is_checked):  # the objects may still be on their way
-        return
+        return []
     of_objects = [*pod_signs(end), *_false_conditions(end)]
     of_connections = list(connection_signs(end, has_other_sign=bool(of_objects)))
-    yield from (*of_objects, *of_connections)
-    yield from _repeated_errors(end, has_other_sign=bool(of_objects or of_connections))
-    yield from _ignored_resources(end)
+    of_log = _repeated_errors(end, has_other_sign=bool(of_objects or of_connections))
+    signs = [*of_objects, *of_connections, *of_log]
+    if end.is_resync:
+        return signs or list(_late_writes(end))
+    # A resource is not ready while its controller is at work. Only another sign makes that stuck.
+    if all(each.kind == "condition" for each in signs) and (at_work := list(_at_work(end))):
+        return at_work
+    return [*signs, *_ignored_resources(end)]
 
 
 def _usual_hint(end: StepEnd) -> str:
@@ -87,16 +98,47 @@ def _false_conditions(end: StepEnd) -> Iterator[Sign]:
             if reason := condition.get("message") or condition.get("reason"):
                 text += f": {reason}"
             yield Sign("condition", end.step, text, _usual_hint(end))
+        if resource.has_failed:
+            text = f"{resource.title} stays {resource.phase}"
+            yield Sign("condition", end.step, text, _usual_hint(end))
+
+
+def _at_work(end: StepEnd) -> Iterator[Sign]:
+    """A passed `expect` says how far the user wants the operator to get."""
+    for resource in end.health.resources if end.needs_write else ():
+        if activity := resource.activity():
+            yield Sign(
+                "unfinished", end.step, f"{resource.title} is still {activity}", _slow_hint(end)
+            )
+
+
+def _late_writes(end: StepEnd) -> Iterator[Sign]:
+    """Many operators repeat their writes at each resync, so only another object counts."""
+    known = {each.key for each in end.earlier_records if each.verb in KUBERNETES_WRITES}
+    for write in [each for each in end.writes if each.key not in known][:1]:
+        text = f"{write.service} writes {write.key} only at its next resync"
+        yield Sign("unfinished", end.step, text, _slow_hint(end))
+
+
+def _slow_hint(end: StepEnd) -> str:
+    hint = "wait for the operator's result with an `expect` after that step"
+    return f"{hint}; {_usual_hint(end)}" if end.health.new_pods and not end.programs else hint
 
 
 def _repeated_errors(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:
     def counts(error: LoggedError) -> bool:
-        if USUAL_ERROR.search(error.message):
+        if CONFLICT.search(error.message):
             return False
+        if error.is_pending:
+            return True
         is_serious = bool(SERIOUS_ERROR.search(error.message))
         if has_other_sign and is_serious:  # it explains that sign
             return True
-        is_lasting = error.is_unresolved and error.times >= REPEATED_MIN
+        # After a long backoff, the first error is the only one that a run sees.
+        is_last_word = bool(end.health.changed_resources()) and not (
+            end.health.is_confirmed or STALE_CACHE.search(error.message)
+        )
+        is_lasting = error.is_unresolved and (error.times >= REPEATED_MIN or is_last_word)
         return is_lasting and (is_serious or not end.health.is_confirmed)
 
     errors = sorted(filter(counts, end.errors), key=lambda it: not SERIOUS_ERROR.search(it.message))
@@ -134,7 +176,7 @@ def _other_namespaces(resource: Resource, end: StepEnd) -> list[str]:
 
 def _without_any_reaction(ends: Sequence[StepEnd], found: Sequence[Sign]) -> Iterator[Sign]:
     """This also covers the controllers of built-in kinds."""
-    steps = [each for each in ends if each.step]
+    steps = [each for each in ends if each.step and not each.is_resync]
     is_named = any(each.kind == "no-reaction" for each in found)
     if steps and not is_named and all(it.needs_write and not it.writes for it in steps):
         hint = (

@@ -84,6 +84,8 @@ class _Tree:
             return self._mounts.get(own.path, own)
 
         syscalls.mount("tmpfs", target, "tmpfs", 0)
+        if directory.source != TMP.resolve():
+            target.chmod(0o755)  # in a sticky directory, `>/dev/null` fails for all but root
         if target == self._root:  # it lies within a directory that it will contain
             syscalls.mount("", target, "", MS_UNBINDABLE)
         changed = {each.path.relative_to(directory.path).parts[0] for each in below}
