@@ -88,8 +88,6 @@ def scenario_command(
         session.note("trying the steps on a temporary control plane")
         draft.try_steps()
         draft, clean = checked(draft, session.note)
-    if clean.symptom:
-        draft.notes.append(f"a search would be inconclusive: {clean.symptom.text} in a clean run")
     try:
         with open(file, "x", encoding="utf-8") as new:
             new.write(draft.text())

@@ -1,8 +1,12 @@
-"""The patterns of `images`, and the pods that they give a stand-in."""
+"""The patterns of `images`, the pods that they give a stand-in, and its private files."""
+
+from pathlib import Path
 
 import pytest
 
 from conclave.tools.kube.images import Images, matches, pattern_for
+from conclave.tools.kube.stand_in.files.layer import private_mounts
+from conclave.tools.kube.stand_in.files.mounts import Mount
 
 
 @pytest.mark.parametrize(
@@ -27,6 +31,15 @@ def test_pattern_may_leave_out_the_tag_and_the_registry(pattern, image, is_match
 @pytest.mark.parametrize("image", ["redis", "a/b:1", "r.test:5000/a/b:1@sha256:" + 64 * "a"])
 def test_suggested_pattern_matches_its_image(image):
     assert matches(pattern_for(image), image)
+
+
+def test_private_directory_does_not_hide_a_volume(tmp_path):
+    volumes = [Mount(Path(each), tmp_path, "v") for each in ("/var/run", "/data", "/var/lib/db")]
+
+    paths = {each.path for each in private_mounts(tmp_path, volumes)}
+
+    assert Path("/var/lib") in paths
+    assert paths.isdisjoint({Path("/var/run").resolve(), Path("/data")})
 
 
 def pod(name="db-0", owner=("StatefulSet", "db")):

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import Final
 
-from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import RunResult, Symptom
 from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.run.run import perform_run
@@ -23,26 +23,32 @@ ROUNDS_MAX: Final = 3
 
 
 def checked(draft: Draft, say: Callable[[str], None]) -> tuple[Draft, RunResult]:
-    """Return a draft with the fixes that it needs, and its clean run.
-
-    Raises:
-        ClusterError: a control plane did not start.
-    """
+    """Return a draft with the fixes that it needs, and its clean run. If that run fails, the draft
+    gets a note, because the user can still correct the file."""
     say(f"checking how far the operator gets; each of {len(draft.steps)} steps takes 2 to 30 s")
     run = _clean_run(draft)
     for _ in range(ROUNDS_MAX):
         earlier = draft.text()
         for fix in filter(None, dict.fromkeys(each.fix for each in run.stuck)):
-            with suppress(BadRequest):  # the samples name their namespace
+            with suppress(ClusterError):  # the samples may name their namespace
                 draft = draft.with_fix(fix)
         if draft.text() == earlier:
             break
         say("checking again with a fix")
         run = _clean_run(draft)
+    if run.symptom:
+        draft.notes.append(f"a search would be inconclusive: {run.symptom.text}")
     return draft, run
 
 
 def _clean_run(draft: Draft) -> RunResult:
+    try:
+        return _first_run(draft)
+    except ClusterError as error:
+        return RunResult(symptom=Symptom("unknown", error.message))
+
+
+def _first_run(draft: Draft) -> RunResult:
     with open_workspace() as workspace:
         scenario = from_drill(read_drill(draft.text(), "draft", workspace.file_variables()), {})
         rule = first_runs(scenario)

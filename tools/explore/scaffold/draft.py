@@ -19,11 +19,12 @@ import yaml
 
 from conclave.cluster.model.errors import BadRequest, StartFailed, WaitTimeout
 from conclave.tools.drill.errors import ExecFailed
-from conclave.tools.drill.plan.drill import KubernetesPlan
+from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan, settings_of
 from conclave.tools.drill.run.cluster import cluster_config
 from conclave.tools.drill.run.cluster_secrets import inherited_credentials
 from conclave.tools.drill.run.execute import execute
+from conclave.tools.drill.run.images import images_of
 from conclave.tools.drill.run.kubernetes import require_programs
 from conclave.tools.drill.run.manifests import installing
 from conclave.tools.drill.run.secret import hiding_secrets
@@ -79,8 +80,9 @@ class Draft:
         Raises:
             ClusterError: the operator does not start, or no sample can be created.
         """
-        plan = KubernetesPlan()
+        plan = KubernetesPlan(images=self._plane.get("images", {}))
         require_programs(plan, None)
+        images_of(Drill(name="", steps=(), kubernetes=plan))  # raises if one cannot work
         with ExitStack() as exits:
             workspace = exits.enter_context(open_workspace())
             workspace.renew()

@@ -24,7 +24,7 @@ ERRORS_MAX: Final = 2
 CONFLICT: Final = re.compile(r"the object has been modified|Operation cannot be fulfilled")
 """Each controller has conflicts, and its next attempt succeeds."""
 STALE_CACHE: Final = re.compile(r"(?i)already exists|not ?found")
-"""These are as usual, unless they repeat."""
+"""A cache that lags causes these, so they count only if they repeat."""
 SERIOUS_ERROR: Final = re.compile(
     r"(?i)Reconciler error|dial tcp|connection (refused|reset)|no such host|unreachable|timed? ?out"
 )
@@ -74,7 +74,7 @@ def _signs_at(end: StepEnd) -> list[Sign]:
         return []
     of_objects = [*pod_signs(end), *_false_conditions(end)]
     of_connections = list(connection_signs(end, has_other_sign=bool(of_objects)))
-    of_log = _repeated_errors(end, has_other_sign=bool(of_objects or of_connections))
+    of_log = _lasting_errors(end, has_other_sign=bool(of_objects or of_connections))
     signs = [*of_objects, *of_connections, *of_log]
     if end.is_resync:
         return signs or list(_late_writes(end))
@@ -107,9 +107,8 @@ def _at_work(end: StepEnd) -> Iterator[Sign]:
     """A passed `expect` says how far the user wants the operator to get."""
     for resource in end.health.resources if end.needs_write else ():
         if activity := resource.activity():
-            yield Sign(
-                "unfinished", end.step, f"{resource.title} is still {activity}", _slow_hint(end)
-            )
+            text = f"{resource.title} is still {activity}"
+            yield Sign("unfinished", end.step, text, _slow_hint(end))
 
 
 def _late_writes(end: StepEnd) -> Iterator[Sign]:
@@ -125,7 +124,7 @@ def _slow_hint(end: StepEnd) -> str:
     return f"{hint}; {_usual_hint(end)}" if end.health.new_pods and not end.programs else hint
 
 
-def _repeated_errors(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:
+def _lasting_errors(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:
     def counts(error: LoggedError) -> bool:
         if CONFLICT.search(error.message):
             return False
@@ -179,7 +178,5 @@ def _without_any_reaction(ends: Sequence[StepEnd], found: Sequence[Sign]) -> Ite
     steps = [each for each in ends if each.step and not each.is_resync]
     is_named = any(each.kind == "no-reaction" for each in found)
     if steps and not is_named and all(it.needs_write and not it.writes for it in steps):
-        hint = (
-            f"check the samples' namespace and labels against the operator's watches; {LATE_HINT}"
-        )
+        hint = f"check that the operator watches the samples' namespace and labels; {LATE_HINT}"
         yield Sign("no-reaction", steps[0].step, "no write follows any step", hint)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from conclave import start
-from conclave.tools.kube.stand_in.files.mounts import TMP, Mount, mount_at
+from conclave.tools.kube.stand_in.files.mounts import TMP, Mount
 
 PRIVATE: Final = (
     TMP,
@@ -26,8 +26,9 @@ HOME: Final = "/home/container"
 
 def private_mounts(directory: Path, volumes: Collection[Mount]) -> Iterator[Mount]:
     """Create the private directories, and yield their mounts."""
+    covered = [each.path.resolve() for each in volumes]  # /var/run is a link to /run
     for path in PRIVATE:
-        if mount_at(path, volumes) is None:
+        if not any(map(path.resolve().is_relative_to, covered)):
             source = directory / path.relative_to("/")
             source.mkdir(parents=True)
             yield Mount(path, source)
