@@ -7,6 +7,7 @@ Each further clean run teaches *learned masks*, for that step alone:
     values of Secrets        that are equal in each clean run still have to be equal
     a number of objects      may be any between those of the clean runs
     a name that differs      is random, as a generated one is
+    a role in a status list  may be on any item, after any step (`moving`)
 
 A mask hides a value, but not whether a step changes it (`history`).
 """
@@ -34,6 +35,7 @@ from conclave.tools.explore.objects.fields import CURRENT_GENERATION, OLD_GENERA
 from conclave.tools.explore.objects.history import History, deviations, history_of
 from conclave.tools.explore.objects.ignore import rules_of
 from conclave.tools.explore.objects.kinds import SECRET, GroupKind, KindNames
+from conclave.tools.explore.objects.moving import moving_fields
 from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
 from conclave.tools.explore.objects.stored import Stored
 
@@ -145,6 +147,11 @@ class Expected:
         self._varying = {}
         for number in self._snapshots:
             self._learn_masks(number)
+        for moving in moving_fields(self._varying):
+            for number, objects in self._clean.items():
+                for field in moving.fields_in(objects):
+                    seen = self._varying.setdefault((number, moving.object, field), {})
+                    seen |= dict.fromkeys(sorted(moving.values, key=str))
 
     def learn_creations(self, snapshot: Snapshot) -> None:
         """Take the end of a clean run."""

@@ -232,6 +232,21 @@ def test_random_values_of_secrets_that_were_equal_have_to_stay_equal():
     assert found.endswith("but equal to Secret default/client data.key in the clean runs")
 
 
+@pytest.mark.parametrize(
+    ("name", "key", "is_masked"), [("members", "name", True), ("conditions", "type", False)]
+)
+def test_role_that_moves_between_two_items_may_be_on_any(name, key, is_masked):
+    def database(leader, healthy="abc"):
+        items = [{key: each, "healthy": each in healthy} for each in "abc"]
+        items["abc".index(leader)]["isLeader"] = True
+        return thing("Database", "mine", status={name: items})
+
+    expected = taught([database("a")], [database("b")])
+
+    assert (differences(expected, database("c")) == []) == is_masked
+    assert len(differences(expected, database("a", healthy="ab"))) == 1
+
+
 def test_mask_holds_only_after_the_step_that_has_taught_it():
     expected = taught([with_token(token="x")])
     for token in "xy":
