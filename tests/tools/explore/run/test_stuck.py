@@ -121,6 +121,7 @@ def test_sign_is_dropped_only_if_the_same_desired_state_is_reached_later(later, 
         ("TLS is recommended", 9, True, {"Ready": True}, False),
         ("Reconciler error: no licence", 3, True, {"Ready": True}, True),
         ("Reconciler error: the object has been modified", 9, True, {}, False),
+        ("Reconciler error: x not found", 1, False, {"Ready": False}, False),
         ("dial tcp: i/o timeout", 1, False, {"Ready": False}, True),
     ],
 )

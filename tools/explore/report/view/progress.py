@@ -38,7 +38,10 @@ def step_texts(progress: Sequence[StepProgress]) -> list[str]:
 
 def sign_texts(signs: Sequence[Sign]) -> list[str]:
     """Return all signs, and then the different hints."""
-    hints = dict.fromkeys(each.hint for each in signs)
+    hints = list[str]()
+    for sign in signs:
+        if not any(each in sign.hint for each in hints):  # one may only add a condition
+            hints.append(sign.hint)
     return [*map(_sign_text, signs), *(f"try: {each}" for each in hints)]
 
 

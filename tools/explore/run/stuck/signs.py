@@ -131,12 +131,12 @@ def _lasting_errors(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:
         if error.is_pending:
             return True
         is_serious = bool(SERIOUS_ERROR.search(error.message))
-        if has_other_sign and is_serious:  # it explains that sign
+        is_passing = bool(STALE_CACHE.search(error.message))
+        if has_other_sign and is_serious and not is_passing:  # it explains that sign
             return True
         # After a long backoff, the first error is the only one that a run sees.
-        is_last_word = bool(end.health.changed_resources()) and not (
-            end.health.is_confirmed or STALE_CACHE.search(error.message)
-        )
+        is_in_doubt = bool(end.health.changed_resources()) and not end.health.is_confirmed
+        is_last_word = is_in_doubt and not is_passing
         is_lasting = error.is_unresolved and (error.times >= REPEATED_MIN or is_last_word)
         return is_lasting and (is_serious or not end.health.is_confirmed)
 
