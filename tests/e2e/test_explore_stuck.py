@@ -98,10 +98,12 @@ def test_fixed_operator_passes_with_images(explore):
 
 
 def test_failed_expectation_names_the_program_that_exits(explore):
-    ready = {"command": "kubectl get secret mine -n mail", "timeout": "5s"}
+    crashes = {"command": "kubectl get pods -n mail | grep CrashLoopBackOff", "timeout": "5m"}
+    ready = {"command": "kubectl get secret mine -n mail", "timeout": "1s"}
+    steps = {"exec": CREATE}, {"expect": crashes}, {"expect": ready}
     broken = f"{sys.executable} -c 'raise SystemExit(\"no licence\")'"
 
-    result = explore(images={"broker": broken}, steps=[{"exec": CREATE}, {"expect": ready}])
+    result = explore(images={"broker": broken}, steps=steps)
 
     assert result.returncode == 12
     assert "the program in Pod mail/mine-0 exits with code 1: no licence" in result.stdout

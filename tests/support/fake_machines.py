@@ -23,4 +23,4 @@ class RecordedMachines(Machines):
 
 if __name__ == "__main__":
     machines = RecordedMachines(["fake-1", "fake-2"])
-    asyncio.run(machines.serve(int(os.environ["PORT"]), lambda _, it: it.respond(200, (), b"")))
+    asyncio.run(machines.serve(int(os.environ["PORT"]), {}))

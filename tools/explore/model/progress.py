@@ -11,7 +11,7 @@ from typing import Literal, TypeAlias
 import msgspec
 
 SignKind: TypeAlias = Literal[
-    "connection", "pod", "panic", "error", "condition", "no-reaction", "unfinished"
+    "pod", "connection", "panic", "error", "condition", "no-reaction", "unfinished"
 ]
 """In the order in which they explain each other: a failed connection causes an error in the log.
 `unfinished`: nothing has failed, but the run has ended before the service."""

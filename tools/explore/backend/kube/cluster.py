@@ -186,7 +186,8 @@ class KubeCluster(RunCluster):
         """Return the last lines of a pod's program; None = the pod is fake."""
         directory = self._files.of_pod(stand_in_name(pod["metadata"]["uid"]))
         logs = sorted(directory.glob("*.log"), key=lambda path: (len(path.name), path.name))
-        return last_lines(logs[-1], PROGRAM_LINES) if logs else None
+        # A program that has just been restarted has printed nothing yet.
+        return [line for it in logs for line in last_lines(it, PROGRAM_LINES)] if logs else None
 
     def program_hint(self) -> str | None:
         """Return what the pods of such programs lack."""

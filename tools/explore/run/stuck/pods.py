@@ -54,7 +54,7 @@ def _program_trouble(pod: Document) -> str | None:
         return None
     for container in containers_of(pod):
         ended = container.terminated or container.last_exit
-        if ended and container.running is None and container.role is Role.APP:
+        if ended and container.role is Role.APP:
             return f"exits with code {ended.get('exitCode', 0)}"
     return "is not ready"
 
