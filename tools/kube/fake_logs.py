@@ -23,8 +23,12 @@ EPOCH: Final = "1970-01-01T00:00:00Z"
 """For a status that was set by hand, without a time."""
 
 
-def log_of(pod: Document, container: str, options: Mapping[str, str]) -> bytes:
-    """Return what a kubelet answers to a request for the log of a fake container.
+def log_pieces(
+    pod: Document, container: str, options: Mapping[str, str], files: PlaneFiles
+) -> Iterator[bytes]:
+    """Return what a kubelet answers to a request for the log of a container.
+
+    An empty piece means that a followed log has nothing new.
 
     Args:
         options: the query of the request, such as `tailLines`.
@@ -32,22 +36,14 @@ def log_of(pod: Document, container: str, options: Mapping[str, str]) -> bytes:
     Raises:
         KubeError: the container has no such run.
     """
-    run, _ = _run_of(pod, container, options)
-    lines = annotations_of(pod).get(f"{PREFIX}logs", "").splitlines()
-    return _selected([f"{line}\n".encode() for line in lines], run, options)
-
-
-def log_pieces(
-    pod: Document, container: str, options: Mapping[str, str], files: PlaneFiles
-) -> Iterator[bytes]:
-    """As `log_of`, for any container. An empty piece means that a followed log has nothing new."""
     run, restarts = _run_of(pod, container, options)
     uid = pod["metadata"].get("uid", "")
     path = log_path(files, uid, container, restarts)
     try:
         content = path.read_bytes()
-    except FileNotFoundError:
-        return iter([log_of(pod, container, options)])
+    except FileNotFoundError:  # the container is fake
+        lines = annotations_of(pod).get(f"{PREFIX}logs", "").splitlines()
+        return iter([_selected([f"{line}\n".encode() for line in lines], run, options)])
     first = _selected(content.splitlines(keepends=True), run, options)
     if options.get("follow") != "true" or "finishedAt" in run or "limitBytes" in options:
         return iter([first])

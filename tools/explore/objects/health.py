@@ -14,6 +14,8 @@ from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.kube.api import condition_status
 from conclave.tools.kube.client import Document
+from conclave.tools.kube.fake_nodes.pod_status import TERMINAL
+from conclave.tools.kube.informer import key_of
 
 HEALTHY: Final = ("Ready", "Available")
 BUSY: Final = ("Progressing", "Reconciling")
@@ -111,7 +113,7 @@ class Health:
         """The pods that the run has created, and that should be running, by title."""
         found = list[Document]()
         for pod in self.documents(POD):
-            has_ended = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+            has_ended = pod.get("status", {}).get("phase") in TERMINAL
             is_deleted = "deletionTimestamp" in pod["metadata"]
             if pod["metadata"]["uid"] in self._new and not (has_ended or is_deleted):
                 found.append(pod)
@@ -172,9 +174,7 @@ class Health:
 
 def title_of(document: Document) -> str:
     """Return `Pod default/db-0`."""
-    metadata = document["metadata"]
-    place = "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
-    return f"{document['kind']} {place}"
+    return f"{document['kind']} {key_of(document)}"
 
 
 def _is_true(condition: Document) -> bool:

@@ -84,7 +84,7 @@ class Kubelet:
                 self._pods.look(key)
 
     def _note_change(self, key: str) -> None:
-        """Record the IP address of a changed pod, so that no other pod is given it."""
+        """Start or end a changed pod's program, and reserve the pod's IP address."""
         self._programs.follow(key)
         pod = self._pods.cache.objects.get(key)
         if pod is None:

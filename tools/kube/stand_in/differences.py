@@ -70,17 +70,16 @@ def missing_content(container: Container, volume: Document, path: Path) -> str |
     """Return a sentence if a container that does not run could have filled this volume."""
     if kind_of_volume(volume) in WITH_FILES:
         return None
+    if container.replaces_image:
+        remedy = f"let your command write them to {path}"
+    else:
+        remedy = f"supply them with --file {path}=DIRECTORY or the service's 'files'"
     for title, spec in _other_containers(container):
         for mount in spec.get("volumeMounts") or ():
             if mount["name"] == volume["name"] and not mount.get("readOnly"):
-                if container.replaces_image:
-                    return (
-                        f"the {title} does not fill the volume {volume['name']}; if the program"
-                        f" needs its files, let your command write them to {path}"
-                    )
                 return (
                     f"the {title} does not fill the volume {volume['name']}; if the program needs"
-                    f" its files, supply them with --file {path}=DIRECTORY or the service's 'files'"
+                    f" its files, {remedy}"
                 )
     return None
 

@@ -16,7 +16,7 @@ from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchR
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, detail_and_errors
 from conclave.tools.explore.report.view.extent import untried_lines
-from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted
+from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted, labelled
 from conclave.tools.explore.report.view.masks import grouped_mask_lines
 from conclave.tools.explore.report.view.progress import stuck_lines
 from conclave.tools.explore.report.view.text import (
@@ -109,9 +109,7 @@ def _omitted(report: SearchReport, mask_lines: int, notes: int) -> Iterator[str]
 
 
 def _labelled(label: str, text: str, paint: Paint) -> list[str]:
-    first, *others = fitted(f"{label}{GAP}{text}", columns_of(paint))
-    painted = paint(label, *COLOURS.get(label, ("yellow",)))
-    return [painted + first.removeprefix(label), *others]
+    return labelled(label, text, paint, *COLOURS.get(label, ("yellow",)))
 
 
 def _run_lines(report: SearchReport, outcome: str, paint: Paint) -> Iterator[str]:

@@ -7,7 +7,7 @@ from typing import Final
 
 from conclave.cluster.model.trace import CUT
 from conclave.tools.terminal.view.colour import Paint
-from conclave.tools.terminal.view.table import printable, width, wrap
+from conclave.tools.terminal.view.table import GAP, printable, width, wrap
 
 PIPE_COLUMNS: Final = 100
 ROOM_MIN: Final = 20
@@ -38,6 +38,12 @@ def fitted(text: str, columns: int, prefix: str = "", lines_max: int = LINES_MAX
         line = wrap(rest[: room + 1], room)[0]
         lines.append(start + line)
         rest, start = rest[len(line) :].lstrip(" "), f"{prefix}  "
+
+
+def labelled(label: str, text: str, paint: Paint, *colours: str) -> list[str]:
+    """Return a text after a coloured label. Colours are added last, because they have no width."""
+    first, *others = fitted(f"{label}{GAP}{text}", columns_of(paint))
+    return [paint(label, *colours) + first.removeprefix(label), *others]
 
 
 def clipped(text: str, columns: int) -> str:

@@ -12,7 +12,7 @@ from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.terminal.view.table import printable
 
 CERTIFICATE: Final = re.compile(r"(?:caBundle|[Cc]ert(?:ificate)?|\.(?:crt|key|pem|p12|jks))\]?$")
-"""A certificate is issued anew in each run, and is copied into many fields."""
+"""Each run has a new certificate, and many fields contain a copy of it."""
 SINGLE_MAX: Final = 2
 """More masks of one object share a line, without their values."""
 NAMED_MAX: Final = 3

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.tools.explore.model.progress import Sign, StepProgress
-from conclave.tools.explore.report.view.fit import columns_of, fitted
+from conclave.tools.explore.report.view.fit import columns_of, fitted, labelled
 from conclave.tools.terminal.view.colour import PLAIN, Paint
-from conclave.tools.terminal.view.table import GAP, printable
+from conclave.tools.terminal.view.table import printable
 
 CONSEQUENCE: Final = "so the rest of its code is not tested"
 SIGNS_MAX: Final = 3
@@ -53,9 +53,8 @@ def stuck_lines(signs: Sequence[Sign], paint: Paint = PLAIN, *, whole: bool) -> 
     """
     if not signs:
         return
-    label, title = label_of(signs), f"{stuck_clause(signs)}, {CONSEQUENCE}"
-    first, *others = fitted(f"{label}{GAP}{title}", columns_of(paint))
-    yield from (paint(label, "bold", "yellow") + first.removeprefix(label), *others)
+    title = f"{stuck_clause(signs)}, {CONSEQUENCE}"
+    yield from labelled(label_of(signs), title, paint, "bold", "yellow")
     if whole:
         yield from (f"  {printable(text)}" for text in sign_texts(signs))
         return

@@ -39,8 +39,7 @@ def connection_signs(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:
             continue
         hint = "no command runs in a pod; if the operator has a setting that avoids this, use it"
         if "/proxy" in key:
-            fake = (it for it in end.health.new_pods if it["metadata"]["uid"] not in end.programs)
-            hint = images_hint(fake) or LATE_HINT
+            hint = images_hint(filter(end.is_fake, end.health.new_pods)) or LATE_HINT
         yield Sign("connection", end.step, f"{record.service} cannot reach {key}", hint)
 
 
@@ -57,7 +56,7 @@ def _explained(failure: Failure, end: StepEnd, *, is_lasting: bool) -> tuple[str
     if target is None:  # it has been deleted
         return None
     text = f"cannot connect to {title_of(target)} on port {failure.port}"
-    fake = [each for each in pods if each["metadata"]["uid"] not in end.programs]
+    fake = filter(end.is_fake, pods)
     if failure.cause == "no-program" and (with_images := images_hint(fake)):
         return f"{text}: fake pods run no program", with_images
     if not is_lasting:

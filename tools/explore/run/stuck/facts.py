@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.model.records import is_change
 from conclave.tools.explore.objects.health import Health
+from conclave.tools.kube.client import Document
 from conclave.tools.kube.stand_in.pod_network.failures import Failure
 
 OLD_ELECTION: Final = "control-plane.alpha.kubernetes.io/leader"
@@ -62,3 +63,7 @@ class StepEnd:
         """The requests of the step that have changed an object."""
         changes = filter(is_change, self.records)
         return [each for each in changes if OLD_ELECTION not in each.request + each.changes]
+
+    def is_fake(self, pod: Document) -> bool:
+        """Whether no program runs in a pod."""
+        return pod["metadata"]["uid"] not in self.programs

@@ -85,8 +85,7 @@ def _signs_at(end: StepEnd) -> list[Sign]:
 
 
 def _usual_hint(end: StepEnd) -> str:
-    fake = (it for it in end.health.new_pods if it["metadata"]["uid"] not in end.programs)
-    if hint := images_hint(fake):
+    if hint := images_hint(filter(end.is_fake, end.health.new_pods)):
         return f"if the operator calls its application, {hint}"
     return f"give the operator what it lacks, in 'setup' or in the sample; {LATE_HINT}"
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import Final
 
 from conclave.tools.explore.model.records import resource_of
@@ -18,7 +17,7 @@ def summary_of(end: StepEnd) -> str:
     clauses = [_writes(end), *_resources(end)]
     if pods := end.health.new_pods:
         ready = sum(condition_status(each, "Ready") == "True" for each in pods)
-        kind = "pod" if any(it["metadata"]["uid"] in end.programs for it in pods) else "fake pod"
+        kind = "fake pod" if all(map(end.is_fake, pods)) else "pod"
         clauses.append(f"{ready} of {counted(len(pods), kind)} ready")
     return "; ".join(clauses)
 
@@ -26,7 +25,7 @@ def summary_of(end: StepEnd) -> str:
 def _writes(end: StepEnd) -> str:
     if not end.writes:
         return "no write"
-    names = Counter(
+    names = dict.fromkeys(
         "status" if it.key.endswith("/status") else resource_of(it) for it in end.writes
     )
     named = sorted(names, key=lambda name: name == "status")  # children say more

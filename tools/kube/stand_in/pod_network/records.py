@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from conclave.tools.kube.api import condition_status
 from conclave.tools.kube.client import Document
+from conclave.tools.kube.fake_nodes.pod_status import TERMINAL
 
 DOMAIN: Final = "cluster.local"
 
@@ -29,7 +30,7 @@ def endpoints_of(service: Document, pods: Iterable[Document]) -> list[Document]:
     found = list[Document]()
     for pod in selected_by(service, pods):
         status = pod.get("status", {})
-        if not status.get("podIP") or status.get("phase") in ("Succeeded", "Failed"):
+        if not status.get("podIP") or status.get("phase") in TERMINAL:
             continue
         is_deleted = "deletionTimestamp" in pod["metadata"]
         is_ready = condition_status(pod, "Ready") == "True" and not is_deleted
