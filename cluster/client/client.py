@@ -472,6 +472,7 @@ class ClusterClient:
         unlike: Sequence[str] | None = None,
         changes: bool = False,
         version: int = 0,
+        writes: Sequence[tuple[str, str, str]] = (),
     ) -> dict[str, Any]:
         """Hold one request or watch event of a traced service. The event `trap.held` tells when."""
         point = {"service": service, "verb": verb, "key": key, "occurrence": occurrence}
@@ -484,6 +485,7 @@ class ClusterClient:
             unlike=None if unlike is None else list(unlike),
             changes=changes,
             version=version,
+            writes=list(writes) or None,
             **point,
         )
 

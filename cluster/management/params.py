@@ -366,6 +366,9 @@ class SetTrap(Params, frozen=True):
     held. A request is held before its outcome is known."""
     version: Count = 0
     """With `stale`: the resourceVersion that the list shows."""
+    writes: Annotated[tuple[tuple[str, str, Digest], ...], msgspec.Meta(max_length=100)] = ()
+    """Count the writes that fit any of these triples of verb, key and content, instead of those
+    with `verb` and `key`. The event `trap.held` has all three of the held write."""
 
 
 class ServiceAnswers(Params, frozen=True):

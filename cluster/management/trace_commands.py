@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import chain
+
 from msgspec.structs import replace
 
 from conclave.cluster.management.commands import Commands, Result
@@ -9,7 +11,7 @@ from conclave.cluster.management.params import CloseTrace, OpenTrace, Params, Se
 from conclave.cluster.model.digest import whole_hash
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
 from conclave.cluster.model.names import NAME, NODE_NAME
-from conclave.cluster.model.point import Point, Trap
+from conclave.cluster.model.point import Point, Trap, WritePattern
 
 WORD_MAX = 4_096
 """Longer than the verb and the escaped key of any record."""
@@ -65,7 +67,7 @@ class TraceCommands:
     async def _set_trap(self, params: SetTrap) -> Result:
         if self._engine.permission is not None:
             raise BadRequest("traps are not supported on a target", hint="conclave explore --help")
-        if max(len(params.verb), len(params.key)) > WORD_MAX:
+        if max(map(len, chain((params.verb, params.key), *params.writes))) > WORD_MAX:
             raise BadRequest(f"a trap's verb and key must be at most {WORD_MAX} characters")
         if params.fault == "stale" and not (params.verb == "list" and params.version):
             raise BadRequest("a stale trap requires the verb 'list' and a version")
@@ -84,6 +86,7 @@ class TraceCommands:
             unlike=params.unlike and tuple(map(whole_hash, params.unlike)),
             changes=params.changes,
             version=params.version,
+            writes=tuple(WritePattern(*each) for each in params.writes),
         )
         await self._taps.set_trap(trap)
         return {"replicas": replicas}

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from conclave.cluster.model.point import ANY
+from conclave.cluster.model.point import ANY, Point, WritePattern
 
 SEPARATOR: Final = "-"
 WHOLE_BYTES: Final = 6
@@ -32,3 +32,9 @@ def digest_fits(digest: str, pattern: str) -> bool:
     parts, wanted = digest.split(SEPARATOR), pattern.split(SEPARATOR)
     pairs = zip(parts, wanted, strict=True)
     return len(parts) == len(wanted) and all(it in (ANY, part) for part, it in pairs)
+
+
+def write_fits(pattern: WritePattern, verb: str, key: str, digest: str) -> bool:
+    """Whether a request, as in a trace, is one of a pattern's writes."""
+    is_there = Point("", pattern.verb, pattern.key).fits(verb, key)
+    return is_there and digest_fits(digest, pattern.content)

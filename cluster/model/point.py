@@ -111,6 +111,15 @@ class Point(msgspec.Struct, frozen=True, order=True):
         return len(segments) == len(patterns) and all(map(segment_fits, segments, patterns))
 
 
+class WritePattern(msgspec.Struct, frozen=True):
+    """The writes with a verb, a key as in a point, and a content."""
+
+    verb: str
+    key: str
+    content: str = ""
+    """A pattern for digests; "" = any."""
+
+
 class Trap(msgspec.Struct, frozen=True, kw_only=True):
     """The proxy holds the call at a point until the trap is released."""
 
@@ -131,6 +140,8 @@ class Trap(msgspec.Struct, frozen=True, kw_only=True):
     """Requests that fail or change nothing do not count."""
     version: int = 0
     """The resourceVersion that a stale list shows."""
+    writes: tuple[WritePattern, ...] = ()
+    """If there are any, requests that fit one of them count instead of those of `point`."""
 
     @property
     def effect(self) -> Effect:

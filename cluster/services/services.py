@@ -72,6 +72,8 @@ if TYPE_CHECKING:
     from conclave.cluster.probes.fresh import Connect
 
 READY_EVERY_S = 0.02
+READY_EVERY_MAX_S = 0.1
+"""The pause between two checks grows with the start, and leaves the CPU to the program."""
 SETTLE_S = 0.3
 """A service without a `ready` check counts as ready after this time."""
 REMOVE_MS = 2_000
@@ -471,9 +473,11 @@ class Services(Processes[Service]):
         if service.container is not None and not service.settings.port:
             port = await present_port(service.container, self.environment(service))
             service.port = port or service.port
+        began_s = time.monotonic()
         while True:
+            pause_s = min(READY_EVERY_MAX_S, (time.monotonic() - began_s) / 20)
             # Without a check, a program that ends at once must not count as ready.
-            await asyncio.sleep(SETTLE_S if check is None else READY_EVERY_S)
+            await asyncio.sleep(SETTLE_S if check is None else max(READY_EVERY_S, pause_s))
             try:
                 if check is not None:
                     await self._ask(check, service)

@@ -345,7 +345,7 @@ class Taps:
         if report["event"] == "hit":
             self._supervisor.faults.hit(report["fault"])
         elif report["event"] == "held":
-            facts = {name: report[name] for name in ("key", "path", "time_ms")}
+            facts = {name: report[name] for name in ("verb", "key", "content", "path", "time_ms")}
             self._supervisor.events.append("trap.held", report["service"], **facts)
         elif report["event"] == "refused":
             self._engine.on_refusal(report["why"])

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from conclave.tools.explore import search
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.pytest.clusters import new_cluster
 from conclave.tools.pytest.explore import SearchFailed
@@ -308,3 +309,16 @@ def test_watch_that_survives_only_a_regular_end_is_found(kube):
         "app stops watching secrets if the connection of a watch of app breaks before the event of"
         " secrets/default/b"
     )
+
+
+@NEEDS_KOPF
+def test_sweep_leads_to_the_crash_that_loses_a_write(kube, monkeypatch):
+    monkeypatch.setattr(search, "SWEEPS_FROM_S", 0.0)
+    program = f"{ROOT}/.cache/kopf-1.42.2/bin/python parts.py"
+    steps = ["kubectl create -f database.yaml"]
+
+    report = report_of(kube, program, steps, install="crd.yaml", faults="crash", recovery=SHORT)
+
+    assert only_finding(report).run == "crash at app create configmaps/default/third"
+    first, third, *_ = sorted(report.runs, key=lambda row: row.performed)
+    assert (first.point.key[-5:], third.point.key[-5:]) == ("first", "third")

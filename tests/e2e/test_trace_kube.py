@@ -502,6 +502,24 @@ def test_write_is_held_and_then_passes(app, fault, applied):
     assert creating.result()[0] == 201
 
 
+def test_trap_holds_the_first_of_several_writes(app):
+    maps = f"configmaps/{app.name}"
+    writes = [
+        ("delete", f"{maps}/a", ""),
+        ("create", f"{maps}/a", "0"),
+        ("create", f"{maps}/b", ""),
+    ]
+    app.trap("crash", "create", "a", writes=writes)
+
+    assert app.create("a")[0] == 201
+    creating = app.later(app.create, "b")
+
+    assert (app.held("verb"), app.held()) == ("create", f"{maps}/b")
+    app.release()
+    assert creating.result()[0] == 201
+    assert app.held("content") == app.records("create")[-1].content
+
+
 def test_lost_write_is_applied_and_times_out(app):
     app.trap("lost", "create", "a")
     creating = app.later(app.send, "POST", app.maps, {"metadata": {"name": "a"}})

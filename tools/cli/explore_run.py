@@ -35,7 +35,7 @@ from conclave.tools.explore.report.document import Finding, SearchReport
 from conclave.tools.explore.report.outcome import LIST
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.report.view import brief
-from conclave.tools.explore.report.view.extent import untried_lines
+from conclave.tools.explore.report.view.extent import first_pass_text, untried_lines
 from conclave.tools.explore.report.view.fit import columns_of, fitted
 from conclave.tools.explore.report.view.github import annotation_lines
 from conclave.tools.explore.report.view.masks import mask_lines
@@ -52,6 +52,7 @@ from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
 
 SOURCES: Final[Mapping[str, Source]] = {".json": "json", ".toml": "toml"}
+LONG_REST_MS: Final = 60_000
 
 
 class Terminal(Listener):
@@ -72,9 +73,7 @@ class Terminal(Listener):
         lines = [plan_line(report)]
         for text in step_texts(report.progress):
             lines += fitted(text, columns_of(paint), "  ")
-        with self._bar.lifted():
-            for line in (*lines, *stuck_lines(report.stuck, paint, whole=whole)):
-                self._session.note(line)
+        self._say([*lines, *stuck_lines(report.stuck, paint, whole=whole)])
 
     def changed(self, report: SearchReport) -> None:
         """Save the report."""
@@ -87,9 +86,21 @@ class Terminal(Listener):
             lines = [*finding_lines(suspect), ""]
         else:
             lines = brief.suspect_lines(suspect, self._session.err)
-        with self._bar.lifted():
-            for line in lines:
-                self._session.note(line)
+        self._say(lines)
+
+    def withdrawn(self, suspect: Finding, reason: str) -> None:
+        """Say that the suspect has not held."""
+        self._say(brief.withdrawn_lines(suspect, reason, self._session.err))
+
+    def passed_first(self, report: SearchReport) -> None:
+        """Say so if the rest is long enough that the user may not want to wait."""
+        is_long = report.count("left") * report.pace_ms > LONG_REST_MS
+        if is_long and (text := first_pass_text(report)):
+            self._say(fitted(text, columns_of(self._session.err)))
+
+    def overruns(self, text: str) -> None:
+        """Say why."""
+        self._say(fitted(text, columns_of(self._session.err)))
 
     def found(self, finding: Finding) -> None:
         """Print the finding."""
@@ -97,6 +108,11 @@ class Terminal(Listener):
             lines_of = finding_lines if is_verbose(self._session) else brief.finding_lines
             with self._bar.lifted():
                 self._session.result({}, [*lines_of(finding, self._session.out), ""])
+
+    def _say(self, lines: Sequence[str]) -> None:
+        with self._bar.lifted():
+            for line in lines:
+                self._session.note(line)
 
 
 def is_verbose(session: Session) -> bool:

@@ -8,7 +8,7 @@ performs them.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 from math import inf
@@ -29,7 +29,7 @@ from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.records import CHANGES, missing_rules
 from conclave.tools.explore.model.result import Inconclusive, RunResult, Symptom
 from conclave.tools.explore.model.start import common_starts
-from conclave.tools.explore.model.waits import SHORT_WAIT_S
+from conclave.tools.explore.model.waits import GRACE_FRACTION, SHORT_WAIT_S, SWEEPS_FROM_S
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
@@ -47,9 +47,12 @@ from conclave.tools.explore.run.kinds import CleanRun, RunKind, Survey, Target
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
 from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, run_without_fault
-from conclave.tools.explore.verdict.schedule import Order, Schedule, Task
+from conclave.tools.explore.verdict.schedule import Schedule
+from conclave.tools.explore.verdict.task import Order, Task
 
 CLEAN_RUNS: Final = 3
+TRIAL_RUNS: Final = 3
+"""The trial of the jobs does not pay with less time than this many runs take."""
 CLEAN_HINT: Final = "make the scenario pass without a fault"
 BLOCKED_HINT: Final = (
     "add the rule to the manifests; if the denial is intended, add an `expect` for the result"
@@ -60,6 +63,8 @@ READY_HINT: Final = (
     "check the service's 'ready'; for a slow start, raise its timeout: 'ready: {…, timeout: 2m}'"
     " in a file, --ready-timeout, or ready_timeout in pytest"
 )
+OVERRUN: Final = "the time is up, but the search goes on to confirm '{}'"
+LATE_BEGIN: Final = "the time was up before the first fault, but a search performs at least one run"
 Some = TypeVar("Some")
 
 
@@ -99,6 +104,7 @@ class Search:
         self._command_for = command_for
         self._origin = origin or Origin()
         self._notes = Notes(backend, choice)
+        self._overruns = set[str]()
         self._tally: Tally | None = None
         """None until the clean runs have passed."""
         extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
@@ -133,7 +139,7 @@ class Search:
 
         Args:
             for_s: the time in which the search should end. In any case, it repeats earlier
-                failures, performs one other run, and confirms its suspects.
+                failures, performs one other run, and confirms its strong suspects.
             only_list: perform only the clean runs.
 
         Raises:
@@ -282,42 +288,87 @@ class Search:
 
     def _try_all(self, tally: Tally, for_s: float) -> dict[str, RunVerdict]:
         """Return the verdicts of the runs that were performed, by name."""
-        clean, points, began_s = self._clean, tally.catalog.points, self._clock.now_s()
+        began_s, end_s = self._clock.now_s(), self._began_s + for_s
         runs = tally.earlier.due(rfc3339(datetime.now(UTC) - FRESH) if for_s < inf else None)
         planned = self.report  # masks and notes cannot be read while jobs run
         self._listener.changed(planned)
-        surveys = [self._surveys_of(each, tally.catalog) for each in runs]
-        writes = [each.point for each in points.seen if each.point.verb in CHANGES]
-        trial = Trial(self._pool, clean, writes)
-        is_parallel = self._can_use_jobs(trial, len(runs))
+        tasks = [self._task_of(place, each, tally) for place, each in enumerate(runs)]
+        writes = [it.point for it in tally.catalog.points.seen if it.point.verb in CHANGES]
+        trial = Trial(self._pool, self._clean, writes)
+        is_parallel = self._can_use_jobs(trial, len(runs), end_s)
+        ready_s, grace_s = self._clock.now_s(), GRACE_FRACTION * for_s if for_s < inf else 0.0
 
-        def take(task: Task) -> None:
-            tally.take(task)
-            self._listener.changed(self._with_results(planned))
-
-        least = len(tally.earlier.urgent) + 1
-        schedule = Schedule(self._rules, surveys, take, is_parallel=is_parallel, least=least)
+        def take(changed: Sequence[Task]) -> None:
+            lacked_first_pass = tally.lacks_first_pass
+            for task in changed:
+                tally.take(task)
+            pace_s = schedule.pace_s(self._clock.now_s() - ready_s)
+            self._head = replace(self._head, pace_ms=round(1e3 * pace_s))
+            report = self._with_results(replace(planned, pace_ms=self._head.pace_ms))
+            self._listener.changed(report)
+            if lacked_first_pass and not tally.lacks_first_pass:
+                self._listener.passed_first(report)
 
         def announce(order: Order) -> None:
-            done = sum(each.verdict is not None for each in schedule.tasks)
+            done = sum(each.verdict is not None for each in tasks)
             self._listener.running(done, len(runs), order.title)
 
-        self._dispatcher.perform_all(schedule, trial, self._began_s + for_s, announce)
+        def left_s() -> float:
+            if self._clock.now_s() > end_s + grace_s:
+                self._note_overrun(schedule, began_late=ready_s > end_s)
+            return end_s - self._clock.now_s()
+
+        schedule = Schedule(
+            self._rules,
+            tasks,
+            take,
+            is_parallel=is_parallel,
+            sweeps=self._needs_sweeps(tasks, end_s - ready_s),
+            grace_s=grace_s,
+        )
+        self._dispatcher.perform_all(schedule, trial, left_s, announce)
         if runs and not (self._scenario.drill.jobs or self._backend.jobs_obstacle):
-            longest_s = max(each.spent_s for each in schedule.tasks)
+            longest_s = max(each.spent_s for each in tasks)
             saving_s = self._capacity.saving_s(self._clock.now_s() - began_s, longest_s)
             self._head = replace(self._head, jobs_saving_ms=round(1e3 * saving_s))
-        return {str(each.planned): each.verdict for each in schedule.tasks if each.verdict}
+        return {str(each.planned): each.result for each in tasks if each.result}
 
-    def _surveys_of(self, planned: PlannedRun, catalog: Catalog) -> list[Survey]:
+    def _task_of(self, place: int, planned: PlannedRun, tally: Tally) -> Task:
+        catalog, row = tally.catalog, tally.rows[planned]
         record, match = catalog.record_of(planned), catalog.points.match(planned.point)
         forms = FAULTS[planned.fault].forms(self._scenario.server, self._clean, record)
-        return [
+        first, *later = (
             Survey(clean=self._clean, target=Target(planned, it, record, match)) for it in forms
-        ]
+        )
+        return Task(
+            place,
+            first,
+            later,
+            step=catalog.step_of(planned),
+            is_first_pass=row.first_pass and row.outcome == "left",
+            is_urgent=place < len(tally.earlier.urgent),
+            is_swept=row.swept,
+        )
 
-    def _can_use_jobs(self, trial: Trial, runs: int) -> bool:
-        if min(runs, self._capacity.jobs_max) <= 1:
+    def _needs_sweeps(self, tasks: Sequence[Task], left_s: float) -> bool:
+        """Only a comparison of the objects shows the step in which a sweep has failed."""
+        if self._scenario.is_one_shot or not self._scenario.server.has_controllers:
+            return False
+        first_pass_s = self._dispatcher.run_s * sum(each.is_first_pass for each in tasks)
+        return first_pass_s > min(SWEEPS_FROM_S, left_s)
+
+    def _note_overrun(self, schedule: Schedule, *, began_late: bool) -> None:
+        """Say why the search goes on after its time limit, once for each reason."""
+        reasons = [OVERRUN.format(each.planned) for each in schedule.outlasting()]
+        for text in reasons or [LATE_BEGIN] * began_late:
+            if text not in self._overruns:
+                self._overruns.add(text)
+                self._notes.add(text)
+                self._listener.overruns(text)
+
+    def _can_use_jobs(self, trial: Trial, runs: int, end_s: float) -> bool:
+        has_time = end_s - self._clock.now_s() > TRIAL_RUNS * self._dispatcher.run_s
+        if min(runs, self._capacity.jobs_max) <= 1 or not has_time:
             self._dispatcher.use_one_job()
             return False
         self._listener.running(0, runs, "two clean runs side by side")

@@ -139,13 +139,17 @@ def _server(cluster: ClusterEntry, user: UserEntry, folder: Path) -> Server:
 
 
 def _tls(cluster: ClusterEntry, user: UserEntry, folder: Path) -> ssl.SSLContext:
-    tls = ssl.create_default_context()
+    # As for kubectl, a given CA replaces those of the system, which also take long to read.
     if cluster.insecure_skip_tls_verify:
+        tls = ssl.create_default_context()
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     elif cluster.certificate_authority_data:
-        tls.load_verify_locations(cadata=b64decode(cluster.certificate_authority_data).decode())
+        authority = b64decode(cluster.certificate_authority_data).decode()
+        tls = ssl.create_default_context(cadata=authority)
     elif cluster.certificate_authority:
-        tls.load_verify_locations(folder / cluster.certificate_authority)
+        tls = ssl.create_default_context(cafile=folder / cluster.certificate_authority)
+    else:
+        tls = ssl.create_default_context()
     if user.client_certificate_data and user.client_key_data:
         # The module ssl reads certificates only from files.
         with NamedTemporaryFile() as file:

@@ -46,7 +46,7 @@ class Staleness:
         """Report that the service gets a stale list, and hold its watches from now on."""
         if self._trapper.has(trap):
             self._lag = Lag(call, trap)
-            self._trapper.holds(self._lag, call, describe_key(call.request.key))
+            self._trapper.holds(self._lag, call, LIST, describe_key(call.request.key))
             if self._trapper.trap != trap:  # it was released while the list was on its way
                 self._lag.release()
 

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final, NamedTuple, Protocol
 
+from conclave.cluster.model.digest import write_fits
 from conclave.cluster.model.point import Release, Trap
 from conclave.cluster.model.trace import EVENT
 from conclave.cluster.traffic.call import BROKEN, Call, Message, Stage
@@ -150,7 +151,8 @@ class Trapper:
         trap, count = self.trap, self._count
         if trap is None or count is None or trap.released or count.is_complete:
             return None
-        return (trap, count) if verb == trap.point.verb and self.concerns(replica) else None
+        verbs = {each.verb for each in trap.writes} or {trap.point.verb}
+        return (trap, count) if verb in verbs and self.concerns(replica) else None
 
     def rejects(self, replica: str, verb: str, key: str) -> bool:
         """Whether a request repeats the one that was rejected a moment ago."""
@@ -158,11 +160,12 @@ class Trapper:
             return False
         return time.monotonic() < self._rejects_until_s and self.trap.point.fits(verb, key)
 
-    def holds(self, holder: Holder, call: Call, key: str) -> None:
+    def holds(self, holder: Holder, call: Call, verb: str, key: str, content: str = "") -> None:
         """Tell the supervisor that a call is held."""
         replica, path = call.origin.tap.name, call.object_path[:PATH_LENGTH_MAX]
         self._holder, self._held_replica = holder, replica
-        self._report("held", service=replica, key=key, path=path, time_ms=now_ms())
+        request = {"verb": verb, "key": key, "content": content}
+        self._report("held", service=replica, path=path, time_ms=now_ms(), **request)
 
 
 class Hold(Stage, ABC):
@@ -207,6 +210,8 @@ class Hold(Stage, ABC):
         self._cutting: asyncio.TimerHandle | None = None
         self._key = ""
         """The key of the last request."""
+        self._content = ""
+        """Its digest, if the trap needs that."""
         self._responses = 0
         self._ended = False
         self._limit: asyncio.TimerHandle | None = None
@@ -294,12 +299,15 @@ class Hold(Stage, ABC):
 
     def _count_request(self, message: Message, key: str) -> None:
         counting = self._trapper.counting(self._replica, self._verb)
-        if counting is None or not counting[0].point.fits(self._verb, key):
+        if counting is None or not (counting[0].writes or counting[0].point.fits(self._verb, key)):
             return
         trap, count = counting
         if trap.effect.release is Release.REPLAY:
             return
-        content = self._content_of(message) if trap.content or trap.unlike is not None else ""
+        needs_content = trap.content or trap.writes or trap.unlike is not None
+        self._content = content = self._content_of(message) if needs_content else ""
+        if trap.writes and not any(write_fits(it, self._verb, key, content) for it in trap.writes):
+            return
         awaited = Awaited(trap, count, key, content) if trap.changes and self._one_request else None
         if trap.effect.holds_response:
             self._awaited = awaited
@@ -381,7 +389,8 @@ class Hold(Stage, ABC):
     def _spring(self, trap: Trap, key: str) -> None:
         self._release = trap.effect.release
         self._limit = self._later(HOLD_S, self.release)
-        self._trapper.holds(self, self._call, key)
+        verb = self._verb if trap.writes else trap.point.verb  # an event has no verb of its own
+        self._trapper.holds(self, self._call, verb, key, self._content)
 
     def _pass(self, waiting: list[Callable[[], None]] | None, act: Callable[[], None]) -> None:
         if self._ended:

@@ -7,7 +7,9 @@ The `run` of a service and the command of a step are words with `;` between them
                 lease KEY TTL           keeps the lease alive; `mark` does not
                 copy KEY OTHER          a controller that compares both keys, and never ends
                 copy-changes KEY OTHER  one that acts only on the changes that it sees
+                copy-each KEY OTHER…    one with several copies. It writes B of A+B only after A
                 copy-slowly KEY OTHER   one that also misses the changes during its write
+                count KEY               writes the next number each second, and never ends
                 first …, again …        only in the replica's first process, or in later ones
                 app-2 …                 only in that replica
     steps       sleep S, fail TEXT, has KEY, lacks KEY, set KEY VALUE, create KEY
@@ -28,6 +30,7 @@ from threading import Event, Semaphore, Thread
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
+from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.hiding import Secrets
@@ -110,7 +113,7 @@ class ScriptedCluster(RunCluster):
         self._replicas = {name: Replica(name) for name in scenario.owners}
         self._keys, self._leases, self._revision = {}, {}, 1
         self._records, self._events, self._answers, self._works = [], [], [], []
-        self._trap = self._kept = None
+        self._trap, self._points, self._kept = None, [], None
         self._held, self._released, self._closed = Event(), Event(), Event()
         self._rejects_until_s, self._refusals = 0.0, 0
         for name in (it for it in scenario.owners if scenario.plan_of(it).leads):
@@ -187,12 +190,15 @@ class ScriptedCluster(RunCluster):
     def other_records(self):
         return []
 
-    def set_trap(self, point, trap, occurrence=1, reject_ms=0.0, **_):
-        self._trap, self._point, self._left, self._reject_ms = trap, point, occurrence, reject_ms
+    def set_trap(self, point, trap, occurrence=1, reject_ms=0.0, writes=(), **_):
+        self._points = [Point("", verb, key) for verb, key, _ in writes] or [point]
+        self._trap, self._left, self._reject_ms = trap, occurrence, reject_ms
+        self._released, self._rejects_until_s = Event(), 0.0
 
-    def await_held(self, has_ended):
-        self.clock.wait(self._held)
-        return next((it for it in self._events if it["type"] == "trap.held"), None)
+    def held_calls(self, has_ended):
+        while self.clock.wait(self._held) and not self._closed.is_set():
+            self._held.clear()
+            yield [it for it in self._events if it["type"] == "trap.held"][-1]
 
     def release_trap(self):
         self._released.set()
@@ -302,6 +308,11 @@ class ScriptedCluster(RunCluster):
                     self._spawn(self._keep_alive, replica, ended, number)
             case ["copy" | "copy-changes" | "copy-slowly" as verb, key, other]:
                 self._copy(replica, ended, key, other, verb)
+            case ["count", key]:
+                while self._act(replica, ended, ["put", key, str(int(self._read(key) or 0) + 1)]):
+                    self._sleep(ended, 1.0)
+            case ["copy-each", key, *others]:
+                self._copy_each(replica, ended, key, others)
             case _:
                 raise AssertionError(f"unknown words: {words}")
         return True
@@ -315,6 +326,15 @@ class ScriptedCluster(RunCluster):
                 self._act(replica, ended, ["put", other, value]) or not self._retries(replica)
             ):
                 seen = self._read(key) if how == "copy-slowly" else value
+            self._sleep(ended, TICK_S / 2)
+
+    def _copy_each(self, replica, ended, key, others):
+        while True:
+            value = self._read(key)
+            for chain in (each.split("+") for each in others):
+                for other in chain if self._read(chain[0]) != value else ():
+                    while not self._act(replica, ended, ["put", other, value]):
+                        self._sleep(ended, TICK_S)
             self._sleep(ended, TICK_S / 2)
 
     def _keep_alive(self, replica, ended, number):
@@ -369,19 +389,20 @@ class ScriptedCluster(RunCluster):
             return outcome == "ok"
 
         sent_ms = self.clock.now_ms()
-        is_point = self._trap is not None and self._point.fits(fields["verb"], fields["key"])
+        is_point = any(it.fits(fields["verb"], fields["key"]) for it in self._points)
         if is_point and self.clock.now_s() < self._rejects_until_s:
             return record(sent_ms, "error")
         if is_point:
             self._left -= 1
-        trap = self._trap if is_point and self._left == 0 else None
+        trap, released = self._trap if is_point and self._left == 0 else None, self._released
         if trap in (None, "crash", "lost"):
             apply()
         if trap:
-            self._emit("trap.held", replica.name, key=fields["key"], time_ms=sent_ms, path="")
+            request = {name: fields[name] for name in ("verb", "key", "content")}
+            self._emit("trap.held", replica.name, time_ms=sent_ms, path="", **request)
             self._held.set()
-            while not (self._released.is_set() or ended.is_set()):
-                self.clock.wait(self._released, TICK_S / 10)
+            while not (released.is_set() or ended.is_set()):
+                self.clock.wait(released, TICK_S / 10)
             self._rejects_until_s = self.clock.now_s() + self._reject_ms / 1e3
         if trap == "delay":
             apply()
@@ -495,6 +516,10 @@ class ScriptedBackend(EtcdBackend):
         yield cluster
         self.seconds.append(cluster.clock.now_s() - EPOCH_S)
         cluster.close()
+
+    @property
+    def masks(self):
+        return self._clean_runs.objects.masks
 
     def count_masked(self, mismatch):
         return self._clean_runs.count_masked(mismatch.step, mismatch.differences)

@@ -9,6 +9,7 @@ from conclave.tools.explore.model.result import Injection, Retry, Symptom
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.report.notes import Notes
+from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.run.kinds import FaultRun
 from conclave.tools.explore.search import Search
 from tests.tools.explore.recorded import APP, SECRET, record, run_of, scenario_of
@@ -85,7 +86,7 @@ def test_runs_after_the_time_limit_are_not_started(search_of):
     assert ([row.outcome for row in report.runs], report.exit_code) == (["passed", "left"], 0)
 
 
-@pytest.mark.parametrize(("runs_max", "outcomes"), [(4, "suspect left"), (6, "suspect suspect")])
+@pytest.mark.parametrize(("runs_max", "outcomes"), [(3, "left left"), (5, "suspect left")])
 def test_interrupted_search_lists_its_suspects(search_of, runs_max, outcomes):
     search = search_of(Choice(faults=["lost", "delay"]), runs_max=runs_max, symptom=FAILS)
 
@@ -181,3 +182,75 @@ def test_fields_that_a_stand_in_lacks_are_a_minor_note(tmp_path):
     notes.add("Deployment shop: the variable A is ignored")
 
     assert [each.is_minor for each in notes.collected(run_of([PUT]))] == [True, False]
+
+
+WEAK = Symptom("objects", "Db a has a wrong status.x", output="wrong Db a status.x", is_weak=True)
+
+
+class Heard(Listener):
+    def __init__(self):
+        self.words = []
+
+    def suspected(self, suspect):
+        self.words.append("suspect")
+
+    def withdrawn(self, suspect, reason):
+        self.words.append(f"withdrawn: {reason}")
+
+    def found(self, finding):
+        self.words.append("found")
+
+    def overruns(self, text):
+        self.words.append(text)
+
+
+@pytest.fixture
+def heard_of(tmp_path):
+    """The runs with a fault get these symptoms in turn, and then the last one."""
+
+    def search(*symptoms, faults=("lost",), **options):
+        left, heard = list(symptoms), Heard()
+
+        def perform(_backend, kind, _control):
+            if not isinstance(kind, FaultRun):
+                return run_of([PUT])
+            symptom = left.pop(0) if left[1:] else left[0]
+            return run_of([PUT], injection=Injection("app", 5, "a"), symptom=symptom)
+
+        backend = backend_for(scenario_of(APP + "steps: [exec: a]"), Workspace(tmp_path))
+        search = Search(backend, Choice(faults=faults), str, heard, perform, Machine(tmp_path))
+        return search.run(**options), heard.words
+
+    return search
+
+
+def test_suspect_that_does_not_hold_is_withdrawn(heard_of):
+    _, words = heard_of(FAILS, None)
+
+    assert words == [
+        "suspect",
+        "withdrawn: the failure did not repeat, or occurs without the fault too",
+    ]
+
+
+def test_suspects_with_one_subject_are_shown_as_one(heard_of):
+    other = WEAK._replace(output="wrong Db a status.y")
+
+    _, words = heard_of(WEAK, WEAK, other, faults=["crash", "lost", "reject"])
+
+    assert words.count("suspect") == 1
+
+
+def test_search_says_that_it_confirms_a_strong_suspect_after_the_limit(heard_of):
+    report, words = heard_of(FAILS, faults=["crash", "lost"], for_s=0)
+
+    overrun = "the time is up, but the search goes on to confirm 'crash at app put a'"
+    assert words[-3:] == ["suspect", overrun, "found"]
+    assert overrun in report.notes
+
+
+def test_weak_suspect_that_the_limit_leaves_unconfirmed_is_not_a_pass(heard_of):
+    report, _ = heard_of(WEAK, faults=["crash", "lost"], for_s=0)
+
+    assert (report.exit_code, report.hint) == (12, "crash at app put a")
+    assert [row.outcome for row in report.runs] == ["suspect", "left", "left"]

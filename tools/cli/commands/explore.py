@@ -138,7 +138,7 @@ def complete_faults(
     "--for",
     "period",
     type=duration,
-    help="Plan the search to end within this duration. It still confirms each suspect.",
+    help="End the search after this duration, unless it is confirming a strong suspect.",
 )
 @click.option(
     "--jobs",

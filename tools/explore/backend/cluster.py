@@ -5,7 +5,7 @@ It decides nothing. The tests of the rules replace it by a scripted one.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Mapping
+from collections.abc import Callable, Collection, Container, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from itertools import takewhile
 from pathlib import Path
@@ -58,6 +58,8 @@ class RunCluster:
         self._other_records: list[Record] = []
         self._exits = ExitStack()
         self._lock = Lock()
+        self._events: list[Event] = []
+        self._reading_events = Lock()
 
     def close(self) -> None:
         """Stop reading from the cluster."""
@@ -87,7 +89,11 @@ class RunCluster:
 
     def events(self) -> list[Event]:
         """Return the cluster's events since the run began."""
-        return list(self._client.events())
+        with self._reading_events:
+            self._events += self._client.events(
+                since=self._events[-1]["seq"] if self._events else 0
+            )
+            return list(self._events)
 
     def promises(self, service: str) -> PromisesDocument:
         """Return the results of a service's check `leads`."""
@@ -174,11 +180,11 @@ class RunCluster:
         """Let the proxy hold the call at a point. `options` are those of `ClusterClient`."""
         self._client.set_trap(point.service, point.verb, trap, key=point.key, **options)
 
-    def await_held(self, has_ended: Callable[[], bool]) -> Event | None:
-        """Wait until the proxy holds the call; None = the run has ended first."""
+    def held_calls(self, has_ended: Callable[[], bool]) -> Iterator[Event]:
+        """Yield each call when the proxy holds it, until the run has ended."""
         # A control plane outlives the run, and has the traps of later ones.
         events = takewhile(lambda _: not has_ended(), self._client.events(follow=True))
-        return next((each for each in events if each["type"] == "trap.held"), None)
+        return (each for each in events if each["type"] == "trap.held")
 
     def release_trap(self) -> None:
         """Let the held call go on, with the effect of the trap."""

@@ -19,7 +19,6 @@ class Crash(Fault):
         " work that a new process can safely repeat."
     )
     never_at = (STEP,)
-    hides_response = True
     blocks = True
     lists_panics = False
     kills = True

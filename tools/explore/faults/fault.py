@@ -95,8 +95,6 @@ class Fault(ABC):
     is_default: ClassVar[bool] = True
     """False = the user has to select it, so that an existing search keeps its result."""
     needs_lease: ClassVar[bool] = False
-    hides_response: ClassVar[bool] = False
-    """The service does not learn that its write was applied. Such runs come first."""
 
     blocks: ClassVar[bool] = False
     """The next step waits for its end. A step may race with other faults."""

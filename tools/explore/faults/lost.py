@@ -19,7 +19,6 @@ class Lost(Fault):
     )
     trap = "lost"
     only_at = WRITES
-    hides_response = True
 
     @classmethod
     def is_planned(cls, site: Site) -> bool:

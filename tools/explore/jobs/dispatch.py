@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from itertools import takewhile
 from math import inf
 from typing import NamedTuple
 
@@ -15,8 +16,9 @@ from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.report.notes import Notes
-from conclave.tools.explore.run.kinds import FaultRun, Repetition, RunKind, Wait
-from conclave.tools.explore.verdict.schedule import Order, Schedule
+from conclave.tools.explore.run.kinds import FaultRun, Repetition, RunKind, is_long
+from conclave.tools.explore.verdict.schedule import Schedule
+from conclave.tools.explore.verdict.task import Order
 
 
 class Active(NamedTuple):
@@ -36,7 +38,7 @@ class Dispatcher:
         self._active: dict[Order, Active] = {}
         backend = pool.jobs[0].backend
         self._files = SharedFiles(backend.scenario, backend.variables["TMPDIR"])
-        self._run_s = 0.0
+        self.run_s = 0.0
         """The duration of the last clean run."""
         self.used = set[Job]()
         """The jobs that have performed a run of the schedule."""
@@ -57,7 +59,7 @@ class Dispatcher:
 
         self._files.begin()
         run = pool.result(pool.submit(pool.jobs[0], kind), prepare)
-        self._run_s = run.took_s
+        self.run_s = run.took_s
         if self._capacity.jobs_max > 1:
             self._files.look()
         self._notes.take(kind, run)
@@ -91,17 +93,21 @@ class Dispatcher:
             self._pool.remove(job)
 
     def perform_all(
-        self, schedule: Schedule, trial: Trial, end_s: float, on_start: Callable[[Order], None]
+        self,
+        schedule: Schedule,
+        trial: Trial,
+        left_s: Callable[[], float],
+        on_start: Callable[[Order], None],
     ) -> None:
-        """Perform runs until the schedule wants no more."""
-        while wanted := schedule.wanted(end_s - self._pool.clock.now_s()):
+        """Perform runs until the schedule wants no more. `left_s` returns the remaining time."""
+        while wanted := schedule.wanted(left_s()):
             self._capacity.observe(len(self._pool.jobs))
             for obsolete in self._active.keys() - wanted:
                 self._active[obsolete].job.control.end()
             self._admit(trial)
             waiting = [each for each in wanted if each not in self._active]
-            if waiting and (job := self._job_for(waiting)):
-                order = waiting[0]
+            if waiting and (found := self._next_run(waiting, left_s())):
+                order, job = found
                 on_start(order)
                 self._capacity.count_run()
                 self._active[order] = Active(job, self._pool.submit(job, schedule.start(order)))
@@ -111,21 +117,23 @@ class Dispatcher:
             for order in [each for each, active in self._active.items() if active.work.done()]:
                 self._collect(schedule, order)
 
-    def _job_for(self, waiting: Sequence[Order]) -> Job | None:
-        """Return the job for the first of these orders; None = it has to wait."""
+    def _next_run(self, waiting: Sequence[Order], left_s: float) -> tuple[Order, Job] | None:
+        """Return the first of these orders that can begin, with its job."""
         if waiting[0].alone:
-            return self._job_alone()
+            return (waiting[0], alone) if (alone := self._job_alone()) else None
         if any(it.alone for it in self._active) or not self._capacity.fits_run(len(self._active)):
             return None
         taken = {each.job for each in self._active.values()}
         free = [it for it in self._pool.jobs if it.is_admitted and not (it.is_busy or it in taken)]
         if not free:
-            self._grow(self._backlog_s(waiting))
-        # The first job stays free longest, because only it can perform each clean run.
-        for job in reversed(free):
-            would_learn_masks = job is not self._pool.jobs[0] and job.backend.has_own_values
-            if isinstance(waiting[0].kind, FaultRun) or not would_learn_masks:
-                return job
+            self._grow(min(self._backlog_s(waiting), left_s))
+            return None
+        for order in takewhile(lambda it: not it.alone, waiting):
+            # The first job stays free longest, because only it can perform each clean run.
+            for job in reversed(free):
+                would_learn_masks = job is not self._pool.jobs[0] and job.backend.has_own_values
+                if isinstance(order.kind, FaultRun) or not would_learn_masks:
+                    return order, job
         return None
 
     def _job_alone(self) -> Job | None:
@@ -138,10 +146,9 @@ class Dispatcher:
 
     def _backlog_s(self, waiting: Sequence[Order]) -> float:
         """Estimate the work for one more job. It is always worth one to get past a long wait."""
-        for order in self._active:
-            if isinstance(order.kind, FaultRun) and order.kind.wait is Wait.LONG:
-                return inf
-        return self._run_s * sum(not each.alone for each in waiting)
+        if any(is_long(order.kind) for order in self._active):
+            return inf
+        return self.run_s * sum(not each.alone for each in waiting)
 
     def _grow(self, backlog_s: float) -> None:
         jobs, capacity = self._pool.jobs, self._capacity

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from functools import lru_cache
 from typing import Final, TypeVar
 
 from conclave.cluster.model.trace import (
@@ -132,6 +133,7 @@ def words_of(record: Record) -> str:
     return record.response if record.verb == EVENT else record.request
 
 
+@lru_cache(maxsize=8_192)
 def without_numbers(text: str) -> str:
     """Return a text without what differs between runs: IDs, revisions, ports and times."""
     return re.sub(r"[\w.:-]+", lambda word: "0" if re.search(r"\d", word[0]) else word[0], text)

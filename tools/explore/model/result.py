@@ -65,6 +65,16 @@ class Symptom(NamedTuple):
     """The differences with shortened values, as entries of version 0.6.0 have them."""
     secrets: Secrets = Secrets()
     """The values that were hidden in it. An entry of version 0.6.0 may still have them."""
+    is_weak: bool = False
+    """The objects differ only in a status or a message, which timing often explains."""
+
+    @property
+    def subject(self) -> str:
+        """What has failed. Failures with the same subject probably have one cause."""
+        if self.kind != "objects":
+            return " ".join(filter(None, self.identity))
+        how, *object_and_field = self.output.partition("\n")[0].split()
+        return re.sub(r"\d+", "0", " ".join(object_and_field[: 1 if how == "extra" else 2]))
 
     @property
     def identity(self) -> Identity:
@@ -210,6 +220,8 @@ class RunResult:
     symptom: Symptom | None = None
     """None = it has passed, or its fault was not injected."""
     injection: Injection | None = None
+    swept: list[str] = field(default_factory=list)
+    """Of a `Sweep`: the names of the faults that it has injected, in that order."""
     took_s: float = 0.0
     recovery_s: float = 0.0
     """The longest time that a step, a service or the objects took to recover after the fault."""

@@ -1,6 +1,7 @@
 """The phases of one run, and its waits. No time limit counts while the fault is active.
 
 BEFORE ──the fault is injected──► ACTIVE ──the fault ends──► OVER
+                                    ▲──the next fault of a sweep──┘
 """
 
 from __future__ import annotations
@@ -42,6 +43,11 @@ class Timeline:
         if self.over.is_set():
             return Phase.OVER
         return Phase.ACTIVE if self.injected.is_set() else Phase.BEFORE
+
+    def begin_fault(self) -> None:
+        """Let no limit count until `end_fault`."""
+        self.over.clear()
+        self.injected.set()
 
     def end_fault(self) -> None:
         """Let the limits count from now."""

@@ -21,6 +21,13 @@ STEP_SLOWDOWN: Final = 3.0
 IDLE_MARGIN_S: Final = 0.5
 """An idle run that serves several runs lasts this much longer than the first of them needs."""
 
+# The whole search.
+
+SWEEPS_FROM_S: Final = 120.0
+"""A first pass begins with sweeps if one job would need longer for it, or lacks the time."""
+GRACE_FRACTION: Final = 0.05
+"""Runs that have begun may outlast a time limit by this fraction of it."""
+
 # Jobs and load.
 
 CALM_S: Final = 30.0
@@ -151,12 +158,14 @@ LEADER_POLL_S: Final = 0.05
 JOBS_POLL_S: Final = 0.1
 """For the load of the machine."""
 FUNCTION_POLL_S: Final = 0.1
-SERVICE_POLL_MS: Final = 100
+SERVICE_POLL_MS: Final = 300
 """Both only check a time limit. Success ends these waits at once."""
 POLL_MIN_S: Final = 0.02
 POLL_MAX_S: Final = 0.1
-OBJECTS_POLL_MIN_S: Final = 0.025
+OBJECTS_POLL_MIN_S: Final = QUIET_S
 OBJECTS_POLL_MAX_S: Final = 0.2
 """These intervals grow with the wait, because most waits are short."""
+CHANGING_MAX_S: Final = 1.0
+"""Objects that keep changing are compared after this time. A mask may cover the changes."""
 CPU_POLL_S: Final = 0.4
 """The kernel counts CPU time in steps of 10 ms, which a shorter interval cannot tell from noise."""

@@ -31,6 +31,7 @@ from conclave.tools.explore.objects.compare import (
     lines_of,
     shown,
 )
+from conclave.tools.explore.objects.equal_pods import have_changed_places
 from conclave.tools.explore.objects.fields import CURRENT_GENERATION, OLD_GENERATION
 from conclave.tools.explore.objects.history import History, deviations, history_of
 from conclave.tools.explore.objects.ignore import rules_of
@@ -103,7 +104,8 @@ class Expected:
 
         objects, clean = self._sides(step, snapshot)
         found = differences(objects, clean, counts)
-        if not found:
+        if not found or have_changed_places(found, objects, clean):
+            found = []
             for places in self._equal_secrets[step]:
                 found += _unequal(objects, places)
         named = {(each.object, each.field) for each in found}

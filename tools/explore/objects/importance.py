@@ -22,6 +22,7 @@ ITEM_KEY: Final = re.compile(r".*\[(?P<key>name|type)=[^]]*\]\.(?P=key)")
 CONDITION: Final = re.compile(r"status\.conditions\[type=[^]]*\]")
 STATE: Final = re.compile(r"status\.(?:phase|state|conditions\[[^]]*\]\.(?:type|status))")
 REMARK: Final = re.compile(r"(?i)(?:message|reason|time|generation)\]?$")
+MESSAGE: Final = re.compile(r"(?i)^metadata\.annotations.*message\]?$")
 ITEM_FIELDS_MAX: Final = 2
 
 
@@ -50,6 +51,11 @@ def by_importance(differences: Iterable[Difference]) -> list[Difference]:
     return sorted(differences, key=_rank)
 
 
+def is_weak(difference: Difference) -> bool:
+    """Whether it is only in a status or in a message."""
+    return _rank(difference) >= Rank.STATE
+
+
 def clauses_of(differences: Sequence[Difference]) -> list[Clause]:
     """Return the clauses in the order of the differences."""
     keys = [each for each in differences if _is_item_key(each)]
@@ -70,6 +76,8 @@ def _rank(difference: Difference) -> Rank:
         return Rank.MISSING
     if difference.kind == "extra" or field == UID:
         return Rank.EXTRA_OR_REPLACED
+    if MESSAGE.search(field):
+        return Rank.REMARK
     if field.startswith("metadata."):
         return Rank.METADATA
     if not field.startswith(("status.", "status[")):

@@ -81,16 +81,21 @@ class Snapshot(NamedTuple):
         """
         names = names or KindNames(self.kinds)
         rename = self._renamer(random)
-        meanings = dict[str, str]()  # of each UID and address
+        holders = dict[str, tuple[str, Stored]]()  # of each UID and address
         for state, group in (("deleted ", self.deleted), ("", self.present)):
             for each in group:
-                title = _title(each, names, rename)
-                meanings[each.uid] = f"uid of {state}{title}"
-                meanings[each.address] = f"address of {state}{title}"
+                holders[each.uid] = holders[each.address] = state, each
+
+        def meaning(word: str) -> str:
+            if word not in holders:
+                return word
+            state, holder = holders[word]
+            what = "uid" if word == holder.uid else "address"
+            return f"{what} of {state}{_title(holder, names, rename)}"
 
         def plain(text: str, escape: Callable[[str], str] = str) -> str:
             text = rename(text)
-            words = tuple(escape(meanings.get(each, each)) for each in _uids_and_addresses(text))
+            words = tuple(escape(meaning(each)) for each in _uids_and_addresses(text))
             return _with_words(text, words, frozenset(self.days))
 
         also_kinds = {each.partition(" ")[0].partition(".")[0] for each in also}

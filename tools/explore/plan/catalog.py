@@ -16,6 +16,7 @@ from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.coverage import requests_of
+from conclave.tools.explore.plan.order import first_pass
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points, occurrences
 from conclave.tools.explore.plan.selector import Name, Selector, has_unknown_keys
@@ -36,6 +37,9 @@ class Catalog:
         self._possible = choose_runs(scenario, self.clean, points.seen, self._every_fault)
         self.whole = [run for run in self._possible if run.fault in choice.whole_faults]
         """The runs of a whole search."""
+        records = {run: self.record_of(run) for run in self._possible}
+        self.first_pass = set() if choice.selections else first_pass(records, self.clean)
+        """Selected runs keep the user's order, so they have none."""
 
     def untried_faults(self) -> dict[FaultName, int]:
         """Return the server's faults that a whole search lacks, each with the number of runs that

@@ -1,23 +1,31 @@
-"""Orders the runs of a search, so that those most likely to find a bug come first."""
+"""Orders the runs of a search, so that those most likely to find a bug come first.
+
+The *first pass* has `crash`, `lost` and `reject` at each different write of each step, `down` at
+each step, and `gap` at each kind of watch. All other runs follow it.
+"""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Mapping
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum, auto
+from typing import TypeAlias
 
-from conclave.cluster.model.trace import EVENT, Record
-from conclave.tools.explore.faults.table import FAULTS
+from conclave.cluster.model.trace import EVENT, WATCH, Record
 from conclave.tools.explore.model.records import (
     WRITES,
     is_change,
+    is_refused_write,
     is_renewal,
     resource_of,
     without_numbers,
-    words_of,
 )
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.plan.planned_run import PlannedRun
+
+Runs: TypeAlias = Mapping[PlannedRun, Record | None]
+"""Each run with its record in the first clean run, or None at a step."""
 
 
 class Cause(IntEnum):
@@ -31,37 +39,65 @@ class Cause(IntEnum):
 class Stage(IntEnum):
     """The order among the runs of one cause."""
 
-    UNCONFIRMED_CHANGE = auto()
-    """The store has changed, and the service does not know it."""
+    CRASH = auto()
+    FIRST_PASS = auto()
+    """Its other faults."""
     STEP_OR_WRITE = auto()
     EVENT = auto()
     READ = auto()
     REPETITION = auto()
 
 
-def most_promising_first(
-    runs: Mapping[PlannedRun, Record | None], clean: RunResult
-) -> list[PlannedRun]:
-    """Sort runs by cause and stage. Within a stage, keys take turns, or resources on Kubernetes.
+def most_promising_first(runs: Runs, clean: RunResult) -> list[PlannedRun]:
+    """Sort runs by cause and stage. Within a stage, the steps take turns. Within a step, the keys
+    do, or the resources on Kubernetes. The order of `runs` breaks ties."""
+    ranks = _ranks(runs, clean)
+    steps = {run: _step_of(run, record, clean) for run, record in runs.items()}
+    key_turns = _turns(
+        (run, (ranks[run], steps[run], run.fault, run.point.before, record and _target(record)))
+        for run, record in runs.items()
+    )
+    by_key = sorted(runs, key=key_turns.__getitem__)
+    step_turns = _turns((run, (ranks[run], steps[run])) for run in by_key)
+    # The start has only watches in the first pass, and they find less than the writes do.
+    return sorted(runs, key=lambda it: (ranks[it], step_turns[it], not steps[it], steps[it]))
 
-    Args:
-        runs: each with its record in `clean`, or None at a step. Their order breaks ties.
-    """
-    kinds, turns = set[object](), Counter[object]()
-    ranks = dict[PlannedRun, tuple[Cause, Stage, int]]()
+
+def first_pass(runs: Runs, clean: RunResult) -> set[PlannedRun]:
+    """Return the runs of the first pass."""
+    ranks = _ranks(runs, clean)
+    return {run for run in runs if ranks[run] <= (Cause.STEP, Stage.FIRST_PASS)}
+
+
+def _turns(groups: Iterable[tuple[PlannedRun, object]]) -> dict[PlannedRun, int]:
+    """Number the runs of each group."""
+    counts, turns = Counter[object](), dict[PlannedRun, int]()
+    for run, group in groups:
+        counts[group] += 1
+        turns[run] = counts[group]
+    return turns
+
+
+def _step_of(planned: PlannedRun, record: Record | None, clean: RunResult) -> int:
+    if record is None or planned.point.as_of is not None:
+        return planned.step or planned.point.step or 0
+    return clean.action_at(record.time_ms)
+
+
+def _ranks(runs: Runs, clean: RunResult) -> dict[PlannedRun, tuple[Cause, Stage]]:
+    records = sorted(dict.fromkeys(filter(None, runs.values())), key=lambda it: it.time_ms)
+    different = {*_different_requests(records, clean), *_causing_events(records, clean)}
+    gaps = set(_first_gaps(runs))
+    ranks = dict[PlannedRun, tuple[Cause, Stage]]()
     for planned, record in runs.items():
-        fault, point = planned
-        cause, stage, target = Cause.STEP, Stage.STEP_OR_WRITE, ""
-        action = fault, point.before, point.service, point.verb
-        if record:
-            cause, target = _cause(record, clean), resource_of(record) or point.key
-            kind = cause, action, point.key, _form(record)
-            stage = Stage.REPETITION if kind in kinds else _stage(planned, record)
-            kinds.add(kind)
-        turn = cause, stage, action, without_numbers(target)
-        ranks[planned] = cause, stage, turns[turn]
-        turns[turn] += 1
-    return sorted(runs, key=ranks.__getitem__)
+        if planned.fault == "down" or planned in gaps:
+            ranks[planned] = Cause.STEP, Stage.FIRST_PASS
+        elif record is None or planned.point.as_of is not None:
+            ranks[planned] = Cause.STEP, Stage.STEP_OR_WRITE
+        else:
+            stage = _stage(planned, record) if record in different else Stage.REPETITION
+            ranks[planned] = _cause(record, clean), stage
+    return ranks
 
 
 def _cause(record: Record, clean: RunResult) -> Cause:
@@ -71,12 +107,69 @@ def _cause(record: Record, clean: RunResult) -> Cause:
 
 
 def _stage(planned: PlannedRun, record: Record) -> Stage:
-    if is_change(record) and FAULTS[planned.fault].hides_response and not planned.point.before:
-        return Stage.UNCONFIRMED_CHANGE
-    if record.verb in WRITES:
+    if record.verb not in WRITES:
+        return Stage.EVENT if record.verb == EVENT else Stage.READ
+    if planned.point.before or is_refused_write(record):
         return Stage.STEP_OR_WRITE
-    return Stage.EVENT if record.verb == EVENT else Stage.READ
+    if planned.fault == "crash":
+        return Stage.CRASH
+    return Stage.FIRST_PASS if planned.fault in ("lost", "reject") else Stage.STEP_OR_WRITE
 
 
-def _form(record: Record) -> tuple[str, bool, str]:
-    return record.group, is_change(record), without_numbers(words_of(record))
+def _different_requests(records: Iterable[Record], clean: RunResult) -> Iterator[Record]:
+    """Yield the requests that neither repeat one of their step, nor are its sibling."""
+    earlier = defaultdict[object, list[Record]](list)
+    for it in (each for each in records if each.verb != EVENT):
+        step = bool(clean.step_at(it.time_ms)), clean.action_at(it.time_ms)
+        key = _without_ordinals(it.key)
+        similar = earlier[step, it.service, it.verb, it.group, key, is_change(it)]
+        if not any(_repeats(it, each) for each in similar):
+            yield it
+        similar.append(it)
+
+
+def _repeats(record: Record, earlier: Record) -> bool:
+    """A trace shortens its texts, so equal texts may stand for different contents."""
+    if record.content and record.content == earlier.content:
+        return True
+    own, other = (it.changes or it.request for it in (record, earlier))
+    if record.content and (record.key, own) == (earlier.key, other):
+        return False
+    return without_numbers(own) == without_numbers(other)
+
+
+def _causing_events(records: Iterable[Record], clean: RunResult) -> Iterator[Record]:
+    """Yield each step's first event of each resource that may have caused a write."""
+    changes = list(filter(is_change, clean.records))
+    own = {(it.service, it.revision) for it in changes if it.revision}
+    last_ms = {(it.service, clean.action_at(it.time_ms)): it.time_ms for it in changes}
+    seen = set[object]()
+    for it in (each for each in records if each.verb == EVENT):
+        place = it.service, clean.action_at(it.time_ms)
+        is_cause = it.time_ms < last_ms.get(place, 0) and (it.service, it.revision) not in own
+        if is_cause and (place, _target(it)) not in seen:
+            seen.add((place, _target(it)))
+            yield it
+
+
+def _first_gaps(runs: Runs) -> Iterable[PlannedRun]:
+    """Return the first `gap` at each kind of watch, and that at its first deletion. A client that
+    lists again does not see a deleted object, so it needs other code for that."""
+    gaps = [(it, run) for run, it in runs.items() if it and run.fault == "gap"]
+    firsts = dict[object, PlannedRun]()
+    for record, run in sorted(gaps, key=lambda each: each[0].time_ms):
+        if is_renewal(record):
+            continue
+        watch = run.point.service, record.group, _target(record)
+        firsts.setdefault(watch, run)
+        if record.verb != WATCH and record.response.lower().startswith("delete"):
+            firsts.setdefault((watch, "deletion"), run)
+    return firsts.values()
+
+
+def _target(record: Record) -> str:
+    return resource_of(record) or without_numbers(record.key)
+
+
+def _without_ordinals(key: str) -> str:
+    return re.sub(r"\d+", "0", key)

@@ -43,7 +43,7 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     outcome: RunOutcome = "left"
     """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
     `not-reached`: the fault was not injected at its point. `left`: it was not run.
-    `suspect`: it has failed, and the search was interrupted before the confirmation.
+    `suspect`: it has failed, and the search has ended before the confirmation.
     `accepted`: it has failed as an entry of `accept` says."""
     note: str = ""
     """Why it has this outcome; may be empty if it has passed. If it is flaky or a suspect, a
@@ -60,6 +60,12 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """If it is failed, a suspect or accepted: the text with which `accept` is compared."""
     short_symptom: str = ""
     """The same with shortened values, for entries of version 0.6.0; "" = none is shortened."""
+    subject: str = ""
+    """With `symptom`: what has failed. Runs with the same subject probably have one cause."""
+    first_pass: bool = False
+    """It belongs to the first pass."""
+    swept: bool = False
+    """If it is left: a run with several faults has injected its fault. That is not a pass."""
     step: int | None = None
     """The step that has caused its point; null = it was not run."""
     performed: str = ""
@@ -221,6 +227,8 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """How many jobs have performed its runs."""
     jobs_saving_ms: float = 0.0
     """Without the setting `jobs`: an estimate of the time that `auto` would save."""
+    pace_ms: float = 0.0
+    """An estimate of the time that each run which is left would add; 0 = unknown."""
     accepted: tuple[AcceptResult, ...] = ()
     """One for each entry of `accept`."""
     covered: tuple[CoveredRuns, ...] = ()

@@ -25,7 +25,7 @@ from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points
 from conclave.tools.explore.report.document import RunRow
-from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind, Target
+from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind, Sweep, Target
 from conclave.tools.kube.errors import NOT_READY
 from conclave.tools.settings.quantity import format_measured
 
@@ -163,7 +163,7 @@ class Notes:
                 self._unread.setdefault((record.service, record.verb), record)
         if not isinstance(kind, FaultRun):
             self._take_clean(kind, run)
-        elif run.injection and not isinstance(kind, Reference):
+        elif run.injection and not isinstance(kind, Reference | Sweep):
             self._take_fault_run(kind.target, run)
 
     def _take_clean(self, kind: RunKind, run: RunResult) -> None:

@@ -102,7 +102,7 @@ def _written(value: object) -> object:
 
 
 def earlier_rows(paths: Iterable[Path], digest: str, engine: str) -> list[RunRow]:
-    """Return the newest result of each run.
+    """Return the newest result of each run, or else its row if it was swept.
 
     Raises:
         BadRequest: a file is not a report of this scenario.
@@ -113,7 +113,9 @@ def earlier_rows(paths: Iterable[Path], digest: str, engine: str) -> list[RunRow
         if difference := _difference(report, digest, engine):
             raise _refusal(path, difference, ANEW_HINT)
         for row in (*report.runs, *report.other_runs):
-            if row.outcome != "left" and row.performed >= newest.get(row.name, row).performed:
+            if (row.outcome != "left" or row.swept) and row.performed >= newest.get(
+                row.name, row
+            ).performed:
                 newest[row.name] = row
     return list(newest.values())
 

@@ -53,7 +53,7 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
         verdicts: of the runs that this search has performed, by name.
 
     Raises:
-        Inconclusive: a selected run or an earlier failure was not tested.
+        Inconclusive: a selected run or an earlier failure was not tested, or a suspect remains.
     """
     catalog, earlier = tally.catalog, tally.earlier
     kept = [row for row in tally.rows.values() if row.taken_over and row.is_decided]
@@ -73,6 +73,10 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
         selections.append(list(map(str, catalog.select(selector))))
     selections += ([row.name] for row in earlier.failed)
     kept_verdicts = {row.name: RunVerdict(row.outcome) for row in kept}
+    suspects = [row for row in tally.rows.values() if row.outcome == "suspect"]
+    if suspects and not any(each.finding for each in verdicts.values()):
+        command = suspects[0].note.rpartition("\n")[2]
+        raise Inconclusive("the time was up before a suspect was confirmed", command)
     outcome = search_outcome({**kept_verdicts, **verdicts}, selections)
     for row in earlier.vanished:
         if outcome == "passed" and not row.program_changed:

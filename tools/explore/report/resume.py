@@ -35,7 +35,7 @@ class Origin:
     scenario_digest: str = ""
     program_digest: str = ""
     rows: Sequence[RunRow] = ()
-    """The results of earlier searches."""
+    """The results of earlier searches, and the runs that those have only swept."""
 
 
 def hidden_row(row: RunRow, hide: Hide) -> RunRow:
@@ -61,8 +61,8 @@ class EarlierResults:
         self.rows: list[RunRow] = []
         for run in catalog.chosen():
             new = RunRow(name=str(run), fault=run.fault, point=run.point)
-            row = earlier.pop(catalog.identity(run), new)
-            self.rows.append(replace(row, name=new.name, point=run.point))
+            row, is_first = earlier.pop(catalog.identity(run), new), run in catalog.first_pass
+            self.rows.append(replace(row, name=new.name, point=run.point, first_pass=is_first))
         self.others: list[RunRow] = []
         """Results of runs that the user has not chosen this time."""
         self.vanished: list[RunRow] = []
@@ -96,6 +96,8 @@ class EarlierResults:
         return list(dict.fromkeys(row.planned for row in (*self.urgent, *unclear, *old)))
 
     def _taken_over(self, row: RunRow) -> RunRow:
+        if row.outcome == "left":
+            return row
         changed = row.program_digest != self._program_digest
         row = replace(
             hidden_row(row, self._hide), taken_over=True, program_changed=changed, finding=0

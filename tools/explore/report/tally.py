@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
 from conclave.tools.explore.faults.table import FAULTS
-from conclave.tools.explore.model.result import Identity, Symptom
+from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.report.accept import Acceptance, proposed_entries, symptom_text
@@ -22,7 +22,7 @@ from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.resume import EarlierResults, Origin
 from conclave.tools.explore.report.symptom_pattern import pattern_of
 from conclave.tools.explore.verdict.confirm import Evidence, RunVerdict
-from conclave.tools.explore.verdict.schedule import Task
+from conclave.tools.explore.verdict.task import Task
 
 
 class Listener:
@@ -38,7 +38,16 @@ class Listener:
         """The search begins, has its plan, or has a new result."""
 
     def suspected(self, suspect: Finding) -> None:
-        """A run has failed with a new symptom. Its number is 0."""
+        """A run has failed with a new subject. Its number is 0."""
+
+    def withdrawn(self, suspect: Finding, reason: str) -> None:
+        """Neither this suspect nor another of its subject has held."""
+
+    def passed_first(self, report: SearchReport) -> None:
+        """The first pass is complete."""
+
+    def overruns(self, text: str) -> None:
+        """The time is up, but the search goes on."""
 
     def found(self, finding: Finding) -> None:
         """A failure is confirmed."""
@@ -69,8 +78,8 @@ class Tally:
         self._patterns: dict[int, str] = {}
         """The symptom of each finding, by its number."""
         self._directory = os.getcwd()
-        self._shown = set[Identity]()
-        """The groups of suspects that the listener knows."""
+        self._shown: dict[str, tuple[Task, Finding]] = {}
+        """By subject: the suspect that the listener knows."""
         self.earlier = EarlierResults(origin, catalog, self._acceptance)
         self.rows = {row.planned: row for row in self.earlier.rows}
         listed = set(map(catalog.identity, self.rows))
@@ -102,17 +111,34 @@ class Tally:
         )
         return entries[0].reason if entries else None
 
+    @property
+    def lacks_first_pass(self) -> bool:
+        """Whether a run of the first pass is left."""
+        return any(row.first_pass and row.outcome == "left" for row in self.rows.values())
+
     def take(self, task: Task) -> None:
-        """Take a task that has become a suspect, or has its verdict."""
-        if task.verdict is not None:
-            self._take_verdict(task, task.verdict)
+        """Take a task that is swept, has become a suspect, or has a result."""
+        if (verdict := task.result) is not None:
+            self._take_verdict(task, verdict)
+            self._withdraw_suspects(verdict)
         elif (suspect := task.suspect) is not None:
             symptom = suspect.evidence.symptom
             note = f"{symptom.text}, and the search ended before confirming it"
             self._set_row(task, RunVerdict("suspect", note, symptom=symptom))
-            if suspect.group not in self._shown:
-                self._shown.add(suspect.group)
-                self._listener.suspected(self._explain(task, 0, suspect.evidence))
+            if suspect.subject not in self._shown:
+                shown = self._explain(task, 0, suspect.evidence)
+                self._shown[suspect.subject] = task, shown
+                self._listener.suspected(shown)
+        else:
+            self.rows[task.planned] = replace(self.rows[task.planned], swept=task.is_swept)
+
+    def _withdraw_suspects(self, last: RunVerdict) -> None:
+        held = {it.subject for it in self.rows.values() if it.outcome in ("suspect", "failed")}
+        for subject, (task, shown) in list(self._shown.items()):
+            # A finding may have another subject, if the objects have changed during the long wait.
+            if subject not in held and self.rows[task.planned].outcome != "failed":
+                del self._shown[subject]
+                self._listener.withdrawn(shown, _why_not(task.result or last))
 
     def _text_of(self, symptom: Symptom) -> str:
         return symptom_text(symptom, self._directory)
@@ -174,6 +200,8 @@ class Tally:
             finding=verdict.finding,
             duration_ms=round(1e3 * task.spent_s),
             symptom=self._text_of(verdict.symptom) if verdict.symptom else "",
+            subject=verdict.symptom.subject if verdict.symptom else "",
+            first_pass=self.rows[planned].first_pass,
             short_symptom=self._short_text_of(verdict.symptom) if verdict.symptom else "",
             panics=tuple(task.panics),
             step=self.catalog.step_of(planned),
@@ -181,3 +209,12 @@ class Tally:
             program_digest=self._origin.program_digest,
             **more,
         )
+
+
+def _why_not(verdict: RunVerdict) -> str:
+    """Return why a suspect is not a finding."""
+    if verdict.outcome == "accepted":
+        return f"the scenario accepts it: {verdict.note}"
+    if verdict.outcome == "passed":
+        return verdict.note or "it passed when it was repeated"
+    return "the failure did not repeat, or occurs without the fault too"

@@ -1,9 +1,9 @@
-"""One run of a search: the services, the steps, and at most one fault.
+"""One run of a search: the services, the steps, and the fault.
 
     kinds ──► run ──► result
                ├── steps, services, starts, leaders, leases, comparison: wait and look
                │        └── rules/: say what follows from each look
-               └── injector: gives the fault its means
+               └── injector: gives the fault its means; sweeper: does so for several
 
 Nothing here does I/O, except through the run's `backend.cluster` and its clock.
 """

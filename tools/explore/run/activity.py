@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import chain
+from typing import Final
 
 from conclave.cluster.model.trace import END, WATCH, WITH_STATE, Record
 from conclave.tools.explore.backend.kube.clean_runs import Watch
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.records import is_routine, resource_of, without_numbers
-from conclave.tools.explore.model.waits import CPU_POLL_S, OBJECTS_POLL_MAX_S, OBJECTS_POLL_MIN_S
+from conclave.tools.explore.model.waits import (
+    CHANGING_MAX_S,
+    CPU_POLL_S,
+    OBJECTS_POLL_MAX_S,
+    OBJECTS_POLL_MIN_S,
+    QUIET_S,
+)
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import Objects, Snapshot
 from conclave.tools.explore.run.services import CpuUse, Services
+
+STATES_MAX: Final = 4
 
 
 class Activity:
@@ -33,11 +43,13 @@ class Activity:
         self._compare = compare
         self._owners = cluster.scenario.owners
         self._cpu = CpuUse(cluster, self._owners)
-        self._is_computing = True
+        self._is_computing = self._is_first_look = True
         self._request_kinds = set[tuple[str, ...]]()
         self._unequal: Objects | None = None
         """The objects, unless they are as expected: a masked field may change at any time."""
         self.snapshot = Snapshot()
+        self.last_states = deque[Snapshot](maxlen=STATES_MAX)
+        """The snapshots after the last changes."""
         self.differences: Sequence[Difference] | None = None
         self.watches = frozenset[Watch]()
         self.began_s = self.active_s = self.changed_s = cluster.clock.now_s()
@@ -52,16 +64,37 @@ class Activity:
         """Wait a moment, and read the objects and the trace."""
         # The pause grows with the wait, to leave the CPU to the others.
         pause_s = min(max(OBJECTS_POLL_MIN_S, self.waited_s / 5), OBJECTS_POLL_MAX_S)
-        self._services.timeline.sleep(pause_s)
+        snapshot, seen_s = self._await_pause(pause_s)
         self._read_trace()
-        if (snapshot := self._cluster.store.snapshot()) is not self.snapshot:
+        if snapshot is not self.snapshot:
             self.snapshot, self.differences = snapshot, self._compare(snapshot)
             unequal = None if self.differences == [] else snapshot.objects()
-            if unequal != self._unequal:
+            if unequal != self._unequal or self._is_first_look:
                 self._unequal = unequal
-                self.disturb()
+                self.last_states.append(snapshot)
+                self.changed_s = max(self.changed_s, seen_s)
+                self.active_s = max(self.active_s, seen_s)
+        self._is_first_look = False
         if self.waited_s > CPU_POLL_S:  # most waits end sooner
             self._is_computing = self._cpu.is_busy()
+
+    def _await_pause(self, least_s: float) -> tuple[Snapshot, float]:
+        """Wait until the objects stay the same for a moment, because a comparison is expensive.
+        Returns them, and when they were first seen."""
+        clock, store, sleep = (
+            self._cluster.clock,
+            self._cluster.store,
+            self._services.timeline.sleep,
+        )
+        seen_s, snapshot = clock.now_s(), store.snapshot()
+        end_s, pause_s = seen_s + CHANGING_MAX_S, least_s
+        while True:
+            sleep(pause_s)
+            if (newer := store.snapshot()) is snapshot:
+                return snapshot, seen_s
+            seen_s, snapshot, pause_s = clock.now_s(), newer, QUIET_S
+            if seen_s > end_s:
+                return snapshot, seen_s
 
     def disturb(self) -> None:
         """Let the quiet time begin again."""
@@ -86,18 +119,24 @@ class Activity:
 
     def _read_trace(self) -> None:
         """Only a new kind of request is activity. Polls repeat one."""
-        known, by_connection = len(self._request_kinds), dict[int, list[Watch]]()
+        by_connection = dict[int, list[Watch]]()
         for each in self._cluster.records():
             if each.verb == WATCH and each.outcome == "ok":
                 by_connection[each.connection] = self._watches_of(each)
             elif each.verb == END:
                 by_connection.pop(each.connection, None)
             if each.time_ms > 1e3 * self.began_s and not is_routine(each):
-                words = without_numbers(each.request)
-                self._request_kinds.add((each.service, each.verb, each.key, each.outcome, words))
+                kind = (
+                    each.service,
+                    each.verb,
+                    each.key,
+                    each.outcome,
+                    without_numbers(each.request),
+                )
+                if kind not in self._request_kinds:
+                    self._request_kinds.add(kind)
+                    self.active_s = max(self.active_s, (each.time_ms + (each.took_ms or 0)) / 1e3)
         self.watches = frozenset(chain.from_iterable(by_connection.values()))
-        if len(self._request_kinds) > known:
-            self.active_s = self._cluster.clock.now_s()
 
     def _watches_of(self, record: Record) -> list[Watch]:
         """A watch also counts without its scope, because the scope may be random."""

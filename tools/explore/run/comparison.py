@@ -28,13 +28,13 @@ from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.history import has_template_with
-from conclave.tools.explore.objects.importance import by_importance, clauses_of
+from conclave.tools.explore.objects.importance import by_importance, clauses_of, is_weak
 from conclave.tools.explore.objects.kinds import GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.whole import whole_text
 from conclave.tools.explore.run.activity import Activity
-from conclave.tools.explore.run.kinds import FaultRun, FirstRun, JobCheck, RunKind
+from conclave.tools.explore.run.kinds import CleanRun, FaultRun, FirstRun, JobCheck, RunKind
 from conclave.tools.explore.run.rules.objects import Look, Next, decide, decide_clean
 from conclave.tools.explore.run.rules.step import untested
 from conclave.tools.explore.run.services import Services
@@ -165,6 +165,9 @@ class Comparison:
         clean, seen, secrets = self._clean, self._await_rest(step), self._own_secrets()
         with clean.lock:
             clean.objects.learn(step, seen.snapshot)
+            if step in clean.restless:  # fields that still change are no baseline
+                for earlier in seen.last_states:
+                    clean.objects.learn(step, earlier)
             clean.objects.secrets |= secrets
         clean.watches[step] = clean.watches.get(step, seen.watches) & seen.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), seen.active_s - seen.began_s)
@@ -228,7 +231,7 @@ class Comparison:
         seen = Activity(self._cluster, self._services, partial(self._differences, step))
         while True:
             look = self._look(step, seen)
-            if phase is not Phase.OVER and self._timeline.injected.is_set():
+            if self._timeline.phase is Phase.ACTIVE or self._timeline.over_s != over_s:
                 return None
             match decide(look, usual_s, limit_s, phase, is_first=is_first):
                 case Next.AWAIT_WATCH:
@@ -292,6 +295,7 @@ class Comparison:
             silent_s=now_s - seen.active_s,
             unchanged_s=now_s - seen.changed_s,
             is_right=seen.differences == [],
+            is_explained=self._is_explained(step, seen.differences),
             has_watch=bool(seen.watches),
             lacks_watch=bool(lacking),
             is_late=partial(self._starts.is_late, seen.began_s),
@@ -299,6 +303,11 @@ class Comparison:
             has_lost_watch=lambda: bool(self._lost_watches(step, seen)),
             is_unfinished=lambda: bool(self._unfinished(seen)),
         )
+
+    def _is_explained(self, step: int, differences: Sequence[Difference] | None) -> bool:
+        if not differences or step == 0 or not isinstance(self._kind, CleanRun):
+            return False
+        return self._clean.count_masked(self._compared, differences) == len(differences)
 
     def _differences(self, step: int, snapshot: Snapshot) -> list[Difference] | None:
         with self._clean.lock:
@@ -361,12 +370,15 @@ def wrong_objects(
     whole = [whole_text(hidden[each], list(map(hide, values))) for each, values in found.items()]
     ranked = by_importance(found)
     clauses = clauses_of([hidden[each] for each in ranked])
+    # A status follows from the other differences, and varies with the timing.
+    strong = [each for each in ranked if not is_weak(each)]
     return Failed(
         "objects",
         f"{clauses[0].summary} after {when}",
         *first_few([each.text for each in clauses], DETAIL_LINES),
         f"waited {waited_s:.0f} s for the objects to match the clean runs",
-        output="\n".join(dict.fromkeys(each.identity for each in ranked)),
+        output="\n".join(dict.fromkeys(each.identity for each in strong or ranked)),
+        is_weak=not strong,
         facts="; ".join(whole),
         # Version 0.6.0 cut a value before it hid it. Only the same cut matches its entries.
         short_facts="; ".join(first_few([str(each) for each in found], SHORT_FACTS_MAX)),

@@ -16,7 +16,7 @@ from conclave.tools.explore.model.result import Failed, Injection, Retry, RunRes
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.writes import CONTENTS_MAX, WriteMatch
 from conclave.tools.explore.run.comparison import Comparison
-from conclave.tools.explore.run.kinds import FaultRun, Wait
+from conclave.tools.explore.run.kinds import FaultRun, Target, Wait
 from conclave.tools.explore.run.leases import Leases
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
@@ -33,8 +33,6 @@ class Injector:
         leases: Leases,
         comparison: Comparison | None,
     ) -> None:
-        self.point, self.record = kind.target.planned.point, kind.target.record
-        """The fault's place, and its record in `clean`."""
         self.clean = kind.clean
         self.scenario = services.cluster.scenario
         self.cluster = services.cluster
@@ -42,7 +40,6 @@ class Injector:
         self.injection: Injection | None = None
         self.await_start, self.settle = starts.wait_for, services.settle
         self.leases_of, self.await_expiry = leases.held_by, leases.await_expiry
-        self._match = kind.target.match or WriteMatch(self.point.occurrence, changes=False)
         self._services = services
         self._leases = leases
         self._comparison = comparison
@@ -51,7 +48,13 @@ class Injector:
         self._is_needed = Event()
         self._works: list[Future[None]] = []
         self._failure: Failed | None = None
-        self.fault = kind.target.fault(self)
+        self._aim(kind.target)
+
+    def _aim(self, target: Target) -> None:
+        self.point, self.record = target.planned.point, target.record
+        """The fault's place, and its record in `clean`."""
+        self._match = target.match or WriteMatch(self.point.occurrence, changes=False)
+        self.fault = target.fault(self)
 
     @property
     def kube(self) -> KubeCluster:
@@ -61,11 +64,18 @@ class Injector:
 
     # The beginning and the end of the fault.
 
+    def before_step(self, step: int) -> None:
+        """As `Fault.before_step`."""
+        self.fault.before_step(step)
+
     def arm(self, step: int, trap: TrapFault, reject_s: float = 0.0) -> None:
         """Set the trap and wait for its call, if the count of calls begins with this step."""
+        if step == self._match.from_step:
+            self._set_trap(trap, reject_s)
+            self.spawn(self._await_trap)
+
+    def _set_trap(self, trap: TrapFault, reject_s: float) -> None:
         match = self._match
-        if step != match.from_step:
-            return
         self.cluster.set_trap(
             self.point,
             trap,
@@ -75,7 +85,6 @@ class Injector:
             unlike=None if match.unlike is None else [*match.unlike, *self._written()],
             changes=match.changes,
         )
-        self.spawn(self._await_trap)
 
     def disarm(self) -> None:
         """Inject no fault from now on."""
@@ -87,7 +96,7 @@ class Injector:
         with self._lock:
             if self._is_armed:
                 self.injection = Injection(replica, time_ms or self.timeline.clock.now_ms(), key)
-                self.timeline.injected.set()
+                self.timeline.begin_fault()
             return self._is_armed
 
     def miss(self, reason: str) -> None:
@@ -140,7 +149,7 @@ class Injector:
         return self.injection
 
     def _await_trap(self) -> None:
-        if held := self.cluster.await_held(self.timeline.ended.is_set):
+        if held := next(self.cluster.held_calls(self.timeline.ended.is_set), None):
             self.fault.at_held_call(held)
 
     def _written(self) -> list[str]:

@@ -2,6 +2,7 @@
 
 without a fault    FirstRun, CleanRun, StartTest, JobCheck, RetryTest, and three kinds of Idle
 with a fault       Survey, Repetition, Reference
+with several       Sweep
 """
 
 from __future__ import annotations
@@ -127,6 +128,19 @@ class Reference(FaultRun):
     """Has the `Fault.reference` of a failed run."""
 
     of_repetition: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class Sweep(FaultRun):
+    """Has several faults, one after the other. `target` is the first."""
+
+    targets: Mapping[int, Sequence[Target]]
+    """By step: one fault, or a crash at each of several writes of one service."""
+
+
+def is_long(kind: RunKind) -> bool:
+    """Whether a run mostly waits."""
+    return isinstance(kind, Idle) or (isinstance(kind, FaultRun) and kind.wait is Wait.LONG)
 
 
 def confirms(kind: RunKind) -> bool:

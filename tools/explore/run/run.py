@@ -51,6 +51,7 @@ from conclave.tools.explore.run.kinds import (
     RetryTest,
     RunKind,
     StartTest,
+    Sweep,
     Wait,
     confirms,
 )
@@ -60,6 +61,7 @@ from conclave.tools.explore.run.rules.limits import Limits
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
+from conclave.tools.explore.run.sweeper import Sweeper
 from conclave.tools.kube.errors import BadManifest
 from conclave.tools.terminal.view.trace_marks import Mark, marks_of
 
@@ -103,7 +105,8 @@ class Run:
             )
         self._injector: Injector | None = None
         if isinstance(kind, FaultRun):
-            self._injector = Injector(kind, services, starts, self._leases, self._objects)
+            injector = Sweeper if isinstance(kind, Sweep) else Injector
+            self._injector = injector(kind, services, starts, self._leases, self._objects)
         self._own = RunResult()
         """This class's share of the result."""
 
@@ -144,7 +147,7 @@ class Run:
 
     def _start_services(self) -> bool:
         if self._injector:
-            self._injector.fault.before_step(0)
+            self._injector.before_step(0)
         self._starts.start_all()
         if isinstance(self._kind, StartTest):
             self._own.longer_starts = self._starts.test(self._kind.pauses)
@@ -179,7 +182,7 @@ class Run:
     def _before_step(self, step: Step, number: int) -> None:
         if self._injector is None:
             return
-        self._injector.fault.before_step(number)
+        self._injector.before_step(number)
         if not is_action(step):  # only an action is meant to meet a fault at its step
             self._await_blocking_fault()
         if self._timeline.injected.is_set() and isinstance(step, Stop | Restart):
@@ -356,6 +359,7 @@ class Run:
             self._own,
             symptom=symptom,
             injection=injection,
+            swept=self._injector.swept if isinstance(self._injector, Sweeper) else [],
             records=self._cluster.records(),
             other_records=self._cluster.other_records(),
             secrets=self._cluster.secrets(),

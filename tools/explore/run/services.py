@@ -118,12 +118,14 @@ class Services:
 
     def starts(self) -> list[tuple[float, str]]:
         """Return the time and the replica of each start."""
-        return [(time_ms_of(each), each["node"]) for each in self._events("service.starting")]
+        return self.starts_and_ends()[0]
 
-    def ends(self) -> list[End]:
-        """Return the end of each process."""
-        events = self._events("service.exited")
-        return [End(time_ms_of(each), each["node"], is_death(each)) for each in events]
+    def starts_and_ends(self) -> tuple[list[tuple[float, str]], list[End]]:
+        """As `starts`, with the end of each process."""
+        events = [it for it in self.cluster.events() if it.get("node") in self._owners]
+        starts = [(time_ms_of(it), it["node"]) for it in events if it["type"] == "service.starting"]
+        exits = (each for each in events if each["type"] == "service.exited")
+        return starts, [End(time_ms_of(each), each["node"], is_death(each)) for each in exits]
 
     def processes(self) -> list[Process]:
         """Return each process so far, with its records."""

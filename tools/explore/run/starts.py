@@ -16,6 +16,7 @@ from conclave.tools.explore.model.start import (
     SuspectedPause,
     first_processes,
     late_requests,
+    processes_of,
     starts_of,
 )
 from conclave.tools.explore.model.timeline import Phase
@@ -154,8 +155,9 @@ class Starts:
         """Return the times in which a process of these replicas was starting."""
         if not awaited:
             return []
-        ends, owners, spans = self._services.ends(), self._scenario.owners, list[rules.Span]()
-        for process in self._services.processes():
+        starts, ends = self._services.starts_and_ends()
+        owners, spans = self._scenario.owners, list[rules.Span]()
+        for process in processes_of(starts, self._services.cluster.records()):
             if process.replica in awaited:
                 service = owners[process.replica]
                 roles = [it for name, it in self._usual.items() if owners[name] == service]

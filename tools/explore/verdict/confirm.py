@@ -89,6 +89,18 @@ class Suspect(NamedTuple):
 
     kind: Survey
     evidence: Evidence
+    is_repeated: bool = False
+    """It has failed again with the short wait."""
+
+    @property
+    def subject(self) -> str:
+        """The same for suspects that probably have one cause."""
+        return self.evidence.symptom.subject
+
+    @property
+    def is_weak(self) -> bool:
+        """Whether its symptom is."""
+        return self.evidence.symptom.is_weak
 
     @property
     def group(self) -> Identity:
@@ -177,11 +189,26 @@ class Rules:
         if suspect.group not in self._groups:
             self._groups.add(suspect.group)
             self._idle_runs.foresee(self._likely_idle(suspect))
-        return self._joined(suspect) or suspect
+        return self.joined(suspect) or suspect
+
+    def repeat(self, suspect: Suspect) -> Rule[RunVerdict | Suspect]:
+        """Test a suspect with the short waits. Most noise ends here: the failure does not repeat,
+        or the objects of a clean run go on changing in the same way."""
+        kind, first, injection = suspect.kind, suspect.evidence.run, suspect.evidence.injection
+        if not self._is_outdated(first):
+            run = yield from self._try(kind)
+            if _is_test(run) and run.symptom is None:
+                return self._flaky(kind, suspect.evidence.symptom, first)
+            idle = idle_like(kind, first, injection, injection.lasted_s)
+            if not self._idle_runs.covers(idle):
+                self.take_idle(idle, (yield from run_without_fault(idle)))
+        if self._is_outdated(first):
+            return (yield from self.survey(kind))
+        return suspect._replace(is_repeated=True)
 
     def confirm(self, suspect: Suspect) -> Rule[RunVerdict | Suspect]:
         """Decide the outcome of a suspect. It begins again if its first run was misleading."""
-        if known := self._joined(suspect):
+        if known := self.joined(suspect):
             return known
         runs, decision = [suspect.evidence.run], None
         if not self._is_outdated(runs[0]):
@@ -322,8 +349,9 @@ class Rules:
 
     # What is known already.
 
-    def _joined(self, suspect: Suspect) -> RunVerdict | None:
-        """A step that was given up early may only be slow, and may hide another symptom."""
+    def joined(self, suspect: Suspect) -> RunVerdict | None:
+        """Return the verdict of a suspect that has the symptom of a finding. A step that was given
+        up early may only be slow, and may hide another symptom."""
         return None if suspect.evidence.run.gave_up_early else self._known(suspect.evidence.symptom)
 
     def _accepted(self, kind: FaultRun, symptom: Symptom) -> RunVerdict | None:

@@ -1,81 +1,31 @@
 """Decides which runs of a search come next. `jobs/` performs them.
 
-    survey ──► verdict ◄──────────────────────────────────┐
-      └──► suspect ──► waits for its group ──► confirmation
+    sweep ┄┄► survey ──► verdict ◄───────────────────┐
+                └──► suspect ──► waits ──► confirmation
 
-The *survey* performs each planned run once. Suspects with the same symptom are a *group*, and its
-first run in the plan is confirmed. The others then join its finding, or are confirmed themselves.
-
-The suspects of a rare fault wait for all others. So they join a finding of a common fault if they
-can, and their own findings come last.
+The *survey* performs each planned run once, and `sweeps` may change its order. `suspects` says
+which suspect is confirmed next.
 
 A run that was flaky or not reached beside other runs begins again, alone. So jobs lose no finding.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from enum import IntEnum, auto
-from statistics import median
-from typing import cast
+from itertools import count
+from math import inf
+from statistics import fmean, median
+from typing import NamedTuple, cast
 
-from conclave.tools.explore.model.result import Identity, Panic, RunResult
-from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.run.kinds import FaultRun, Idle, Reference, RunKind, Survey
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.run.kinds import FaultRun, Idle, Reference, RunKind, Sweep, is_long
 from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, Suspect
 from conclave.tools.explore.verdict.idle import is_alike
-
-
-@dataclass(eq=False)
-class Task:
-    """One planned run on the way to its verdict."""
-
-    place: int
-    survey: Survey
-    later_forms: list[Survey] = field(default_factory=list)
-    """The other forms of its fault. The next one is tried when this one has not failed."""
-    earlier: RunVerdict | None = None
-    """That of the forms before this one."""
-    rule: Rule[RunVerdict | Suspect] | None = None
-    """None = it waits for its group, or is decided."""
-    suspect: Suspect | None = None
-    verdict: RunVerdict | None = None
-    spent_s: float = 0.0
-    panics: Sequence[Panic] = ()
-    """Those of the first of its runs that has any."""
-    has_begun: bool = False
-    discarded: RunVerdict | None = None
-    """Its verdict beside other runs. It now runs alone."""
-
-    @property
-    def planned(self) -> PlannedRun:
-        """Its fault and its point."""
-        return self.survey.target.planned
-
-    @property
-    def is_rare(self) -> bool:
-        """Whether its fault is."""
-        return self.survey.target.fault.is_rare
-
-
-@dataclass(eq=False)
-class Order:
-    """A run that a task needs."""
-
-    task: Task
-    kind: RunKind
-    alone: bool = False
-    """No other run may be active."""
-    is_early: bool = False
-    """An idle run that begins before the confirmation asks for it."""
-
-    @property
-    def title(self) -> str:
-        """The run in a progress line."""
-        planned = self.task.planned
-        text = f"confirming {planned}" if self.task.suspect else str(planned)
-        return text if isinstance(self.kind, FaultRun) else f"{text}: a clean run"
+from conclave.tools.explore.verdict.suspects import Next, Suspects
+from conclave.tools.explore.verdict.sweeps import Sweeps
+from conclave.tools.explore.verdict.task import Order, Task
 
 
 class Urgency(IntEnum):
@@ -83,118 +33,204 @@ class Urgency(IntEnum):
 
     AT_ONCE = auto()
     BEFORE_SURVEY = auto()
-    """A confirmation, if the time is short."""
     SURVEY = auto()
     AFTER_SURVEY = auto()
+
+
+class Time(NamedTuple):
+    """What the time limit allows."""
+
+    is_short: bool
+    """The suspects need the remaining time."""
+    has_room: bool
+    """Another run would end in time."""
+    is_up: bool
 
 
 class Schedule:
     """The tasks of one search.
 
     Args:
-        surveys: for each planned run, one for each form of its fault.
-        on_change: is called when a task has become a suspect, or has its verdict.
-        least: this many tasks begin even if the time is up.
+        on_change: is called with tasks that are swept, are suspects, or have a result.
+        sweeps: whether the first pass begins with sweeps.
+        grace_s: runs that have begun may go on for this long after the time limit.
     """
 
     def __init__(
         self,
         rules: Rules,
-        surveys: Sequence[Sequence[Survey]],
-        on_change: Callable[[Task], None],
+        tasks: Sequence[Task],
+        on_change: Callable[[Sequence[Task]], None],
         *,
         is_parallel: bool,
-        least: int = 1,
+        sweeps: bool = False,
+        grace_s: float = 0.0,
     ) -> None:
-        self._least = least
+        self.tasks = tasks
         self._rules = rules
         self._on_change = on_change
         self._is_parallel = is_parallel
+        self._grace_s = grace_s
+        self._least = 1 + sum(each.is_urgent for each in tasks)
+        """This many tasks begin even if the time is up."""
+        self._sweeps = Sweeps([each for each in tasks if sweeps and each.is_first_pass])
+        self._suspects = Suspects(rules, tasks, is_parallel=is_parallel)
         self._orders: list[Order] = []
-        """Those that have no result yet."""
-        self._tried = set[Identity]()
-        """The groups whose first suspect is decided. Jobs confirm the others side by side."""
+        """Those of tasks that have no result yet."""
+        self._wanted: dict[Time, list[Order]] = {}
+        """Valid until a run begins or ends."""
+        self._turns = count()
         self._survey_times_s: list[float] = []
-        self._confirms_rare = False
-        self.tasks = [Task(place, first, later) for place, (first, *later) in enumerate(surveys)]
-        for task in self.tasks:
+        self._run_s = self._confirmations_s = self._busy_s = 0.0
+        for task in tasks:
             self._begin(task, rules.survey(task.survey))
 
     def wanted(self, left_s: float) -> list[Order]:
         """Return the runs that still lack a result, the most urgent first; [] = the search is over.
+        A run that has begun and is no longer among them has to be ended.
 
         Args:
             left_s: the time until the search should end.
         """
-        run_s = median(self._survey_times_s or [0.0])
-        is_short = left_s < self._confirmations_s() + run_s
-        may_begin = left_s > run_s
-
-        due = [it for it in self._orders if may_begin or self._must_finish(it.task)]
-        if not self._confirms_rare and (is_short or not due):
-            self._confirms_rare = self._has_only_rare_suspects()
-            if self._confirms_rare:
-                self._begin_confirmations()
-                return self.wanted(left_s)
-        return sorted(due, key=lambda it: (self._urgency(it, is_short=is_short), it.task.place))
-
-    def _must_finish(self, task: Task) -> bool:
-        return task.has_begun or task.place < self._least
-
-    def _urgency(self, order: Order, *, is_short: bool) -> Urgency:
-        if not order.task.has_begun:
-            return Urgency.SURVEY
-        # Long waits overlap with the survey if there are jobs. A run alone stops all others.
-        if not order.alone and (self._is_parallel or order.task.suspect is None):
-            return Urgency.AT_ONCE
-        return Urgency.BEFORE_SURVEY if is_short else Urgency.AFTER_SURVEY
+        time = Time(
+            is_short=left_s < self._confirmations_s + self._run_s,
+            has_room=left_s > self._run_s,
+            is_up=left_s + self._grace_s <= 0,
+        )
+        if time not in self._wanted:
+            wanted = self._in_order(time)
+            self._wanted = {time: wanted}
+        return self._wanted[time]
 
     def start(self, order: Order) -> RunKind:
         """Return the run of an order, with what the search has learned since it was given."""
-        order.task.has_begun = True
+        order.has_begun, self._wanted = True, {}
+        if isinstance(order.kind, Sweep):
+            self._sweeps.begin()
+        elif not order.task.has_begun:
+            order.task.turn = next(self._turns)
+            self._go_on_with_suspects()  # it may be the last task of the first pass
         if isinstance(order.kind, FaultRun):
             return replace(order.kind, unrepeatable=self._rules.unrepeatable)
         return order.kind
 
     def take(self, order: Order, run: RunResult) -> None:
         """Take the result of an order, unless it is no longer wanted."""
-        if order not in self._orders:
-            return
-        self._orders.remove(order)
-        order.task.spent_s += run.took_s
+        self._wanted = {}
+        self._busy_s += 0.0 if is_long(order.kind) else run.took_s
+        if isinstance(order.kind, Sweep):
+            self._on_change(self._sweeps.take(order, run))
+        elif order in self._orders:
+            self._orders.remove(order)
+            self._take_own(order, run)
+            self._go_on_with_suspects()
+
+    def pace_s(self, spent_s: float) -> float:
+        """Estimate the time that each further task adds. The runs so far have taken `spent_s`."""
+        jobs = max(1.0, self._busy_s / spent_s) if spent_s > 0 else 1.0
+        return fmean(self._survey_times_s or [0.0]) / jobs
+
+    def outlasting(self) -> list[Task]:
+        """Return the suspects whose confirmation goes on after the time limit."""
+        return [task for task, _ in self._suspects if task.outlasts_limit or task.is_urgent]
+
+    # The order of the runs.
+
+    def _in_order(self, time: Time) -> list[Order]:
+        if time.is_up:
+            self._give_up_runs(time)
+        due = [it for it in (*self._sweeps.orders(), *self._orders) if self._is_due(it, time)]
+        suspects = self._suspects
+        if not suspects.confirms_rare and (time.is_short or not due) and suspects.are_all_rare():
+            suspects.confirms_rare = True
+            self._go_on_with_suspects()
+            return self._in_order(time)
+        leads, covered = self._sweeps.leads(), self._sweeps.covered()
+        urgencies = self._urgencies(due, time)
+
+        def rank(order: Order) -> tuple[float, ...]:
+            task, is_sweep = order.task, isinstance(order.kind, Sweep)
+            if order in urgencies:  # only the first job may be able to perform an idle run
+                return urgencies[order], task.turn, not order.is_early
+            if task.place < self._least and not is_sweep:
+                return Urgency.SURVEY, -inf, task.place
+            lead = inf if is_sweep else leads.get(task, inf)
+            return Urgency.SURVEY, lead, not task.is_first_pass, task in covered, task.place
+
+        return sorted(due, key=rank)
+
+    def _give_up_runs(self, time: Time) -> None:
+        """No suspect must wait for a run that will have no result."""
+        for order in self._orders:
+            if not (order.task.suspect or self._is_due(order, time)):
+                order.task.turn = inf
+        self._go_on_with_suspects()
+        self._orders = [each for each in self._orders if self._is_due(each, time)]
+
+    def _is_due(self, order: Order, time: Time) -> bool:
+        task = order.task
+        if not isinstance(order.kind, Sweep):
+            is_first = task.place < self._least and not (task.suspect or task.discarded)
+            if is_first or task.is_urgent or (task.suspect and task.outlasts_limit):
+                return True
+            if task.has_begun and (task.suspect or not task.discarded):
+                return not time.is_up
+        return not time.is_up if order.has_begun else time.has_room
+
+    def _urgencies(self, due: Sequence[Order], time: Time) -> dict[Order, Urgency]:
+        """Return those of the tasks that have begun."""
+        begun = [it for it in due if it.task.has_begun and not isinstance(it.kind, Sweep)]
+        found = {each: self._urgency(each, time) for each in begun}
+        # A run alone stops all others. So the survey goes on until the long waits are over, and
+        # no further one begins.
+        alone = [it for it in begun if it.alone and found[it] < Urgency.SURVEY]
+        if alone and self._is_parallel:
+            waits = [it for it in begun if is_long(it.kind) and not it.alone]
+            found |= dict.fromkeys(waits, Urgency.AFTER_SURVEY)
+            if any(each.has_begun for each in waits):
+                found |= dict.fromkeys(alone, Urgency.AFTER_SURVEY)
+        return found
+
+    def _urgency(self, order: Order, time: Time) -> Urgency:
+        task = order.task
+        if not order.alone and (self._is_parallel or not is_long(order.kind)):
+            return Urgency.AT_ONCE
+        # One job confirms only the first finding at once.
+        is_news = not self._suspects.has_finding or (self._is_parallel and task.outlasts_limit)
+        if task.suspect and (is_news or time.is_short):
+            return Urgency.BEFORE_SURVEY
+        return Urgency.AFTER_SURVEY
+
+    # The way of a task.
+
+    def _take_own(self, order: Order, run: RunResult) -> None:
+        task = order.task
+        task.spent_s += run.took_s
         if order.is_early and isinstance(order.kind, Idle):
             self._rules.take_idle(order.kind, run)
             return
         if run.injection and not isinstance(order.kind, Reference):
-            order.task.panics = order.task.panics or run.panics
-        if order.task.suspect is None:
+            task.panics = task.panics or run.panics
+        if task.suspect is None:
             self._survey_times_s.append(run.took_s)
-        self._advance(order.task, run)
-        self._begin_confirmations()
+            self._run_s = median(self._survey_times_s)
+        self._advance(task, run)
 
-    def _begin_confirmations(self) -> None:
-        while (task := next(self._confirmable(), None)) and task.suspect:
-            self._begin_confirmation(task, task.suspect)
-
-    def _has_only_rare_suspects(self) -> bool:
-        suspects = [each for each in self.tasks if each.suspect]
-        return bool(suspects) and all(each.is_rare for each in suspects)
-
-    def _confirmable(self) -> Iterator[Task]:
-        """No suspect overtakes an earlier task, so any number of jobs confirms the same runs."""
-        taken = {each.suspect.group for each in self.tasks if each.suspect and each.rule}
-        for task in self.tasks:
-            if task.suspect is None and task.verdict is None and task.discarded is None:
-                return
-            if task.suspect and task.rule is None and (self._confirms_rare or not task.is_rare):
-                group = task.suspect.group
-                if group not in taken or (self._is_parallel and group in self._tried):
-                    yield task
+    def _go_on_with_suspects(self) -> None:
+        while found := self._suspects.pop():
+            task, suspect, what = found
+            if what is Next.REPETITION:
+                self._begin(task, self._rules.repeat(suspect))
+            else:
+                self._begin_confirmation(task, suspect)
+        self._confirmations_s = self._suspects.confirmations_s()
 
     def _begin_confirmation(self, task: Task, suspect: Suspect) -> None:
         self._begin(task, self._rules.confirm(suspect))
-        is_likely = task.suspect and suspect.group not in self._tried and not task.discarded
-        if self._is_parallel and is_likely and (idle := self._rules.early_idle(suspect)):
+        is_likely = task.suspect and self._suspects.is_first_of_group(suspect)
+        if not (self._is_parallel and is_likely and not task.discarded):
+            return
+        if idle := self._rules.early_idle(suspect):
             early = (each.kind for each in self._orders if each.is_early)
             if not any(isinstance(each, Idle) and is_alike(each, idle) for each in early):
                 self._orders.append(Order(task, idle, is_early=True))
@@ -217,14 +253,14 @@ class Schedule:
         self._orders = [each for each in self._orders if each.task is not task]
         if isinstance(decision, Suspect):
             task.suspect = decision
-            self._on_change(task)
+            self._on_change([task])
             return
-        if task.suspect:
-            self._tried.add(task.suspect.group)
+        self._suspects.take(task, decision)
         task.suspect = None
         is_unclear = decision.outcome in ("flaky", "not-reached")
         if self._is_parallel and is_unclear and task.discarded is None:
             task.discarded = decision
+            self._on_change([task])
             self._begin(task, self._rules.survey(task.survey))
             return
         decision = _of_both_forms(task.earlier, decision)
@@ -233,12 +269,8 @@ class Schedule:
             self._begin(task, self._rules.survey(task.survey))
             return
         task.earlier, task.verdict = None, decision
-        self._on_change(task)
+        self._on_change([task])
         task.verdict = decision._replace(evidence=None, passed=())  # traces need much memory
-
-    def _confirmations_s(self) -> float:
-        """Each suspect may need a confirmation of its own."""
-        return sum(self._rules.confirmation_s(it.suspect) for it in self.tasks if it.suspect)
 
 
 def _of_both_forms(earlier: RunVerdict | None, later: RunVerdict) -> RunVerdict:

@@ -47,7 +47,8 @@ class Kubelet:
         machines: the fake nodes. The pods of a broken one are left alone until it is lost.
         programs: those that stand in for images.
         bind: bind pods that wait for a node.
-        at_once: pods take no time, unless their annotations say so.
+        at_once: pods take no time, unless their annotations say so, and go in the order of their
+            names.
     """
 
     def __init__(
@@ -68,7 +69,7 @@ class Kubelet:
         self._bind = bind
         self._at_once = at_once
         self._programs = programs
-        self._pods = Reconciler("Pod", self._handle, events, self._note_change)
+        self._pods = Reconciler("Pod", self._handle, events, self._note_change, in_order=at_once)
         programs.attach(self._pods)
         self._addresses = Addresses()
 

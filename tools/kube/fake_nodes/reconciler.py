@@ -49,6 +49,7 @@ class Reconciler:
 
     Args:
         on_change: called with the key of a changed or deleted object, before it is handled.
+        in_order: one worker handles the waiting objects by their names, so the order repeats.
     """
 
     def __init__(
@@ -57,6 +58,8 @@ class Reconciler:
         handle: Handler,
         events: Events,
         on_change: Callable[[str], None] = lambda _: None,
+        *,
+        in_order: bool = False,
     ) -> None:
         version = API_VERSIONS[kind]
         root = "apis" if "/" in version else "api"
@@ -65,7 +68,9 @@ class Reconciler:
         self._handle = handle
         self._events = events
         self._on_change = on_change
-        self._queues = [asyncio.Queue[str]() for _ in range(WORKERS)]
+        self._queues: list[asyncio.Queue[str]] = (
+            [asyncio.PriorityQueue()] if in_order else [asyncio.Queue() for _ in range(WORKERS)]
+        )
         self._waiting: set[str] = set()
         """Keys in the queues. Each is there once, which bounds them by the number of objects."""
         self._handling: set[str] = set()
@@ -86,7 +91,7 @@ class Reconciler:
         """Handle an object soon."""
         if key not in self._waiting:
             self._waiting.add(key)
-            self._queues[crc32(key.encode()) % WORKERS].put_nowait(key)
+            self._queues[crc32(key.encode()) % len(self._queues)].put_nowait(key)
 
     async def poll(self) -> None:
         """Handle all polled objects now."""

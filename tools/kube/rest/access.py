@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import ssl
 import threading
+import time
 import weakref
 from contextlib import ExitStack
 from http import HTTPStatus
@@ -28,6 +29,8 @@ OBJECTS: Final = "/registry/"
 HAS_PROCESS: Final = ("starting", "running", "paused")
 RESPONSE_S: Final = 5.0
 READ_S: Final = 30.0
+REUSE_S: Final = 0.5
+"""Shorter than a restore of the cluster, after which a revision may have other keys."""
 JSON: Final = "application/json"
 
 
@@ -44,6 +47,8 @@ class Access:
         self._etcd: EtcdClient | None = None
         self._members: object = None
         """The leader and the processes for which `_etcd` was made."""
+        self._trusted_until_s = 0.0
+        self._last_reads: dict[tuple[str, bool], tuple[float, rpc.RangeResponse]] = {}
         self._reading, self._closing = threading.Lock(), ExitStack()
         weakref.finalize(self, _close_all, self._idle, self._closing)
 
@@ -62,18 +67,32 @@ class Access:
         return {pair.key: pair.value for pair in self._range(OBJECTS, keys_only=False).kvs}
 
     def _range(self, prefix: str, *, keys_only: bool) -> rpc.RangeResponse:
+        """A wait reads all keys again and again, and mostly none has changed."""
         key, end = prefix_range(prefix.encode())
+        with self._reading, cluster_errors("get"):
+            etcd, now_s = self._connected(), time.monotonic()
+            read_s, last = self._last_reads.get((prefix, keys_only), (0.0, None))
+            if last is not None and now_s - read_s < REUSE_S:
+                newest = etcd.range(rpc.RangeRequest(key=key)).header
+                if newest.revision == last.header.revision:
+                    return last
+            found = etcd.range(rpc.RangeRequest(key=key, range_end=end, keys_only=keys_only))
+            self._last_reads[prefix, keys_only] = now_s, found
+            return found
+
+    def _connected(self) -> EtcdClient:
+        """Return a client for the present leader. A single member is checked only now and then."""
+        if self._etcd is not None and time.monotonic() < self._trusted_until_s:
+            return self._etcd
         status = self.client.status()
         members = status["leader"], [(each["pid"], each["state"]) for each in status["nodes"]]
-        with self._reading:
-            if self._etcd is None or members != self._members:
-                self._etcd = None
-                self._closing.close()
-                etcd = connect(status, self.client.token(), READ_S)
-                self._etcd, self._members = self._closing.enter_context(etcd), members
-            with cluster_errors("get"):
-                request = rpc.RangeRequest(key=key, range_end=end, keys_only=keys_only)
-                return self._etcd.range(request)
+        if self._etcd is None or members != self._members:
+            self._etcd, self._last_reads = None, {}
+            self._closing.close()
+            etcd = connect(status, self.client.token(), READ_S)
+            self._etcd, self._members = self._closing.enter_context(etcd), members
+        self._trusted_until_s = 0.0 if status["nodes"][1:] else time.monotonic() + REUSE_S
+        return self._etcd
 
     def document(self, part: ServiceDocument, path: str, accept: str = JSON) -> Document:
         """Return a page in JSON. Errors are those of `page`."""

@@ -48,11 +48,11 @@ def test_race_needs_a_next_step():
 def test_conflict_is_planned_at_a_live_object_and_at_a_terminating_one(deleted, keys):
     planned = names(faults=["conflict"], deletions={9: Deletion(POD, deleted, 3)})
 
-    assert planned == [f"conflict at app patch pods/a/{each}" for each in keys]
+    assert sorted(planned) == [f"conflict at app patch pods/a/{each}" for each in keys]
 
 
 def test_stale_list_lacks_the_last_one_or_two_steps_that_change_its_resource():
-    assert names(faults=["stale"]) == [STALE.format(*it) for it in [(1, 0), (3, 2), (3, 0)]]
+    assert {*names(faults=["stale"])} == {STALE.format(*it) for it in [(1, 0), (3, 2), (3, 0)]}
     assert names("stale on pods during step 1") == [STALE.format(1, 0)]
 
 

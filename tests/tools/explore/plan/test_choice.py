@@ -66,13 +66,13 @@ def test_pause_past_a_long_lease_has_to_be_named():
     assert faults(records, "app put a", faults=["pause"]) == {"pause"}
 
 
-def test_crash_and_lost_at_each_different_write_come_first():
+def test_crash_at_each_different_write_comes_first():
     assert names(WRITES, faults=["crash", "lost", "down"]) == [
         "crash at app put a",
-        "lost at app put a",
         "crash at app put b",
-        "lost at app put b",
         "down at app step 1",
+        "lost at app put a",
+        "lost at app put b",
         "crash before app put a",
         "crash before app put b",
         "crash at app put a #2",

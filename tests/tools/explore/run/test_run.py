@@ -395,6 +395,15 @@ def test_objects_have_to_become_those_of_the_clean_runs(search, app, keys, outco
     assert (row.outcome, row.note[: len(note) or None]) == (outcome, note)
 
 
+def test_field_that_never_comes_to_rest_is_no_baseline(backend_of):
+    backend = backend_of(scenario("watch maps; count ticks", "set a 1", kubernetes=True))
+    perform_run(backend, FirstRun())
+
+    (mask,) = backend.masks
+
+    assert (mask.object, mask.field) == ("ConfigMap default/ticks", "data.v")
+
+
 @pytest.mark.parametrize(("program", "outcome"), [("copy", "passed"), ("copy-slowly", "failed")])
 def test_race_holds_a_write_through_the_next_step(search, program, outcome):
     app = f"watch maps; again copy a b; {program} a b"

@@ -37,9 +37,10 @@ EXISTS = FailedRetry(1, "exit code 1: already exists", frozenset())
 REVOKED = LongLeases(revoked=["conclave revoked the lease of a"])
 
 
-def wrong_objects(field, *others):
+def wrong_objects(field, *others, **more):
     found = tuple(Difference("wrong", "Secret a", it, "1", "2") for it in (field, *others))
-    symptom = Symptom("objects", f"Secret a has a wrong {field}", (field,), found[0].identity)
+    text = f"Secret a has a wrong {field}"
+    symptom = Symptom("objects", text, (field,), found[0].identity, **more)
     return run_of([], injection=INJECTED, symptom=symptom, mismatch=Mismatch(1, found, 70))
 
 
@@ -61,6 +62,7 @@ RESULTS = {
     "other-write": run_of([], injection=replace(INJECTED, missed="it hit another write")),
     "wrong-a": wrong_objects("a"),
     "wrong-b": wrong_objects("b"),
+    "weak": wrong_objects("status.a", is_weak=True),
     "wrong-both": wrong_objects("a", "b"),
     "no-fault": run_of([]),
     "no-fault-fails": run_of([], symptom=FAILS),
@@ -255,3 +257,18 @@ def test_failure_of_a_race_does_not_join_the_finding_of_another_fault():
 
     assert verdict_of("fails", rules).finding == 1
     assert verdict_of("race-fails race-fails race-fails", rules).finding == 2
+
+
+def test_weak_suspect_passes_if_a_short_idle_run_teaches_a_mask():
+    masked = [0]
+    rules = Rules(lambda _: masked[0])
+    rule = rules.repeat(play(rules.survey(SURVEY), "weak")[0])
+    next(rule)
+    idle = rule.send(RESULTS["weak"]).kind
+    masked[0] = 1
+
+    assert isinstance(idle, IdleAfterResync)
+    assert isinstance(rule.send(RESULTS["no-fault"]).kind, Survey)
+    with pytest.raises(StopIteration) as end:
+        rule.send(RESULTS["passes"])
+    assert end.value.value.outcome == "passed"

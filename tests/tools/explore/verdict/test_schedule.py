@@ -10,6 +10,7 @@ from conclave.tools.explore.faults.late import Late
 from conclave.tools.explore.run.kinds import FaultRun, Wait
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.schedule import Schedule
+from conclave.tools.explore.verdict.task import Task
 from tests.tools.explore.recorded import target_of
 from tests.tools.explore.verdict.test_confirm import RESULTS, SURVEY
 
@@ -19,19 +20,20 @@ RUN_S = 10.0
 class Played:
     """The last result of a script repeats. Clean runs pass."""
 
-    def __init__(self, *, is_parallel=False, faults=(), **scripts):
-        """`faults` has the fault of some keys, or its forms."""
+    def __init__(self, *, is_parallel=False, faults=(), first_pass="", **scripts):
+        """`faults` has the fault of some keys, or its forms. `first_pass` has keys."""
         self._scripts = {key: script.split() for key, script in scripts.items()}
-        surveys = []
-        for key in scripts:
+        tasks = []
+        for place, key in enumerate(scripts):
             target = target_of(f"lost at app put {key}")
             forms = dict(faults).get(key, [target.fault])
-            surveys.append([replace(SURVEY, target=target._replace(fault=it)) for it in forms])
+            first, *later = (replace(SURVEY, target=target._replace(fault=it)) for it in forms)
+            tasks.append(Task(place, first, later, is_first_pass=key in first_pass))
         self.verdicts = []
         self.schedule = Schedule(
             Rules(lambda _: 0),
-            surveys,
-            lambda task: self.verdicts.append(task.verdict),
+            tasks,
+            lambda changed: self.verdicts.extend(it.verdict for it in changed),
             is_parallel=is_parallel,
         )
 
@@ -65,10 +67,10 @@ def name_of(order):
     return order.task.planned.point.key + "-long" * is_long + "-alone" * order.alone
 
 
-def test_survey_comes_first_and_one_suspect_of_a_group_is_confirmed():
+def test_first_suspect_is_confirmed_at_once_and_its_group_joins_it():
     played = Played(a="fails", b="passes", c="fails")
 
-    assert played.finish() == "a b c a-long a-alone idle"
+    assert played.finish() == "a a-long a-alone idle b c"
     assert played.outcomes == "failed passed failed"
 
 
@@ -76,7 +78,7 @@ def test_survey_comes_first_and_one_suspect_of_a_group_is_confirmed():
 def test_next_suspect_is_confirmed_if_the_first_is_flaky_or_slow(second, outcome):
     played = Played(a=f"fails {second}", b="fails")
 
-    assert played.finish() == "a b a-long b-long b-alone idle"
+    assert played.finish() == "a a-long b b-long b-alone idle"
     assert played.outcomes == f"{outcome} failed"
 
 
@@ -89,10 +91,50 @@ def test_one_idle_run_serves_all_suspects_of_a_step(a, b, is_parallel):
     assert [each.verdict.finding for each in played.schedule.tasks] == [1, 2]
 
 
-def test_confirmation_begins_in_time_for_the_limit():
-    played = Played(a="fails", **dict.fromkeys("bcdefg", "passes"))
+def test_one_job_confirms_a_second_suspect_after_the_survey_or_in_time_for_the_limit():
+    scripts = {"a": "fails", "b": "hangs", **dict.fromkeys("cdefg", "passes")}
 
-    assert played.finish(for_s=6.5 * RUN_S) == "a b c a-long a-alone idle"
+    assert Played(**scripts).finish().endswith("idle b c d e f g b-long b-alone")
+    assert "idle b c d b-long b-alone" in Played(**scripts).finish(for_s=10.5 * RUN_S)
+
+
+@pytest.mark.parametrize("is_parallel", [False, True])
+def test_weak_suspect_gets_no_long_wait_before_the_first_pass_is_done(is_parallel):
+    played = Played(a="weak", b="weak", c="passes", first_pass="abc", is_parallel=is_parallel)
+
+    runs = played.finish().split()
+
+    assert runs[:5] == ["a", "a", "idle", "b", "c"]
+    assert played.outcomes == "failed failed passed"
+
+
+def test_weak_suspect_that_does_not_repeat_costs_one_run():
+    played = Played(a="weak passes", b="passes", first_pass="ab")
+
+    assert (played.finish(), played.outcomes) == ("a a b", "flaky passed")
+
+
+def test_strong_suspect_overtakes_a_weak_one():
+    played = Played(a="weak", b="fails", c="passes", first_pass="abc")
+
+    assert played.finish().startswith("a a idle b b-long b-alone idle c a-long")
+
+
+def test_time_limit_ends_the_confirmation_of_a_weak_suspect():
+    played = Played(a="weak", b="passes")
+
+    assert played.finish(for_s=2 * RUN_S) == "a a-long"
+    assert played.schedule.tasks[0].suspect
+
+
+def test_time_limit_ends_a_run_for_which_a_strong_suspect_waits():
+    played = Played(a="passes", b="passes", c="fails", is_parallel=True)
+    played.perform("a")
+    played.schedule.start(played.wanted()["b"])
+    played.perform("c")
+
+    assert [*played.wanted()] == ["b"]
+    assert {*played.wanted(left_s=0)} == {"idle", "c-long"}
 
 
 def test_suspect_is_confirmed_after_the_limit():
@@ -103,18 +145,26 @@ def test_suspect_is_confirmed_after_the_limit():
     assert played.outcomes == "failed left"
 
 
-def test_jobs_begin_the_long_waits_at_once_and_leave_the_run_alone_for_the_end():
-    played = Played(a="fails", b="passes", is_parallel=True)
+def test_survey_goes_on_beside_the_long_waits_and_stops_for_the_run_alone():
+    played = Played(a="fails", b="passes", c="passes", is_parallel=True)
+    played.perform("a")
+    idle = played.wanted()["idle"]
+    played.schedule.start(idle)
 
-    assert played.finish() == "a a-long idle b a-alone"
+    played.perform("a-long")
+    assert [*played.wanted()][:2] == ["b", "c"]
+    played.schedule.take(idle, RESULTS["no-fault"])
+
+    assert played.finish() == "a-alone b c"
 
 
-def test_first_suspect_of_the_plan_is_confirmed_although_a_later_one_fails_sooner():
+def test_suspect_that_has_begun_first_is_confirmed_although_a_later_one_fails_sooner():
     played = Played(a="fails", b="fails", is_parallel=True)
+    played.schedule.start(played.wanted()["a"])
 
     played.perform("b", "a")
 
-    assert [*played.wanted()] == ["a-long", "idle"]
+    assert [*played.wanted()] == ["idle", "a-long"]
 
 
 def test_slow_suspect_cancels_its_idle_run_and_frees_its_whole_group():

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
-from typing import Any
+from typing import Any, Final
+
+from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
@@ -25,6 +27,9 @@ from conclave.tools.explore.model.scenario import Function, Scenario
 from conclave.tools.explore.objects.expected import Mask, OwnValues
 from conclave.tools.kube.manifests.prepare import Manifests
 from conclave.tools.kube.stand_in.namespaces import refusal
+
+ALONE_TICK_MS: Final = 50
+"""A single node has no follower that needs frequent heartbeats."""
 
 
 class KubeBackend(Backend):
@@ -62,6 +67,9 @@ class KubeBackend(Backend):
         self._stand_in_notes = dict[str, None]()
         self._own_values: OwnValues = {}
         self._own_config = self._new_config()
+        if scenario.drill.cluster is None:
+            self._own_config = replace(self._own_config, tick_ms=ALONE_TICK_MS)
+        self._is_first = first is None
         self._plane: ControlPlane | None = None
         self._exits = ExitStack()
         self._after_restore = ExitStack()
@@ -99,6 +107,10 @@ class KubeBackend(Backend):
             self._exits.callback(plane.restore)
         self._exits.callback(plane.end_programs)
         self._exits.enter_context(plane.declared(self._services))
+        if not (self._is_first or self.scenario.drill.setup or self._images.commands):
+            plane.set_up(
+                lambda: None
+            )  # no code of the user runs, so it need not wait for the trial
         self._plane = plane
 
     def interrupt_start(self) -> None:

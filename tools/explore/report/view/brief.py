@@ -6,16 +6,17 @@ report.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from conclave.cluster.host.log_errors import error_excerpt, without_fields
 from conclave.cluster.model.trace import CUT
 from conclave.tools.explore.model.words import LISTED_MAX, counted
-from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
+from conclave.tools.explore.report.document import ExcerptLine, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, detail_and_errors
-from conclave.tools.explore.report.view.extent import untried_lines
+from conclave.tools.explore.report.view.extent import first_pass_text, untried_lines
 from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted, labelled
 from conclave.tools.explore.report.view.masks import grouped_mask_lines
 from conclave.tools.explore.report.view.progress import stuck_lines
@@ -48,6 +49,12 @@ def suspect_lines(suspect: Finding, paint: Paint = PLAIN) -> list[str]:
     return _labelled("SUSPECT", suspect.title, paint)
 
 
+def withdrawn_lines(suspect: Finding, reason: str, paint: Paint = PLAIN) -> list[str]:
+    """Return the title of a suspect that has not held, and the reason."""
+    lines = _labelled("WITHDRAWN", suspect.title, paint)
+    return lines + fitted(reason, columns_of(paint), "  ")
+
+
 def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     """Return a finding with its requests, its evidence, and its commands."""
     replica = next(each.replica for each in finding.excerpt if each.role == "point")
@@ -67,14 +74,15 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     for outcome in ("suspect",) if report.findings else WORDS:
         lines += _run_lines(report, outcome, paint)
     lines += remark_lines(report, paint)
+    first_pass = fitted(text, columns) if (text := first_pass_text(report)) else []
     if report.outcome == "inconclusive":
-        lines += stuck_lines(report.stuck, paint, whole=False)
+        lines += (*stuck_lines(report.stuck, paint, whole=False), *first_pass)
         lines += _labelled("INCONCLUSIVE", report.reason, paint)
         return lines + _failure_lines(report.detail, report.log, "", paint)
     selectable = {name: runs for name, runs in report.untried_faults.items() if runs}
     for text in untried_lines(selectable):
         lines += fitted(text, columns)
-    return lines + fitted(count_line(report), columns, lines_max=2 * LINES_MAX)
+    return lines + first_pass + fitted(count_line(report), columns, lines_max=2 * LINES_MAX)
 
 
 def remark_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
@@ -113,13 +121,18 @@ def _labelled(label: str, text: str, paint: Paint) -> list[str]:
 
 
 def _run_lines(report: SearchReport, outcome: str, paint: Paint) -> Iterator[str]:
-    rows = [row for row in report.runs if row.outcome == outcome and row.note]
-    for row in rows[:LISTED_MAX]:
+    """Suspects with one subject share a line."""
+    groups = defaultdict[str, list[RunRow]](list)
+    for row in report.runs:
+        if row.outcome == outcome and row.note:
+            groups[row.subject or row.name].append(row)
+    for row, *others in list(groups.values())[:LISTED_MAX]:
         reason, _, command = row.note.partition("\n")
-        yield from _labelled(WORDS[outcome], f"{row.name}: {reason}", paint)
+        also = f" and {counted(len(others), 'similar run')}" if others else ""
+        yield from _labelled(WORDS[outcome], f"{row.name}{also}: {reason}", paint)
         if command:
             yield f"  {printable(command)}"
-    if more := len(rows[LISTED_MAX:]):
+    if more := sum(map(len, list(groups.values())[LISTED_MAX:])):
         yield from _labelled(WORDS[outcome], f"and {more} more", paint)
 
 

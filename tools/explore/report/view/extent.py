@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 from conclave.tools.explore.faults.table import FaultName
+from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.report.document import CoveredRuns, RunRow, SearchReport
 
 
@@ -25,6 +26,30 @@ def partial_text(report: SearchReport) -> str | None:
     if begun := [*_steps(steps & begun_steps), *sorted(faults & begun_faults)]:
         text += f"; partly covered: {', '.join(begun)}"
     return text
+
+
+def first_pass_text(report: SearchReport) -> str | None:
+    """Return whether the first pass is complete, and the time for the runs that are left; None =
+    there is no first pass, or no run is left."""
+    first = [row for row in report.runs if row.first_pass]
+    left, all_left = [row for row in first if row.outcome == "left"], report.count("left")
+    if not (first and all_left and report.pace_ms):
+        return None
+    whole = _about(all_left * report.pace_ms)
+    if not left:
+        others = counted(all_left, "other run")
+        return (
+            f"first pass complete ({counted(len(first), 'run')}); the {others} would take {whole}"
+        )
+    text = f"first pass incomplete: {len(first) - len(left)} of {counted(len(first), 'run')}"
+    if swept := sum(row.swept for row in left):
+        text += f", and {swept} more only in sweeps, where faults can hide each other"
+    return f"{text}; its rest would take {_about(len(left) * report.pace_ms)}, and all runs {whole}"
+
+
+def _about(time_ms: float) -> str:
+    minutes = time_ms / 60e3
+    return f"about {minutes:.0f} min" if minutes > 1.5 else f"about {max(1, time_ms / 1e3):.0f} s"
 
 
 def untried_lines(faults: Mapping[FaultName, int]) -> Iterator[str]:

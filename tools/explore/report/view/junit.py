@@ -12,7 +12,12 @@ from typing import Final
 
 from conclave.tools.drill.view.junit import Case, Suite, suites_xml
 from conclave.tools.explore.report.document import RunRow, SearchReport
-from conclave.tools.explore.report.view.extent import origin_text, partial_text, uncovered_lines
+from conclave.tools.explore.report.view.extent import (
+    first_pass_text,
+    origin_text,
+    partial_text,
+    uncovered_lines,
+)
 from conclave.tools.explore.report.view.progress import sign_texts, stuck_clause
 from conclave.tools.explore.report.view.text import finding_lines, report_lines
 
@@ -24,6 +29,8 @@ def junit_xml(report: SearchReport) -> str:
     properties: dict[str, object] = {"engine": report.engine, "points": report.points}
     if partial := partial_text(report):
         properties["partial"] = partial
+    if first_pass := first_pass_text(report):
+        properties["first_pass"] = first_pass
     if stuck := stuck_clause(report.stuck):
         properties["stuck"] = stuck
     suite = Suite(

@@ -25,6 +25,7 @@ from conclave.tools.explore.report.document import (
 )
 from conclave.tools.explore.report.logs import detail_and_errors
 from conclave.tools.explore.report.view.extent import (
+    first_pass_text,
     origin_lines,
     origin_text,
     partial_text,
@@ -162,6 +163,8 @@ def _untested(report: SearchReport) -> Iterator[str]:
         yield f"This is a {partial}."
     if left := report.count("left"):
         yield f"Not tested: {left} of {plural(len(report.runs), 'run')}."
+    if first_pass := first_pass_text(report):
+        yield f"{first_pass.capitalize()}."
     if report.outcome == "passed" and not report.runs:
         yield "This shard has no runs."
 

@@ -23,7 +23,12 @@ from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, has_log
-from conclave.tools.explore.report.view.extent import origin_lines, partial_text, untried_lines
+from conclave.tools.explore.report.view.extent import (
+    first_pass_text,
+    origin_lines,
+    partial_text,
+    untried_lines,
+)
 from conclave.tools.explore.report.view.fit import TAB
 from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
 from conclave.tools.explore.report.view.progress import step_texts, stuck_clause, stuck_lines
@@ -128,9 +133,11 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = T
     lines += (f"note: {printable(note)}" for note in notes)
     if report.outcome == "inconclusive":
         lines += stuck_lines(report.stuck, paint, whole=True)
+        lines += filter(None, [first_pass_text(report)])
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
-    return [*lines, *untried_lines(report.untried_faults), count_line(report)]
+    lines += (*untried_lines(report.untried_faults), *filter(None, [first_pass_text(report)]))
+    return [*lines, count_line(report)]
 
 
 def advice_notes(report: SearchReport) -> Iterator[str]:

@@ -62,13 +62,15 @@ class Look(NamedTuple):
     """A service has given a watch up for good."""
     is_unfinished: Callable[[], bool]
     """A status says that more is to come, and no earlier wait for that was in vain."""
+    is_explained: bool = False
+    """The objects differ only in fields that the clean runs have masked after an earlier step."""
 
 
 def decide_clean(look: Look, usual_s: float) -> Next:
     """Decide in a run without a fault. `usual_s` is how long the earlier ones were active."""
     if look.lacks_watch and look.waited_s < CLEAN_S:
         return Next.AWAIT_WATCH
-    if look.is_right:
+    if look.is_right or (look.is_explained and look.waited_s > usual_s):
         return Next.ACCEPT if _is_quiet(look, QUIET_S) else Next.WAIT
     if look.waited_s > CLEAN_S:
         return Next.RESTLESS

@@ -1,0 +1,112 @@
+"""Decides which suspects are repeated or confirmed next.
+
+Suspects with the same symptom are a *group*, and those with the same subject probably have one
+cause. The first suspect of a subject is confirmed. The others then join its finding, or are
+confirmed themselves.
+
+    a strong suspect of a new subject    is confirmed at once
+    a weak one, or another of a          waits for those, and until all runs of the first pass have
+    finding's subject                    begun. A weak one is repeated with the short wait meanwhile
+    one of a rare fault                  waits for all others. So it joins a finding of a common
+                                         fault if it can, and its own findings come last
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from enum import Enum, auto
+
+from conclave.tools.explore.model.result import Identity
+from conclave.tools.explore.verdict.confirm import Rules, RunVerdict, Suspect
+from conclave.tools.explore.verdict.task import Task
+
+
+class Next(Enum):
+    """What a suspect gets."""
+
+    REPETITION = auto()
+    CONFIRMATION = auto()
+
+
+class Suspects:
+    """The suspects among the tasks of one search."""
+
+    def __init__(self, rules: Rules, tasks: Sequence[Task], *, is_parallel: bool) -> None:
+        self._rules = rules
+        self._tasks = tasks
+        self._is_parallel = is_parallel
+        self._tried_groups = set[Identity]()
+        """Their first suspect is decided. Jobs confirm the others side by side."""
+        self._tried_subjects = set[tuple[str, bool]]()
+        """Each with whether that suspect was weak."""
+        self._confirming = set[Task]()
+        self._found_subjects = set[str]()
+        self.confirms_rare = False
+
+    def __iter__(self) -> Iterator[tuple[Task, Suspect]]:
+        return ((each, each.suspect) for each in self._tasks if each.suspect)
+
+    @property
+    def has_finding(self) -> bool:
+        """Whether a suspect was confirmed."""
+        return bool(self._found_subjects)
+
+    def are_all_rare(self) -> bool:
+        """Whether there are suspects, but none of a common fault."""
+        return {task.is_rare for task, _ in self} == {True}
+
+    def is_first_of_group(self, suspect: Suspect) -> bool:
+        """Whether no other suspect with its symptom has been decided."""
+        return suspect.group not in self._tried_groups
+
+    def take(self, task: Task, verdict: RunVerdict) -> None:
+        """Take the verdict of a task that may be a suspect."""
+        if (suspect := task.suspect) is None or task not in self._confirming:
+            return
+        self._confirming.remove(task)
+        self._tried_groups.add(suspect.group)
+        self._tried_subjects.add((suspect.subject, suspect.is_weak))
+        if verdict.finding:
+            self._found_subjects.add(suspect.subject)
+
+    def confirmations_s(self) -> float:
+        """Estimate the time for all of them. Each may need a confirmation of its own."""
+        return sum(self._rules.confirmation_s(suspect) for _, suspect in self)
+
+    def pop(self) -> tuple[Task, Suspect, Next] | None:
+        """Return a waiting suspect that can go on. The caller has to begin its rule."""
+        is_early = any(each.is_first_pass and not each.has_begun for each in self._tasks)
+        is_early |= any(task.rule and task.outlasts_limit for task, _ in self)
+        repeated = {suspect.subject for _, suspect in self if suspect.is_repeated}
+        for task, suspect in self._waiting():
+            waits = is_early and (suspect.is_weak or suspect.subject in self._found_subjects)
+            if task.is_urgent or not waits or self._rules.joined(suspect):
+                self._confirming.add(task)
+                task.outlasts_limit = self._is_new(suspect)
+                return task, suspect, Next.CONFIRMATION
+            if suspect.is_weak and suspect.subject not in repeated:
+                return task, suspect, Next.REPETITION
+        return None
+
+    def _is_new(self, suspect: Suspect) -> bool:
+        return not suspect.is_weak and (suspect.subject, False) not in self._tried_subjects
+
+    def _waiting(self) -> Iterator[tuple[Task, Suspect]]:
+        """No suspect overtakes a task that has begun earlier. So any number of jobs confirms the
+        same runs."""
+        busy = [suspect for task, suspect in self if task.rule]
+        for task in sorted((it for it in self._tasks if it.has_begun), key=lambda it: it.turn):
+            suspect = task.suspect
+            if suspect is None and task.result is None and task.earlier is None:
+                return
+            may_begin = task.rule is None and (self.confirms_rare or not task.is_rare)
+            if suspect and may_begin and not any(self._awaits(suspect, it) for it in busy):
+                yield task, suspect
+
+    def _awaits(self, suspect: Suspect, other: Suspect) -> bool:
+        """Whether the result of another suspect may make a confirmation needless."""
+        if suspect.group == other.group:
+            return not (self._is_parallel and suspect.group in self._tried_groups)
+        is_open = (suspect.subject, suspect.is_weak) not in self._tried_subjects
+        is_stronger = other.is_weak and not suspect.is_weak
+        return suspect.subject == other.subject and is_open and not is_stronger

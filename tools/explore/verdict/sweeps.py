@@ -1,0 +1,143 @@
+"""Puts the faults of the first pass together into *sweeps*, to find the suspects sooner.
+
+    first    for each step, a sweep with a crash at each of its writes
+    then     sweeps with one fault in each step
+
+A fault can repair or hide the damage of another. So a sweep decides nothing, and only changes the
+order of the runs. If it fails, its faults are *leads*, and get their own runs next. If it passes,
+their runs come after the others of the first pass.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+from math import inf
+from typing import Final
+
+from conclave.tools.explore.model.records import is_change, resource_of
+from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.importance import by_importance
+from conclave.tools.explore.run.kinds import Sweep, Target
+from conclave.tools.explore.verdict.task import Order, Task
+
+TRIES_MAX: Final = 2
+"""A sweep may end before a fault, or skip its point."""
+CRASHES_MAX: Final = 32
+"""A step with more writes has several sweeps, which jobs can share."""
+WEAK_LEADS_MAX: Final = 2
+
+
+class Sweeps:
+    """The sweeps of some tasks."""
+
+    def __init__(self, tasks: Sequence[Task]) -> None:
+        self._tasks = tasks
+        self._tries = Counter[Task]()
+        self._under_way: dict[Order, list[Task]] = {}
+        self._leads: list[tuple[str, list[Task]]] = []
+        """For each failed sweep: its subject, and its leads, the most likely one first."""
+        self._next: tuple[Order, list[Task]] | None = None
+
+    def orders(self) -> list[Order]:
+        """Return the sweeps that are under way, and the next one."""
+        tasks = self._next_tasks()
+        self._next = (_order_of(tasks), tasks) if tasks[1:] else None
+        return [*self._under_way, *([self._next[0]] if self._next else [])]
+
+    def covered(self) -> set[Task]:
+        """Return the tasks whose fault a sweep has injected, or is about to."""
+        swept = {each for each in self._tasks if each.is_swept}
+        return swept.union(*self._under_way.values())
+
+    def leads(self) -> dict[Task, int]:
+        """Return the leads of the failures that no run explains yet, each with its rank."""
+        known = set(map(_subject_of, self._tasks))
+        ranks = dict[Task, int]()
+        for subject, tasks in self._leads:
+            if subject not in known and not any(map(_subject_of, tasks)):
+                ranks |= {task: rank for rank, task in enumerate(tasks)}
+        return ranks
+
+    def begin(self) -> None:
+        """The next sweep begins."""
+        assert self._next is not None
+        order, tasks = self._next
+        self._under_way[order] = tasks
+        self._tries.update(tasks)
+
+    def take(self, order: Order, run: RunResult) -> list[Task]:
+        """Take the result of a sweep, and return the tasks whose fault it has injected."""
+        by_name = {str(each.planned): each for each in self._under_way.pop(order)}
+        if run.symptom and run.symptom.kind == "unknown":  # it has checked nothing
+            return []
+        swept = [by_name[name] for name in run.swept]
+        for task in swept:
+            task.is_swept = True
+        if run.symptom:
+            leads = _most_likely_first(swept, by_name.values(), run)
+            most = WEAK_LEADS_MAX if run.symptom.is_weak else None
+            self._leads.append((run.symptom.subject, leads[:most]))
+        return swept
+
+    def _next_tasks(self) -> list[Task]:
+        covered = self.covered()
+        crashes, firsts = defaultdict[object, list[Task]](list), dict[int, Task]()
+        for task in self._tasks:
+            if task.has_begun or task in covered or self._tries[task] >= TRIES_MAX:
+                continue
+            firsts.setdefault(task.step, task)
+            target = task.survey.target
+            if task.planned.fault == "crash" and target.record and is_change(target.record):
+                crashes[task.step, task.planned.point.service].append(task)
+        several = (tasks[:CRASHES_MAX] for tasks in crashes.values() if tasks[1:])
+        return next(several, list(firsts.values()))
+
+
+def _order_of(tasks: Sequence[Task]) -> Order:
+    targets = defaultdict[int, list[Target]](list)
+    for task in sorted(tasks, key=_time_of):
+        targets[task.step].append(task.survey.target)
+    first = tasks[0].survey
+    return Order(tasks[0], Sweep(clean=first.clean, target=first.target, targets=dict(targets)))
+
+
+def _subject_of(task: Task) -> str | None:
+    """None = its own run has not failed."""
+    if task.suspect:
+        return task.suspect.subject
+    return task.verdict.symptom.subject if task.verdict and task.verdict.symptom else None
+
+
+def _most_likely_first(swept: list[Task], planned: Iterable[Task], run: RunResult) -> list[Task]:
+    """A wrong object points to the crash after which its write is missing, or else to a fault at
+    its write. Otherwise the last fault is the most likely, because earlier steps have passed."""
+    wrong = by_importance(run.mismatch.differences) if run.mismatch else []
+    in_order = sorted(planned, key=_time_of)
+    successors = dict(pairwise(in_order))
+
+    def rank(task: Task) -> tuple[float, ...]:
+        after = successors.get(task)
+        is_skipped = after is not None and after.step == task.step and after not in swept
+        of_missing = _first_mention(after, wrong) if after and is_skipped else inf
+        of_own = _first_mention(task, wrong)
+        return -task.step, min(of_missing, of_own), of_own < of_missing, -_time_of(task)
+
+    return sorted(swept, key=rank)
+
+
+def _first_mention(task: Task, wrong: Sequence[Difference]) -> float:
+    """Return the index of the first difference in the kind of object that a task's point has."""
+    record = task.survey.target.record
+    for index, each in enumerate(wrong):
+        kind = each.object.partition(" ")[0].partition(".")[0].lower()
+        if record and resource_of(record).startswith(kind.removesuffix("y")):
+            return index
+    return inf
+
+
+def _time_of(task: Task) -> float:
+    record = task.survey.target.record
+    return record.time_ms if record else 0.0

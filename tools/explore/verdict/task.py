@@ -1,0 +1,88 @@
+"""A *task* is one planned run on the way to its verdict, and an *order* is a run that it needs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from math import inf
+
+from conclave.tools.explore.model.result import Panic
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.run.kinds import FaultRun, RunKind, Survey, Sweep
+from conclave.tools.explore.verdict.confirm import Rule, RunVerdict, Suspect
+
+
+@dataclass(eq=False)
+class Task:
+    """The first fields are the plan. Only the schedule writes the others."""
+
+    place: int
+    survey: Survey
+    later_forms: list[Survey] = field(default_factory=list)
+    """The other forms of its fault. The next one is tried when this one has not failed."""
+    step: int = 0
+    """The step that causes its point."""
+    is_first_pass: bool = False
+    is_urgent: bool = False
+    """It has failed in an earlier search, and gets its verdict even if the time is up."""
+    is_swept: bool = False
+    """A sweep has injected its fault."""
+
+    turn: float = inf
+    """How many tasks have begun before it; infinite = it has not begun."""
+    earlier: RunVerdict | None = None
+    """That of the forms before this one."""
+    rule: Rule[RunVerdict | Suspect] | None = None
+    """None = it waits for its confirmation, or is decided."""
+    suspect: Suspect | None = None
+    verdict: RunVerdict | None = None
+    discarded: RunVerdict | None = None
+    """Its verdict beside other runs. It now runs alone."""
+    outlasts_limit: bool = False
+    """It is the first strong suspect of its subject, and is confirmed even if the time is up."""
+    spent_s: float = 0.0
+    panics: Sequence[Panic] = ()
+    """Those of the first of its runs that has any."""
+
+    @property
+    def planned(self) -> PlannedRun:
+        """Its fault and its point."""
+        return self.survey.target.planned
+
+    @property
+    def is_rare(self) -> bool:
+        """Whether its fault is."""
+        return self.survey.target.fault.is_rare
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether a run of its own has begun."""
+        return self.turn < inf
+
+    @property
+    def result(self) -> RunVerdict | None:
+        """Its outcome if the search ends now; None = it is a suspect, or is left."""
+        return self.verdict or (None if self.suspect else self.discarded)
+
+
+@dataclass(eq=False)
+class Order:
+    """One run."""
+
+    task: Task
+    """Of a sweep: its first one."""
+    kind: RunKind
+    alone: bool = False
+    """No other run may be active."""
+    is_early: bool = False
+    """An idle run that begins before the confirmation asks for it."""
+    has_begun: bool = False
+
+    @property
+    def title(self) -> str:
+        """The run in a progress line."""
+        if isinstance(self.kind, Sweep):
+            return f"a sweep with {sum(map(len, self.kind.targets.values()))} faults"
+        planned = self.task.planned
+        text = f"confirming {planned}" if self.task.suspect else str(planned)
+        return text if isinstance(self.kind, FaultRun) else f"{text}: a clean run"
