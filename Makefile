@@ -49,7 +49,11 @@ BENCH_COMMANDS = $(BIN)/python -m tests.bench.commands $(BASELINE:%=--baseline %
 bench-proxy: compile ; $(BENCH_PROXY)
 .PHONY: bench-transparency
 bench-transparency: compile ; $(BIN)/python -m tests.bench.transparency
-bench-explore: compile ; $(BENCH_EXPLORE) && $(BIN)/python -m tests.bench.searches $(BASELINE:%=--baseline %) $(SEARCHES:%=--search %) $(MODES:%=--mode %)
+bench-explore: compile
+	$(BENCH_EXPLORE)
+	$(BIN)/python -m tests.bench.searches $(BASELINE:%=--baseline %) $(SEARCHES:%=--search %) $(MODES:%=--mode %)
+	$(MAKE) -C tests/languages controller-runtime
+	$(BIN)/python -m tests.bench.first_pass $(BASELINE:%=--baseline %)
 BENCH_HEAVY = $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.heavy_requests $(ETCD:%=--etcd %)
 BENCH_EXPLORE = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.explore
 BENCH_PROXY = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.proxy $(MINUTES:%=--minutes %)

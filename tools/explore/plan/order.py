@@ -40,8 +40,9 @@ class Stage(IntEnum):
     """The order among the runs of one cause."""
 
     CRASH = auto()
-    FIRST_PASS = auto()
-    """Its other faults."""
+    ERROR_OR_DOWN = auto()
+    GAP = auto()
+    """The end of the first pass."""
     STEP_OR_WRITE = auto()
     EVENT = auto()
     READ = auto()
@@ -59,14 +60,13 @@ def most_promising_first(runs: Runs, clean: RunResult) -> list[PlannedRun]:
     )
     by_key = sorted(runs, key=key_turns.__getitem__)
     step_turns = _turns((run, (ranks[run], steps[run])) for run in by_key)
-    # The start has only watches in the first pass, and they find less than the writes do.
-    return sorted(runs, key=lambda it: (ranks[it], step_turns[it], not steps[it], steps[it]))
+    return sorted(runs, key=lambda it: (ranks[it], step_turns[it], steps[it]))
 
 
 def first_pass(runs: Runs, clean: RunResult) -> set[PlannedRun]:
     """Return the runs of the first pass."""
     ranks = _ranks(runs, clean)
-    return {run for run in runs if ranks[run] <= (Cause.STEP, Stage.FIRST_PASS)}
+    return {run for run in runs if ranks[run] <= (Cause.STEP, Stage.GAP)}
 
 
 def _turns(groups: Iterable[tuple[PlannedRun, object]]) -> dict[PlannedRun, int]:
@@ -90,8 +90,10 @@ def _ranks(runs: Runs, clean: RunResult) -> dict[PlannedRun, tuple[Cause, Stage]
     gaps = set(_first_gaps(runs))
     ranks = dict[PlannedRun, tuple[Cause, Stage]]()
     for planned, record in runs.items():
-        if planned.fault == "down" or planned in gaps:
-            ranks[planned] = Cause.STEP, Stage.FIRST_PASS
+        if planned.fault == "down":
+            ranks[planned] = Cause.STEP, Stage.ERROR_OR_DOWN
+        elif planned in gaps:
+            ranks[planned] = Cause.STEP, Stage.GAP
         elif record is None or planned.point.as_of is not None:
             ranks[planned] = Cause.STEP, Stage.STEP_OR_WRITE
         else:
@@ -113,7 +115,7 @@ def _stage(planned: PlannedRun, record: Record) -> Stage:
         return Stage.STEP_OR_WRITE
     if planned.fault == "crash":
         return Stage.CRASH
-    return Stage.FIRST_PASS if planned.fault in ("lost", "reject") else Stage.STEP_OR_WRITE
+    return Stage.ERROR_OR_DOWN if planned.fault in ("lost", "reject") else Stage.STEP_OR_WRITE
 
 
 def _different_requests(records: Iterable[Record], clean: RunResult) -> Iterator[Record]:

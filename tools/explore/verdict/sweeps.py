@@ -23,10 +23,11 @@ from conclave.tools.explore.objects.importance import by_importance
 from conclave.tools.explore.run.kinds import Sweep, Target
 from conclave.tools.explore.verdict.task import Order, Task
 
-TRIES_MAX: Final = 2
-"""A sweep may end before a fault, or skip its point."""
+TRIES_MAX: Final = 3
+"""A sweep may end before a fault, or skip its point. The last try has one fault in each step."""
+CRASHES_MIN: Final = 3
 CRASHES_MAX: Final = 32
-"""A step with more writes has several sweeps, which jobs can share."""
+"""Fewer crashes share their sweep with other steps. More have several sweeps."""
 WEAK_LEADS_MAX: Final = 2
 
 
@@ -83,17 +84,25 @@ class Sweeps:
         return swept
 
     def _next_tasks(self) -> list[Task]:
-        covered = self.covered()
-        crashes, firsts = defaultdict[object, list[Task]](list), dict[int, Task]()
+        covered, by_step = self.covered(), defaultdict[int, list[Task]](list)
+        crashes = defaultdict[object, list[Task]](list)
         for task in self._tasks:
             if task.has_begun or task in covered or self._tries[task] >= TRIES_MAX:
                 continue
-            firsts.setdefault(task.step, task)
+            by_step[task.step].append(task)
             target = task.survey.target
-            if task.planned.fault == "crash" and target.record and is_change(target.record):
+            is_crash = task.planned.fault == "crash" and target.record and is_change(target.record)
+            if is_crash and self._tries[task] < TRIES_MAX - 1:
                 crashes[task.step, task.planned.point.service].append(task)
-        several = (tasks[:CRASHES_MAX] for tasks in crashes.values() if tasks[1:])
-        return next(several, list(firsts.values()))
+        if several := [tasks for tasks in crashes.values() if len(tasks) >= CRASHES_MIN]:
+            return several[0][:CRASHES_MAX]
+        # The remaining crashes come first. Then the faults take turns.
+        uses = Counter((it.step, it.planned.fault) for it in self._tries)
+
+        def turn(task: Task) -> int:
+            return -1 if task.planned.fault == "crash" else uses[task.step, task.planned.fault]
+
+        return sorted((min(it, key=turn) for it in by_step.values()), key=lambda it: it.place)
 
 
 def _order_of(tasks: Sequence[Task]) -> Order:

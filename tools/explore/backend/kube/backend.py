@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
-
-from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
@@ -67,7 +66,7 @@ class KubeBackend(Backend):
         self._stand_in_notes = dict[str, None]()
         self._own_values: OwnValues = {}
         self._own_config = self._new_config()
-        if scenario.drill.cluster is None:
+        if not scenario.drill.cluster:
             self._own_config = replace(self._own_config, tick_ms=ALONE_TICK_MS)
         self._is_first = first is None
         self._plane: ControlPlane | None = None
@@ -108,9 +107,9 @@ class KubeBackend(Backend):
         self._exits.callback(plane.end_programs)
         self._exits.enter_context(plane.declared(self._services))
         if not (self._is_first or self.scenario.drill.setup or self._images.commands):
-            plane.set_up(
-                lambda: None
-            )  # no code of the user runs, so it need not wait for the trial
+            # This runs no code of the user, so it need not wait for the job's first run.
+            self._workspace.renew()
+            plane.set_up(lambda: None)
         self._plane = plane
 
     def interrupt_start(self) -> None:
