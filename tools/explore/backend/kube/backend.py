@@ -22,7 +22,7 @@ from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.result import Mismatch, RunResult
-from conclave.tools.explore.model.scenario import Function, Scenario
+from conclave.tools.explore.model.scenario import ONE_NODE, Function, Scenario
 from conclave.tools.explore.objects.expected import Mask, OwnValues
 from conclave.tools.kube.manifests.prepare import Manifests
 from conclave.tools.kube.stand_in.namespaces import refusal
@@ -66,7 +66,7 @@ class KubeBackend(Backend):
         self._stand_in_notes = dict[str, None]()
         self._own_values: OwnValues = {}
         self._own_config = self._new_config()
-        if not scenario.drill.cluster:
+        if scenario.drill.cluster == ONE_NODE:
             self._own_config = replace(self._own_config, tick_ms=ALONE_TICK_MS)
         self._is_first = first is None
         self._plane: ControlPlane | None = None
