@@ -105,13 +105,13 @@ def test_killed_search_resumes_with_the_same_findings(checkout):
     bank.run(f"{CRASHES} --report whole.json", 11)
     with bank.start(command) as search:
         outcomes = []
-        while "passed" not in outcomes:
+        while not {"passed", "failed"} <= set(outcomes):
             assert search.poll() is None
             if (bank.path / "it.json").exists():
                 outcomes = [row["outcome"] for row in json.loads(bank.read("it.json"))["runs"]]
             time.sleep(0.01)
         search.kill()
-    assert {"suspect", "left"} <= set(outcomes)
+    assert "left" in outcomes
 
     output = bank.run(f"{command} -v", 11)
 

@@ -26,7 +26,7 @@ from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.jobs.pool import Perform, Pool
 from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.model.clock import Clock
-from conclave.tools.explore.model.records import CHANGES, missing_rules
+from conclave.tools.explore.model.records import CHANGES
 from conclave.tools.explore.model.result import Inconclusive, RunResult, Symptom
 from conclave.tools.explore.model.start import common_starts
 from conclave.tools.explore.model.waits import GRACE_FRACTION, SHORT_WAIT_S, SWEEPS_FROM_S
@@ -36,6 +36,7 @@ from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import find_points
 from conclave.tools.explore.report.document import EXIT_CODES, SearchOutcome, SearchReport
+from conclave.tools.explore.report.hints import clean_run_hint
 from conclave.tools.explore.report.logs import without_log
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.outcome import LIST, outcome_of, require_selections
@@ -48,20 +49,13 @@ from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
 from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, run_without_fault
 from conclave.tools.explore.verdict.schedule import Schedule
-from conclave.tools.explore.verdict.task import Order, Task
+from conclave.tools.explore.verdict.task import Lead, Order, Task
 
 CLEAN_RUNS: Final = 3
 TRIAL_RUNS: Final = 3
 """The trial of the jobs does not pay with less time than this many runs take."""
-CLEAN_HINT: Final = "make the scenario pass without a fault"
 BLOCKED_HINT: Final = (
     "add the rule to the manifests; if the denial is intended, add an `expect` for the result"
-)
-SETUP_HINT: Final = "make 'setup' succeed; it runs before any service has started"
-TWICE_HINT: Final = "the program runs twice, even without a fault, so it must be idempotent"
-READY_HINT: Final = (
-    "check the service's 'ready'; for a slow start, raise its timeout: 'ready: {…, timeout: 2m}'"
-    " in a file, --ready-timeout, or ready_timeout in pytest"
 )
 OVERRUN: Final = "the time is up, but the search goes on to confirm '{}'"
 LATE_BEGIN: Final = "the time was up before the first fault, but a search performs at least one run"
@@ -247,31 +241,9 @@ class Search:
             if not set(run.log) <= set(detail):
                 detail = [*without_log(detail, run.log), *run.log]
             self._head = replace(self._head, log=run.log)
-            hint = self._hint_for(symptom, run)
+            hint = clean_run_hint(self._backend, symptom, run)
             raise Inconclusive(f"clean run {number}: {symptom.text}", hint, detail)
         self._head = replace(self._head, clean_runs=number)
-
-    def _hint_for(self, symptom: Symptom, run: RunResult) -> str:
-        """Return the likely cause of a clean run's failure."""
-        if denied := missing_rules(run.records):
-            return f"check the manifests' roles: {denied[0]}"
-        if symptom.kind == "not-ready":
-            return "; ".join(filter(None, (self._backend.hint_for(run.log), READY_HINT)))
-        if hint := self._backend.hint_for([*symptom.detail, *run.log]):
-            return hint
-        if symptom.text.startswith(f"{self._scenario.title_of(0)} "):
-            return SETUP_HINT
-        if symptom.kind == "unknown":  # a missing 'ready' check does not explain it
-            return CLEAN_HINT
-        if self._scenario.is_one_shot:
-            return TWICE_HINT if len(run.steps) > 1 else CLEAN_HINT
-        if symptom.kind == "exits" and not run.records:
-            return "check the service's command: it exited before its first request"
-        if symptom.kind == "exits":
-            return f"{CLEAN_HINT}; a service that may exit needs 'restart: on-failure'"
-        plans = self._scenario.drill.services.items()
-        unready = [name for name, plan in plans if plan.run and not (plan.ready or plan.deployment)]
-        return f"{CLEAN_HINT}; {unready[0]} may need a 'ready' check" if unready else CLEAN_HINT
 
     def _follow(self, rule: Rule[Some], title: str) -> Some:
         """Perform the clean runs that a rule asks for, and return its decision."""
@@ -296,7 +268,8 @@ class Search:
         writes = [it.point for it in tally.catalog.points.seen if it.point.verb in CHANGES]
         trial = Trial(self._pool, self._clean, writes)
         is_parallel = self._can_use_jobs(trial, len(runs), end_s)
-        ready_s, grace_s = self._clock.now_s(), GRACE_FRACTION * for_s if for_s < inf else 0.0
+        ready_s = self._clock.now_s()
+        grace_s = GRACE_FRACTION * for_s if for_s < inf else 0.0
 
         def take(changed: Sequence[Task]) -> None:
             lacked_first_pass = tally.lacks_first_pass
@@ -327,6 +300,7 @@ class Search:
             grace_s=grace_s,
         )
         self._dispatcher.perform_all(schedule, trial, left_s, announce)
+        self._notes.take_failed_sweeps(tasks)
         if runs and not (self._scenario.drill.jobs or self._backend.jobs_obstacle):
             longest_s = max(each.spent_s for each in tasks)
             saving_s = self._capacity.saving_s(self._clock.now_s() - began_s, longest_s)
@@ -348,6 +322,7 @@ class Search:
             is_first_pass=row.first_pass and row.outcome == "left",
             is_urgent=place < len(tally.earlier.urgent),
             is_swept=row.swept,
+            lead=Lead(row.sweep_subject) if row.sweep_subject else None,
         )
 
     def _needs_sweeps(self, tasks: Sequence[Task], left_s: float) -> bool:

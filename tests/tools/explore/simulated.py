@@ -11,6 +11,7 @@ The `run` of a service and the command of a step are words with `;` between them
                 copy-slowly KEY OTHER   one that also misses the changes during its write
                 count KEY               writes the next number each second, and never ends
                 first …, again …        only in the replica's first process, or in later ones
+                third …                 only in its third process
                 app-2 …                 only in that replica
     steps       sleep S, fail TEXT, has KEY, lacks KEY, set KEY VALUE, create KEY
                 needs-app TEXT          fails while no service runs; so does `needs-webhook`
@@ -277,6 +278,8 @@ class ScriptedCluster(RunCluster):
             case ["first" | "again" as when, *rest]:
                 is_due = (replica.starts == 1) == (when == "first")
                 return not is_due or self._act(replica, ended, rest)
+            case ["third", *rest]:
+                return replica.starts != 3 or self._act(replica, ended, rest)
             case [name, *rest] if name in self._replicas:
                 return name != replica.name or self._act(replica, ended, rest)
             case ["sleep", seconds]:

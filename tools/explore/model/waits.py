@@ -165,7 +165,7 @@ POLL_MAX_S: Final = 0.1
 OBJECTS_POLL_MIN_S: Final = QUIET_S
 OBJECTS_POLL_MAX_S: Final = 0.2
 """These intervals grow with the wait, because most waits are short."""
-CHANGING_MAX_S: Final = 1.0
-"""Objects that keep changing are compared after this time. A mask may cover the changes."""
+BURST_S: Final = 2.0
+"""In this first part of a wait, objects that keep changing are not compared."""
 CPU_POLL_S: Final = 0.4
 """The kernel counts CPU time in steps of 10 ms, which a shorter interval cannot tell from noise."""

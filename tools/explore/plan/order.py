@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum, auto
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from conclave.cluster.model.trace import EVENT, WATCH, Record
+from conclave.tools.explore.faults.table import FaultName
 from conclave.tools.explore.model.records import (
     WRITES,
     is_change,
@@ -24,6 +25,7 @@ from conclave.tools.explore.model.records import (
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.plan.planned_run import PlannedRun
 
+FIRST_PASS_FAULTS: Final[Sequence[FaultName]] = ("crash", "lost", "reject", "down", "gap")
 Runs: TypeAlias = Mapping[PlannedRun, Record | None]
 """Each run with its record in the first clean run, or None at a step."""
 

@@ -66,6 +66,8 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """It belongs to the first pass."""
     swept: bool = False
     """If it is left: a run with several faults has injected its fault. That is not a pass."""
+    sweep_subject: str = ""
+    """The `subject` of that run's failure, if this fault may have caused it."""
     step: int | None = None
     """The step that has caused its point; null = it was not run."""
     performed: str = ""

@@ -26,6 +26,7 @@ from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points
 from conclave.tools.explore.report.document import RunRow
 from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind, Sweep, Target
+from conclave.tools.explore.verdict.task import Task, open_leads
 from conclave.tools.kube.errors import NOT_READY
 from conclave.tools.settings.quantity import format_measured
 
@@ -151,6 +152,18 @@ class Notes:
             self._retries[retry.identity].append((str(planned), retry))
         for name, length_ms in run.two_leaders_ms.items():
             self._two_leaders[name].append((length_ms, str(planned)))
+
+    def take_failed_sweeps(self, tasks: Sequence[Task]) -> None:
+        """Note the failures of sweeps that no run with one fault explains."""
+        by_subject = defaultdict[str, list[Task]](list)
+        for task, lead in sorted(open_leads(tasks).items(), key=lambda each: each[1].rank):
+            by_subject[lead.subject].append(task)
+        for subject, leads in list(by_subject.items())[:LISTED_MAX]:
+            if left := [each for each in leads if each.result is None]:
+                end = f"the time was up before they had their own runs; try '{left[0].planned}'"
+            else:
+                end = "none of them fails in this way by itself"
+            self.add(f"a run with several faults has failed ({subject}), and {end}")
 
     def take_disturbed(self, planned: PlannedRun, failure: str) -> None:
         """Take a run that has failed beside other runs, and has passed alone."""

@@ -130,7 +130,8 @@ class Tally:
                 self._shown[suspect.subject] = task, shown
                 self._listener.suspected(shown)
         else:
-            self.rows[task.planned] = replace(self.rows[task.planned], swept=task.is_swept)
+            row, subject = self.rows[task.planned], task.lead.subject if task.lead else ""
+            self.rows[task.planned] = replace(row, swept=task.is_swept, sweep_subject=subject)
 
     def _withdraw_suspects(self, last: RunVerdict) -> None:
         held = {it.subject for it in self.rows.values() if it.outcome in ("suspect", "failed")}

@@ -12,11 +12,10 @@ from conclave.tools.explore.backend.kube.clean_runs import Watch
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.records import is_routine, resource_of, without_numbers
 from conclave.tools.explore.model.waits import (
-    CHANGING_MAX_S,
+    BURST_S,
     CPU_POLL_S,
     OBJECTS_POLL_MAX_S,
     OBJECTS_POLL_MIN_S,
-    QUIET_S,
 )
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import Objects, Snapshot
@@ -78,22 +77,17 @@ class Activity:
         if self.waited_s > CPU_POLL_S:  # most waits end sooner
             self._is_computing = self._cpu.is_busy()
 
-    def _await_pause(self, least_s: float) -> tuple[Snapshot, float]:
-        """Wait until the objects stay the same for a moment, because a comparison is expensive.
-        Returns them, and when they were first seen."""
-        clock, store, sleep = (
-            self._cluster.clock,
-            self._cluster.store,
-            self._services.timeline.sleep,
-        )
-        seen_s, snapshot = clock.now_s(), store.snapshot()
-        end_s, pause_s = seen_s + CHANGING_MAX_S, least_s
+    def _await_pause(self, pause_s: float) -> tuple[Snapshot, float]:
+        """Return the objects after a pause, and when they were first seen. A step's first changes
+        come in a burst, and a comparison is expensive. So this waits for the burst's end."""
+        clock, store = self._cluster.clock, self._cluster.store
+        snapshot, seen_s = store.snapshot(), clock.now_s()
         while True:
-            sleep(pause_s)
+            self._services.timeline.sleep(pause_s)
             if (newer := store.snapshot()) is snapshot:
                 return snapshot, seen_s
-            seen_s, snapshot, pause_s = clock.now_s(), newer, QUIET_S
-            if seen_s > end_s:
+            snapshot, seen_s = newer, clock.now_s()
+            if self.waited_s > BURST_S:
                 return snapshot, seen_s
 
     def disturb(self) -> None:
@@ -126,13 +120,8 @@ class Activity:
             elif each.verb == END:
                 by_connection.pop(each.connection, None)
             if each.time_ms > 1e3 * self.began_s and not is_routine(each):
-                kind = (
-                    each.service,
-                    each.verb,
-                    each.key,
-                    each.outcome,
-                    without_numbers(each.request),
-                )
+                words = without_numbers(each.request)
+                kind = each.service, each.verb, each.key, each.outcome, words
                 if kind not in self._request_kinds:
                     self._request_kinds.add(kind)
                     self.active_s = max(self.active_s, (each.time_ms + (each.took_ms or 0)) / 1e3)

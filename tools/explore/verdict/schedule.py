@@ -17,7 +17,7 @@ from enum import IntEnum, auto
 from itertools import count
 from math import inf
 from statistics import fmean, median
-from typing import NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.run.kinds import FaultRun, Idle, Reference, RunKind, Sweep, is_long
@@ -25,7 +25,10 @@ from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, Susp
 from conclave.tools.explore.verdict.idle import is_alike
 from conclave.tools.explore.verdict.suspects import Next, Suspects
 from conclave.tools.explore.verdict.sweeps import Sweeps
-from conclave.tools.explore.verdict.task import Order, Task
+from conclave.tools.explore.verdict.task import Order, Task, open_leads
+
+SWEEP_RUNS: Final = 2
+"""A sweep takes about as long as this many other runs."""
 
 
 class Urgency(IntEnum):
@@ -42,8 +45,8 @@ class Time(NamedTuple):
 
     is_short: bool
     """The suspects need the remaining time."""
-    has_room: bool
-    """Another run would end in time."""
+    room: int
+    """How many runs in a row would end in time, up to `SWEEP_RUNS`."""
     is_up: bool
 
 
@@ -94,7 +97,7 @@ class Schedule:
         """
         time = Time(
             is_short=left_s < self._confirmations_s + self._run_s,
-            has_room=left_s > self._run_s,
+            room=sum(left_s > runs * self._run_s for runs in range(1, SWEEP_RUNS + 1)),
             is_up=left_s + self._grace_s <= 0,
         )
         if time not in self._wanted:
@@ -145,7 +148,7 @@ class Schedule:
             suspects.confirms_rare = True
             self._go_on_with_suspects()
             return self._in_order(time)
-        leads, covered = self._sweeps.leads(), self._sweeps.covered()
+        leads, covered = open_leads(self.tasks), self._sweeps.covered()
         urgencies = self._urgencies(due, time)
 
         def rank(order: Order) -> tuple[float, ...]:
@@ -154,8 +157,10 @@ class Schedule:
                 return urgencies[order], task.turn, not order.is_early
             if task.place < self._least and not is_sweep:
                 return Urgency.SURVEY, -inf, task.place
-            lead = inf if is_sweep else leads.get(task, inf)
-            return Urgency.SURVEY, lead, not task.is_first_pass, task in covered, task.place
+            if task in leads and not is_sweep:
+                return Urgency.SURVEY, leads[task].rank, task.place
+            is_later = not task.is_first_pass, task in covered, task.lead is None
+            return Urgency.SURVEY, inf, *is_later, task.place
 
         return sorted(due, key=rank)
 
@@ -175,7 +180,9 @@ class Schedule:
                 return True
             if task.has_begun and (task.suspect or not task.discarded):
                 return not time.is_up
-        return not time.is_up if order.has_begun else time.has_room
+        if order.has_begun:
+            return not time.is_up
+        return time.room >= (SWEEP_RUNS if isinstance(order.kind, Sweep) else 1)
 
     def _urgencies(self, due: Sequence[Order], time: Time) -> dict[Order, Urgency]:
         """Return those of the tasks that have begun."""

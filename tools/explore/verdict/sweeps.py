@@ -21,7 +21,7 @@ from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.importance import by_importance
 from conclave.tools.explore.run.kinds import Sweep, Target
-from conclave.tools.explore.verdict.task import Order, Task
+from conclave.tools.explore.verdict.task import Lead, Order, Task
 
 TRIES_MAX: Final = 3
 """A sweep may end before a fault, or skip its point. The last try has one fault in each step."""
@@ -38,8 +38,6 @@ class Sweeps:
         self._tasks = tasks
         self._tries = Counter[Task]()
         self._under_way: dict[Order, list[Task]] = {}
-        self._leads: list[tuple[str, list[Task]]] = []
-        """For each failed sweep: its subject, and its leads, the most likely one first."""
         self._next: tuple[Order, list[Task]] | None = None
 
     def orders(self) -> list[Order]:
@@ -52,15 +50,6 @@ class Sweeps:
         """Return the tasks whose fault a sweep has injected, or is about to."""
         swept = {each for each in self._tasks if each.is_swept}
         return swept.union(*self._under_way.values())
-
-    def leads(self) -> dict[Task, int]:
-        """Return the leads of the failures that no run explains yet, each with its rank."""
-        known = set(map(_subject_of, self._tasks))
-        ranks = dict[Task, int]()
-        for subject, tasks in self._leads:
-            if subject not in known and not any(map(_subject_of, tasks)):
-                ranks |= {task: rank for rank, task in enumerate(tasks)}
-        return ranks
 
     def begin(self) -> None:
         """The next sweep begins."""
@@ -80,7 +69,8 @@ class Sweeps:
         if run.symptom:
             leads = _most_likely_first(swept, by_name.values(), run)
             most = WEAK_LEADS_MAX if run.symptom.is_weak else None
-            self._leads.append((run.symptom.subject, leads[:most]))
+            for rank, task in enumerate(leads[:most]):
+                task.lead = Lead(run.symptom.subject, rank)
         return swept
 
     def _next_tasks(self) -> list[Task]:
@@ -111,13 +101,6 @@ def _order_of(tasks: Sequence[Task]) -> Order:
         targets[task.step].append(task.survey.target)
     first = tasks[0].survey
     return Order(tasks[0], Sweep(clean=first.clean, target=first.target, targets=dict(targets)))
-
-
-def _subject_of(task: Task) -> str | None:
-    """None = its own run has not failed."""
-    if task.suspect:
-        return task.suspect.subject
-    return task.verdict.symptom.subject if task.verdict and task.verdict.symptom else None
 
 
 def _most_likely_first(swept: list[Task], planned: Iterable[Task], run: RunResult) -> list[Task]:

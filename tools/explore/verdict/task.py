@@ -5,11 +5,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from math import inf
+from typing import NamedTuple
 
 from conclave.tools.explore.model.result import Panic
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.run.kinds import FaultRun, RunKind, Survey, Sweep
 from conclave.tools.explore.verdict.confirm import Rule, RunVerdict, Suspect
+
+
+class Lead(NamedTuple):
+    """A fault may be the cause of a sweep's failure."""
+
+    subject: str
+    """That of the failure."""
+    rank: int = 0
+    """Among the faults of that sweep; 0 = the most likely one."""
 
 
 @dataclass(eq=False)
@@ -27,6 +37,7 @@ class Task:
     """It has failed in an earlier search, and gets its verdict even if the time is up."""
     is_swept: bool = False
     """A sweep has injected its fault."""
+    lead: Lead | None = None
 
     turn: float = inf
     """How many tasks have begun before it; infinite = it has not begun."""
@@ -60,6 +71,13 @@ class Task:
         return self.turn < inf
 
     @property
+    def subject(self) -> str | None:
+        """That of its own failure; None = it has none."""
+        if self.suspect:
+            return self.suspect.subject
+        return self.verdict.symptom.subject if self.verdict and self.verdict.symptom else None
+
+    @property
     def result(self) -> RunVerdict | None:
         """Its outcome if the search ends now; None = it is a suspect, or is left."""
         return self.verdict or (None if self.suspect else self.discarded)
@@ -86,3 +104,9 @@ class Order:
         planned = self.task.planned
         text = f"confirming {planned}" if self.task.suspect else str(planned)
         return text if isinstance(self.kind, FaultRun) else f"{text}: a clean run"
+
+
+def open_leads(tasks: Sequence[Task]) -> dict[Task, Lead]:
+    """Return the leads of the failed sweeps that no run with one fault explains."""
+    known = {each.subject for each in tasks}
+    return {each: each.lead for each in tasks if each.lead and each.lead.subject not in known}

@@ -81,7 +81,9 @@ def test_point_has_passed_only_after_a_run_of_its_own(search):
 
     after_sweeps = max(search.reports, key=lambda it: sum(row.swept for row in it.runs))
     assert after_sweeps.count("passed") == 1
-    assert "incomplete: 1 of 8 runs, and 7 more only in sweeps" in first_pass_text(after_sweeps)
+    assert "selected runs incomplete: 1 of 8 runs, and 7 more only in sweeps" in first_pass_text(
+        after_sweeps
+    )
     assert search.surveyed == [row.name for row in report.runs]
     assert report.count("passed") == len(report.runs)
 
@@ -101,6 +103,26 @@ def test_resumed_search_does_not_repeat_the_sweeps(search):
     report = search(CORRECT, ["crash"], [it for it in interrupted.runs if it.swept or it.performed])
 
     assert (search.sweeps, sum(row.taken_over for row in report.runs)) == ([], 1)
+
+
+def test_resumed_search_begins_with_the_faults_of_a_failed_sweep(search):
+    search(LOSES_Z, ["crash", "down"])
+    interrupted = next(it for it in search.reports if any(row.sweep_subject for row in it.runs))
+
+    search(LOSES_Z, ["crash", "down"], [it for it in interrupted.runs if it.swept or it.performed])
+
+    assert [type(kind) for kind, _ in search.runs[:3]] == [Survey] * 3
+    assert "crash y #2" in short(search.surveyed[:3])
+
+
+def test_failed_sweep_that_no_single_fault_explains_is_noted(search):
+    report = search("watch maps; third put extra; copy-each a w x y z", ["crash"])
+
+    assert (report.outcome, report.count("passed")) == ("passed", len(report.runs))
+    assert (
+        "a run with several faults has failed (ConfigMap), and none of them fails in this way by"
+        " itself"
+    ) in report.notes
 
 
 def test_short_first_pass_has_no_sweeps(tmp_path):

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from conclave.tools.explore.faults.table import FaultName
 from conclave.tools.explore.model.words import counted
+from conclave.tools.explore.plan.order import FIRST_PASS_FAULTS
 from conclave.tools.explore.report.document import CoveredRuns, RunRow, SearchReport
 
 
@@ -35,13 +36,16 @@ def first_pass_text(report: SearchReport) -> str | None:
     left, all_left = [row for row in first if row.outcome == "left"], report.count("left")
     if not (first and all_left and report.pace_ms):
         return None
-    whole = _about(all_left * report.pace_ms)
+    whole, name = _about(all_left * report.pace_ms), "first pass"
+    has_fewer_faults = any(map(report.untried_faults.get, FIRST_PASS_FAULTS))
+    if has_fewer_faults or len(report.runs) < sum(each.runs for each in report.covered):
+        name += " of the selected runs"
     if not left:
-        others = counted(all_left, "other run")
-        return (
-            f"first pass complete ({counted(len(first), 'run')}); the {others} would take {whole}"
-        )
-    text = f"first pass incomplete: {len(first) - len(left)} of {counted(len(first), 'run')}"
+        runs, others = counted(len(first), "run"), counted(all_left, "other run")
+        if unclear := sum(not row.is_decided for row in first):
+            runs += f", {unclear} of them without a verdict"
+        return f"{name} complete ({runs}); the {others} would take {whole}"
+    text = f"{name} incomplete: {len(first) - len(left)} of {counted(len(first), 'run')}"
     if swept := sum(row.swept for row in left):
         text += f", and {swept} more only in sweeps, where faults can hide each other"
     return f"{text}; its rest would take {_about(len(left) * report.pace_ms)}, and all runs {whole}"
