@@ -36,6 +36,8 @@ FINISHED: Final = re.compile(
     r"|Steady(?:State)?|Expected|UpToDate|InSync|Reconciled|Synced|Converged|Applied|Deployed"
     r"|Installed|Provisioned|Created|Updated|Upgraded)$"
 )
+LEFT_OVER: Final = re.compile(r"(?:Progressing|Reconciling|InProgress)$")
+"""Some controllers only flip a condition's status, and keep the reason for which it was true."""
 NOTHING_TO_DO: Final = re.compile(
     r"Not?\w*(?:Progress(?:ing)?|Reconciling|Changes?|Needed)|NoErrors?"
 )
@@ -183,4 +185,4 @@ def _is_of_skipped_state(path: str, *sides: Fields) -> bool:
         return not message
     if NOTHING_TO_DO.fullmatch(reason):
         return True
-    return bool(FINISHED.search(reason)) and not NEGATION.search(reason)
+    return bool(FINISHED.search(reason) or LEFT_OVER.search(reason)) and not NEGATION.search(reason)

@@ -23,7 +23,7 @@ from conclave.tools.explore.backend.kube.writes import (
 )
 from conclave.tools.explore.model.result import Failed, Mismatch, RunResult
 from conclave.tools.explore.model.timeline import Phase
-from conclave.tools.explore.model.waits import LEARN_QUIET_S
+from conclave.tools.explore.model.waits import FAULT_QUIET_S, LEARN_QUIET_S
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.health import Health
@@ -34,7 +34,7 @@ from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.whole import whole_text
 from conclave.tools.explore.run.activity import Activity
-from conclave.tools.explore.run.kinds import CleanRun, FaultRun, FirstRun, JobCheck, RunKind
+from conclave.tools.explore.run.kinds import CleanRun, FaultRun, FirstRun, JobCheck, RunKind, Sweep
 from conclave.tools.explore.run.rules.objects import Look, Next, decide, decide_clean
 from conclave.tools.explore.run.rules.step import untested
 from conclave.tools.explore.run.services import Services
@@ -228,11 +228,15 @@ class Comparison:
         phase, over_s = self._timeline.phase, self._timeline.over_s
         is_first = phase is Phase.OVER and over_s != self._checked_over_s
         usual_s, limit_s = self._clean.took_s[step], self._services.limits.objects_s(phase)
+        may_resync = is_first and self._has_several_crashes(step)
         seen = Activity(self._cluster, self._services, partial(self._differences, step))
         while True:
             look = self._look(step, seen)
             if self._timeline.phase is Phase.ACTIVE or self._timeline.over_s != over_s:
                 return None
+            if may_resync and not look.is_right and look.silent_s > FAULT_QUIET_S:
+                may_resync = False
+                self._cluster.resync()
             match decide(look, usual_s, limit_s, phase, is_first=is_first):
                 case Next.AWAIT_WATCH:
                     seen.disturb()
@@ -251,6 +255,15 @@ class Comparison:
             self._checked_over_s = over_s
             self._timeline.note_recovery(seen.changed_s - seen.began_s)
         return seen.snapshot
+
+    def _has_several_crashes(self, step: int) -> bool:
+        """Each crash takes the operator's webhooks down, and Kubernetes' own controllers then back
+        off for longer each time. An event ends that. The restart has just had the same effect on
+        the operator, so the event hides nothing."""
+        if not isinstance(self._kind, Sweep):
+            return False
+        actions = (each for each in self._kind.targets if self._compared < each <= step)
+        return any(len(self._kind.targets[each]) > 1 for each in actions)
 
     def _lost_watches(self, step: int, seen: Activity) -> list[Watch]:
         """Only watches that a clean run has all the time count. They count only at the end, because

@@ -525,6 +525,8 @@ def test_bare_kind_that_matches_in_one_group_has_no_note():
         ("Progressing False AsExpected", "", True),
         ("Progressing False NewReplicaSetAvailable", "", True),
         ("Progressing False NotProgressing", "", True),
+        ("Progressing False GroupsProgressing", "", True),
+        ("Progressing False ErrorWhileProgressing", "", False),
         ("Reconciling False ReconcileSuccess", "", True),
         ("UpgradeInProgress False NoUpgradeInProgress", "", True),
         ("Degraded False RecoveredFromFailure", "", True),
