@@ -8,7 +8,7 @@ the API server of Kubernetes.
     jobs/      performs runs side by side, as far as the machine has room
     report/    the findings and notes of a search, and their views
     verdict/   decides which runs are needed, and what their results mean. Pure
-    run/       one run: the services, the steps, and at most one fault. Its `rules/` are pure
+    run/       one run: the services, the steps, and the fault. Its `rules/` are pure
     plan/      the points of the clean runs, and the runs that follow from them. Pure
     faults/    one module for each fault: its points, what it does in a run, and its words
     backend/   the server of a run, etcd or Kubernetes, and all I/O with it

@@ -13,7 +13,10 @@ from conclave.tools.cli.explore_scenario import command_line
 from conclave.tools.cli.framework.session import one_line
 from tests.support.command import error_of
 
-WORDS = (st.text() | st.binary().map(os.fsdecode)).map(lambda it: it.replace("\0", ""))
+# Without a NUL between them, two invalid bytes may form a character. So decoding comes last.
+WORDS = (st.text().map(os.fsencode) | st.binary()).map(
+    lambda it: os.fsdecode(it.replace(b"\0", b""))
+)
 
 
 def pasted(command):
