@@ -139,6 +139,11 @@ def without_numbers(text: str) -> str:
     return re.sub(r"[\w.:-]+", lambda word: "0" if re.search(r"\d", word[0]) else word[0], text)
 
 
+def without_ordinals(name: str) -> str:
+    """Return the name that is the same for siblings such as `db-0` and `db-1`."""
+    return re.sub(r"\d+", "0", name)
+
+
 def longest_ttl_s(records: Iterable[Record]) -> int:
     """Return the longest TTL in a trace, up to `TTL_MAX_S`; 0 = it has no lease."""
     return max((each.ttl_s for each in records if each.ttl_s <= TTL_MAX_S), default=0)

@@ -14,7 +14,7 @@ import msgspec
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.progress import Sign, StepProgress
-from conclave.tools.explore.model.records import count_requests, without_numbers
+from conclave.tools.explore.model.records import count_requests, without_numbers, without_ordinals
 from conclave.tools.explore.model.start import Start
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.kinds import GroupKind
@@ -74,7 +74,7 @@ class Symptom(NamedTuple):
         if self.kind != "objects":
             return " ".join(filter(None, self.identity))
         how, *object_and_field = self.output.partition("\n")[0].split()
-        return re.sub(r"\d+", "0", " ".join(object_and_field[: 1 if how == "extra" else 2]))
+        return without_ordinals(" ".join(object_and_field[: 1 if how == "extra" else 2]))
 
     @property
     def identity(self) -> Identity:

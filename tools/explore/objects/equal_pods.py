@@ -11,12 +11,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.fields import Fields
-from conclave.tools.explore.objects.snapshot import Objects
+from conclave.tools.explore.objects.snapshot import Objects, whole_names
 
 NUMBERED_POD: Final = re.compile(r"Pod(?:\.core)? [^/]+/(?P<name>.+-\d+)")
 ROLE: Final = re.compile(r"status\b|metadata\.(?:labels|annotations)\b")
@@ -26,9 +26,8 @@ ROLE: Final = re.compile(r"status\b|metadata\.(?:labels|annotations)\b")
 class _Pods:
     """Finds the names of some pods in texts."""
 
-    def __init__(self, names: Iterable[str]) -> None:
-        longest_first = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
-        self._pattern = re.compile(f"(?<![A-Za-z0-9])(?:{longest_first})(?![A-Za-z0-9])")
+    def __init__(self, names: Collection[str]) -> None:
+        self._pattern = whole_names(names)
 
     def named_in(self, text: str | None) -> list[str]:
         """Return the pods in a text, in their order."""

@@ -127,8 +127,7 @@ class Snapshot(NamedTuple):
             for kind, prefix, length in sorted(random):
                 if kind == each.kind and length == len(each.name) and each.name.startswith(prefix):
                     prefixes[each.name] = prefix
-        longest_first = "|".join(map(re.escape, sorted(prefixes, key=len, reverse=True)))
-        pattern = re.compile(f"(?<![A-Za-z0-9])(?:{longest_first})(?![A-Za-z0-9])")
+        pattern = whole_names(prefixes)
 
         def rename(text: str) -> str:
             if not any(name in text for name in prefixes):
@@ -136,6 +135,12 @@ class Snapshot(NamedTuple):
             return pattern.sub(lambda found: prefixes[found[0]] + ANY, text)
 
         return rename
+
+
+def whole_names(names: Collection[str]) -> re.Pattern[str]:
+    """Return the pattern that finds these names in a text, but not within a longer word."""
+    longest_first = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
+    return re.compile(f"(?<![A-Za-z0-9])(?:{longest_first})(?![A-Za-z0-9])")
 
 
 @lru_cache(maxsize=TEXTS_MAX)

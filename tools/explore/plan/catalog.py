@@ -37,9 +37,11 @@ class Catalog:
         self._possible = choose_runs(scenario, self.clean, points.seen, self._every_fault)
         self.whole = [run for run in self._possible if run.fault in choice.whole_faults]
         """The runs of a whole search."""
-        records = {run: self.record_of(run) for run in self._possible}
-        self.first_pass = set() if choice.selections else first_pass(records, self.clean)
+        self.first_pass = set[PlannedRun]()
         """Selected runs keep the user's order, so they have none."""
+        if not choice.selections:
+            records = {run: self.record_of(run) for run in self._possible}
+            self.first_pass = first_pass(records, self.clean)
 
     def untried_faults(self) -> dict[FaultName, int]:
         """Return the server's faults that a whole search lacks, each with the number of runs that
@@ -91,10 +93,7 @@ class Catalog:
 
     def step_of(self, planned: PlannedRun) -> int:
         """Return the step that causes a run's point; 0 = the start of the services."""
-        if planned.point.as_of is not None:
-            return planned.point.step or 0
-        record = self.record_of(planned)
-        return self.clean.action_at(record.time_ms) if record else planned.step
+        return planned.causing_step(self.record_of(planned), self.clean)
 
     def selector_of(self, planned: PlannedRun) -> Selector | None:
         """Return a selector that includes a run; None = a whole search leaves the run out."""

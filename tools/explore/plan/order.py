@@ -6,7 +6,6 @@ each step, and `gap` at each kind of watch. All other runs follow it.
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum, auto
@@ -21,6 +20,7 @@ from conclave.tools.explore.model.records import (
     is_renewal,
     resource_of,
     without_numbers,
+    without_ordinals,
 )
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -55,7 +55,7 @@ def most_promising_first(runs: Runs, clean: RunResult) -> list[PlannedRun]:
     """Sort runs by cause and stage. Within a stage, the steps take turns. Within a step, the keys
     do, or the resources on Kubernetes. The order of `runs` breaks ties."""
     ranks = _ranks(runs, clean)
-    steps = {run: _step_of(run, record, clean) for run, record in runs.items()}
+    steps = {run: run.causing_step(record, clean) for run, record in runs.items()}
     key_turns = _turns(
         (run, (ranks[run], steps[run], run.fault, run.point.before, record and _target(record)))
         for run, record in runs.items()
@@ -78,12 +78,6 @@ def _turns(groups: Iterable[tuple[PlannedRun, object]]) -> dict[PlannedRun, int]
         counts[group] += 1
         turns[run] = counts[group]
     return turns
-
-
-def _step_of(planned: PlannedRun, record: Record | None, clean: RunResult) -> int:
-    if record is None or planned.point.as_of is not None:
-        return planned.step or planned.point.step or 0
-    return clean.action_at(record.time_ms)
 
 
 def _ranks(runs: Runs, clean: RunResult) -> dict[PlannedRun, tuple[Cause, Stage]]:
@@ -125,7 +119,7 @@ def _different_requests(records: Iterable[Record], clean: RunResult) -> Iterator
     earlier = defaultdict[object, list[Record]](list)
     for it in (each for each in records if each.verb != EVENT):
         step = bool(clean.step_at(it.time_ms)), clean.action_at(it.time_ms)
-        key = _without_ordinals(it.key)
+        key = without_ordinals(it.key)
         similar = earlier[step, it.service, it.verb, it.group, key, is_change(it)]
         if not any(_repeats(it, each) for each in similar):
             yield it
@@ -173,7 +167,3 @@ def _first_gaps(runs: Runs) -> Iterable[PlannedRun]:
 
 def _target(record: Record) -> str:
     return resource_of(record) or without_numbers(record.key)
-
-
-def _without_ordinals(key: str) -> str:
-    return re.sub(r"\d+", "0", key)

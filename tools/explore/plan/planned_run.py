@@ -16,9 +16,11 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point, pastable
+from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Fault, Wording
 from conclave.tools.explore.faults.table import FaultName, faults_at, read_fault
 from conclave.tools.explore.model.records import CHANGES, STEP
+from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.server import Server
 
 NAME: Final = re.compile(
@@ -43,6 +45,12 @@ class PlannedRun(NamedTuple):
     def step(self) -> int:
         """The number of the step that is its point; 0 = the point is a request or an event."""
         return int(self.point.key) if self.point.verb == STEP else 0
+
+    def causing_step(self, record: Record | None, clean: RunResult) -> int:
+        """Return the step that causes its point, whose record in `clean` is given."""
+        if self.point.as_of is not None:
+            return self.point.step or 0
+        return clean.action_at(record.time_ms) if record else self.step
 
     def wording(self, fault: type[Fault], replica: str, step_title: str, server: Server) -> Wording:
         """Return a form of its fault in the words of a finding. `step_title` names its step."""

@@ -113,9 +113,8 @@ def earlier_rows(paths: Iterable[Path], digest: str, engine: str) -> list[RunRow
         if difference := _difference(report, digest, engine):
             raise _refusal(path, difference, ANEW_HINT)
         for row in (*report.runs, *report.other_runs):
-            if (row.outcome != "left" or row.swept) and row.performed >= newest.get(
-                row.name, row
-            ).performed:
+            is_kept = row.outcome != "left" or row.swept
+            if is_kept and row.performed >= newest.get(row.name, row).performed:
                 newest[row.name] = row
     return list(newest.values())
 

@@ -42,7 +42,7 @@ class Activity:
         self._compare = compare
         self._owners = cluster.scenario.owners
         self._cpu = CpuUse(cluster, self._owners)
-        self._is_computing = self._is_first_look = True
+        self._is_computing = True
         self._request_kinds = set[tuple[str, ...]]()
         self._unequal: Objects | None = None
         """The objects, unless they are as expected: a masked field may change at any time."""
@@ -68,12 +68,11 @@ class Activity:
         if snapshot is not self.snapshot:
             self.snapshot, self.differences = snapshot, self._compare(snapshot)
             unequal = None if self.differences == [] else snapshot.objects()
-            if unequal != self._unequal or self._is_first_look:
+            if unequal != self._unequal or not self.last_states:
                 self._unequal = unequal
                 self.last_states.append(snapshot)
                 self.changed_s = max(self.changed_s, seen_s)
                 self.active_s = max(self.active_s, seen_s)
-        self._is_first_look = False
         if self.waited_s > CPU_POLL_S:  # most waits end sooner
             self._is_computing = self._cpu.is_busy()
 

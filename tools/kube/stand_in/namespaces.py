@@ -28,7 +28,7 @@ CLONE_NEWNET: Final = 0x40000000
 PROC_FLAGS: Final = 2 | 4 | 8
 """nosuid, nodev and noexec."""
 NOBODY: Final = 65_534
-"""The ID of the Linux account `nobody`."""
+"""The unprivileged ID that a program gets instead of root's."""
 TRIAL_S: Final = 30.0
 HOW_TO_ALLOW: Final = (
     "on Ubuntu: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0; in Docker:"
