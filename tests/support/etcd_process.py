@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import http.client
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -78,6 +79,16 @@ def _await_service(etcd: EtcdProcess) -> None:
     probe = rpc.RangeRequest(key=b"probe")
     while not _serves(etcd.call("/etcdserverpb.KV/Range", probe, rpc.RangeResponse)):
         assert time.monotonic() < deadline, "etcd does not serve"
+    # The first leader sets the cluster's version later. Until then, some calls fail differently.
+    while b"not_decided" in _versions(etcd.address):
+        assert time.monotonic() < deadline, "etcd has no cluster version"
+        time.sleep(0.01)
+
+
+def _versions(address: str) -> bytes:
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=10)) as connection:
+        connection.request("GET", "/version")
+        return connection.getresponse().read()
 
 
 def _serves(answer: object) -> bool:
