@@ -8,18 +8,25 @@ from __future__ import annotations
 
 import os
 import shlex
-from pathlib import Path
 
 import pytest
 import yaml
 
 from conclave.tools.explore import search
 from conclave.tools.explore.objects.compare import Difference
-from conclave.tools.pytest.clusters import new_cluster
-from conclave.tools.pytest.explore import SearchFailed
-from conclave.tools.pytest.kube import SharedPlane
-from tests.support.conclave_process import ConclaveHome
-from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, needs, unprobed_plane
+from tests.support.control_plane import NEEDS_ALL, needs
+from tests.support.explored_plane import (
+    EXPLORED,
+    LONG,
+    NEEDS_KOPF,
+    ROOT,
+    explored_plane,
+    needs_installed,
+    only_finding,
+    outcomes_of,
+    report_of,
+    summary_of,
+)
 
 pytestmark = [
     NEEDS_ALL,
@@ -27,51 +34,22 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore:conclave explore has passed"),
 ]
 
-ROOT = Path(__file__).parents[2]
-EXPLORED = ROOT / "tests" / "support" / "explored" / "kube"
 
 SHORT = "500ms"
 """Each run with a bug waits this long for objects that never become right."""
-LONG = "120s"
-"""Only ends a hang."""
 RELEASE_CRASHES = "crash at app create secrets/default/sh.helm.release.v1.shop.v1"
 LIST_IS_REJECTED = "reject at app list databases"
 CHANGE_IS_MISSED = ["gap at app event databases/default/mine #3", "down at app step 2"]
 HAS_STATUS = "kubectl wait --for=jsonpath={.status.size}=1 database/mine"
 
 
-def needs_installed(*paths):
-    missing = [each for each in paths if not (ROOT / each).exists()]
-    return pytest.mark.skipif(
-        bool(missing), reason=f"needs {', '.join(missing)}, as .ci/run installs it"
-    )
-
-
 NEEDS_OLD_KOPF = needs_installed(".cache/kopf-1.37.1")
-NEEDS_KOPF = needs_installed(".cache/kopf-1.42.2")
 
 
 @pytest.fixture(scope="module")
-def plane(clusters, tmp_path_factory):
-    home = ConclaveHome(tmp_path_factory.mktemp("home"))
-    own = {"PATH": SEARCH_PATH, "HOME": str(home.directory)}
-    with pytest.MonkeyPatch.context() as patch:
-        for name in os.environ.keys() - home.environment.keys():
-            patch.delenv(name)
-        for name, value in (home.environment | own).items():
-            patch.setenv(name, value)
-        patch.chdir(EXPLORED)
-        try:
-            with new_cluster({"nodes": 1}) as cluster, unprobed_plane(cluster) as kube:
-                yield SharedPlane(kube)
-        finally:
-            home.close()
-
-
-@pytest.fixture(scope="module")
-def kube(plane):
+def kube(clusters, tmp_path_factory):
     """Each search restores the objects. Only the CRD stays, which saves its discovery."""
-    with plane.lend() as lent:
+    with explored_plane(tmp_path_factory.mktemp("home")) as lent:
         yield lent
 
 
@@ -92,26 +70,6 @@ def explore(kube, monkeypatch):
         )
 
     return run
-
-
-def report_of(kube, *arguments, **options):
-    try:
-        return kube.explore(*arguments, timeout=LONG, **options)
-    except SearchFailed as failure:
-        return failure.report
-
-
-def summary_of(report):
-    return str(SearchFailed(report))
-
-
-def outcomes_of(report):
-    return {run.name: run.outcome for run in report.runs}
-
-
-def only_finding(report):
-    assert (report.outcome, len(report.findings)) == ("found", 1), summary_of(report)
-    return report.findings[0]
 
 
 def assert_passed(report, names):

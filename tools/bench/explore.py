@@ -32,7 +32,7 @@ from conclave.tools.bench.explore_timing import Result, Timed, result_of, timed
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
-from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.faults.table import FAULTS, read_fault
 from conclave.tools.explore.model.scenario import Function
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.scenario import PROGRAM, from_program
@@ -75,7 +75,9 @@ def measure_runs(rounds: int) -> list[Result]:
             for title, planned in RUNS.items():
                 kind: RunKind = CleanRun(clean=clean)
                 if planned is not None:
-                    kind = Survey(clean=clean, target=Target(planned, FAULTS[planned.fault]))
+                    kind = Survey(
+                        clean=clean, target=Target(planned, FAULTS[read_fault(planned.fault)])
+                    )
                 times[title].append(timed(backend, kind)[1])
     first = result_of("first run of a search", [first_time], None)
     return [first, *(result_of(*each, RUN_MS_MAX) for each in times.items())]

@@ -69,8 +69,8 @@ def command_line(
     words = ["conclave", "explore", *([as_argument(file)] if file else [])]
     if options["kube"]:
         words.append("--kube")
-    words += (word for text in options["fail_on"] for word in _option("fail-on", text))
-    words += (word for text in options["accept"] for word in _option("accept", text))
+    for key in ("properties", "fail_on", "accept"):
+        words += (word for text in options[key] for word in _option(key.replace("_", "-"), text))
     for key in ("engine", "etcd_path", *OF_PROGRAM):
         if (value := options[key]) is not None:
             option = key.removesuffix("_path").replace("_", "-")

@@ -1,8 +1,8 @@
 """A search from its first run to its report.
 
-Three runs without a fault show the program's requests. The search then performs one run for each
-fault at each request, and repeats those that fail. `schedule` orders these runs, and `jobs/`
-performs them.
+Three runs without a fault show the program's requests. The search then checks the properties,
+performs one run for each fault at each request, and repeats those that fail. `schedule` orders
+these runs, and `jobs/` performs them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from conclave.cluster.host.event import rfc3339
 from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.backend import Backend
-from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.faults.table import FAULTS, read_fault
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
 from conclave.tools.explore.jobs.machine import Machine
@@ -34,7 +34,9 @@ from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.plan.points import find_points
+from conclave.tools.explore.plan.points import Points, find_points
+from conclave.tools.explore.plan.property_runs import alive_run, property_runs
+from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.report.document import EXIT_CODES, SearchOutcome, SearchReport
 from conclave.tools.explore.report.hints import clean_run_hint
 from conclave.tools.explore.report.logs import without_log
@@ -44,10 +46,11 @@ from conclave.tools.explore.report.resume import FRESH, Origin, hidden_row
 from conclave.tools.explore.report.tally import Listener, Tally
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.hidden import hidden_run
-from conclave.tools.explore.run.kinds import CleanRun, RunKind, Survey, Target
+from conclave.tools.explore.run.kinds import CleanRun, PropertyTest, RunKind, Survey, Target
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
-from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, run_without_fault
+from conclave.tools.explore.verdict.confirm import Rules, run_without_fault
+from conclave.tools.explore.verdict.rule import Rule, RunVerdict
 from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Lead, Order, Task
 
@@ -60,6 +63,14 @@ BLOCKED_HINT: Final = (
 OVERRUN: Final = "the time is up, but the search goes on to confirm '{}'"
 LATE_BEGIN: Final = "the time was up before the first fault, but a search performs at least one run"
 Some = TypeVar("Some")
+
+
+class _Panicked(Inconclusive):
+    """A clean run has failed, and a controller has panicked or exited in it."""
+
+    def __init__(self, reason: str, hint: str, detail: Sequence[str], run: RunResult) -> None:
+        super().__init__(reason, hint, detail)
+        self.run = run
 
 
 class Search:
@@ -102,7 +113,9 @@ class Search:
         self._tally: Tally | None = None
         """None until the clean runs have passed."""
         extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
-        self._rules = Rules(backend.count_masked, extra_wait_s, self._accept_reason)
+        self._rules = Rules(
+            backend.count_masked, extra_wait_s, self._accept_reason, scenario.properties
+        )
         self._pool = Pool(backend, self._perform_hidden, machine or Machine())
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
         self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes)
@@ -120,9 +133,10 @@ class Search:
     @property
     def report(self) -> SearchReport:
         """The report so far."""
-        notes = self._notes.collected(self._clean)
+        report = self._with_results(self._head)
+        notes = self._notes.collected(self._clean, report.runs)
         return replace(
-            self._with_results(self._head),
+            report,
             masks=tuple(self._backend.masks),
             notes=tuple(each.text for each in notes),
             minor_notes=tuple(each.text for each in notes if each.is_minor),
@@ -146,7 +160,13 @@ class Search:
         self._listener.changed(self.report)
         try:
             with closing(self._pool):
-                tally = self._plan()
+                try:
+                    tally = self._plan()
+                except _Panicked as error:
+                    if only_list or not self._confirms_panic(error.run):
+                        raise
+                    self._end("found")
+                    return self.report
                 self._listener.planned(self.report)
                 verdicts = {} if only_list else self._try_all(tally, for_s)
             self._end("listed" if only_list else outcome_of(tally, verdicts, self._notes))
@@ -199,7 +219,10 @@ class Search:
         lasting = set(first.final_checks).intersection(*(each.final_checks for each in runs))
         starts = common_starts([each.usual_starts for each in runs])
         self._clean = dataclasses.replace(
-            first, usual_starts=starts, final_checks=tuple(sorted(lasting))
+            first,
+            usual_starts=starts,
+            final_checks=tuple(sorted(lasting)),
+            panics=[panic for each in runs for panic in each.panics],
         )
         return [self._clean, *runs[1:]]
 
@@ -219,10 +242,13 @@ class Search:
         )
         if not points.seen:
             raise self._unseen(" in all clean runs")
-        catalog = Catalog(self._scenario, runs, points, self._choice)
-        tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
-        self._tally = tally
-        self._head = replace(self._head, untried_faults=catalog.untried_faults())
+        catalog = Catalog(self._scenario, runs, points, self._choice, self._property_runs())
+        tally = self._begin_tally(catalog)
+        self._head = replace(
+            self._head,
+            untried_faults=catalog.untried_faults(),
+            untried_fields=tuple(catalog.untried_fields),
+        )
         self._notes.take_faults(catalog)
         require_selections(tally)
         self._notes.take_plan(points, list(tally.rows))
@@ -231,6 +257,24 @@ class Search:
                 "the selected faults do not apply to any point in the scenario", LIST
             )
         return tally
+
+    def _property_runs(self) -> dict[PlannedRun, Case]:
+        names = self._choice.properties
+        if not names or (cases := self._backend.cases()) is None:
+            return {}
+        return property_runs(self._scenario, self._clean, cases, names, self._secrets.hide)
+
+    def _begin_tally(self, catalog: Catalog) -> Tally:
+        self._tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
+        return self._tally
+
+    def _confirms_panic(self, clean: RunResult) -> bool:
+        """A clean run has failed with a panic. Return whether that is a finding of `alive`."""
+        self._clean, choice = clean, Choice(has_faults=False, properties=["alive"])
+        catalog = Catalog(self._scenario, [clean], Points(), choice, alive_run(self._scenario))
+        verdicts = self._try_all(self._begin_tally(catalog), inf)
+        self._notes.add("no other run was planned, because a clean run has failed")
+        return any(each.finding for each in verdicts.values())
 
     def _count_clean(self, run: RunResult) -> None:
         """Count the next clean run, which must have passed."""
@@ -242,7 +286,11 @@ class Search:
                 detail = [*without_log(detail, run.log), *run.log]
             self._head = replace(self._head, log=run.log)
             hint = clean_run_hint(self._backend, symptom, run)
-            raise Inconclusive(f"clean run {number}: {symptom.text}", hint, detail)
+            reason = f"clean run {number}: {symptom.text}"
+            # An exit before the first step is rather a mistake in the scenario.
+            if run.panics and run.steps and "alive" in self._choice.properties:
+                raise _Panicked(reason, hint, detail, run)
+            raise Inconclusive(reason, hint, detail)
         self._head = replace(self._head, clean_runs=number)
 
     def _follow(self, rule: Rule[Some], title: str) -> Some:
@@ -309,8 +357,12 @@ class Search:
 
     def _task_of(self, place: int, planned: PlannedRun, tally: Tally) -> Task:
         catalog, row = tally.catalog, tally.rows[planned]
+        is_urgent = place < len(tally.earlier.urgent)
+        if case := catalog.cases.get(planned):
+            test = PropertyTest(clean=self._clean, planned=planned, cases=[case])
+            return Task(place, test, is_urgent=is_urgent)
         record, match = catalog.record_of(planned), catalog.points.match(planned.point)
-        forms = FAULTS[planned.fault].forms(self._scenario.server, self._clean, record)
+        forms = FAULTS[read_fault(planned.fault)].forms(self._scenario.server, self._clean, record)
         first, *later = (
             Survey(clean=self._clean, target=Target(planned, it, record, match)) for it in forms
         )
@@ -320,7 +372,7 @@ class Search:
             later,
             step=catalog.step_of(planned),
             is_first_pass=row.first_pass and row.outcome == "left",
-            is_urgent=place < len(tally.earlier.urgent),
+            is_urgent=is_urgent,
             is_swept=row.swept,
             lead=Lead(row.sweep_subject) if row.sweep_subject else None,
         )

@@ -94,7 +94,7 @@ class KubeClient:
         self,
         method: str,
         path: str,
-        content: Mapping[str, Any] | None = None,
+        content: Mapping[str, Any] | list[Document] | None = None,
         kind: str = "application/json",
         timeout_s: float = CALL_S,
     ) -> Document:

@@ -28,7 +28,7 @@ from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.scenario import ExpectFunction, Function, Scenario
 from conclave.tools.explore.model.waits import READY_MS
-from conclave.tools.explore.plan.choice import Choice, read_choice
+from conclave.tools.explore.plan.choice import Choice, read_choice, with_properties
 from conclave.tools.explore.plan.scenario import PROGRAM, from_one_shot, from_program, with_entries
 from conclave.tools.explore.plan.selector import Selector, read_selection
 from conclave.tools.explore.report.document import SearchReport
@@ -159,8 +159,10 @@ def search(
     fail_on: str | Iterable[str],
     accept: Iterable[Mapping[str, object]],
     kube: KubeControlPlane[Any] | None = None,
+    properties: str | Iterable[str] = (),
 ) -> SearchReport:
     """Perform a search, on the control plane of a test if there is one."""
+    scenario = with_properties(scenario, _listed(properties), choice)
     scenario = scenario.with_keys(fail_on=tuple(map(str, _listed(fail_on))))
     entries = [accept] if isinstance(accept, Mapping) else _listed(accept)
     scenario = replace(with_entries(scenario, entries), source="pytest")

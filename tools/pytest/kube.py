@@ -45,6 +45,7 @@ class PytestKube(KubeControlPlane[Some]):
         accept: Iterable[Mapping[str, object]] = (),
         only: str | Iterable[str] = (),
         faults: str | Iterable[str] = (),
+        properties: str | Iterable[str] = (),
         timeout: Duration | None = None,
         recovery: Duration | None = None,
         jobs: int | str | None = None,
@@ -72,7 +73,8 @@ class PytestKube(KubeControlPlane[Some]):
                 with one of them is not retried.
             accept: known findings, as a finding prints them. They only produce a warning.
             only: the names of runs, or selectors, as a finding prints them.
-            faults: the names of faults, or "all". Default: as for `conclave explore`.
+            faults: the names of faults, or "all" or "none". Default: as for `conclave explore`.
+            properties: those to check without a fault, or "all". Default: all if there is no fault.
             timeout: of each step, and of a program that exits.
             recovery: the time for the objects to become right after the fault. Default: 10 s, and
                 70 s before a failure counts.
@@ -100,7 +102,7 @@ class PytestKube(KubeControlPlane[Some]):
             timeout=timeout,
             recovery=recovery,
         )
-        report = explore.search(planned.with_jobs(jobs), choice, fail_on, accept, self)
+        report = explore.search(planned.with_jobs(jobs), choice, fail_on, accept, self, properties)
         explore.require_pass(report)
         return report
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -87,10 +88,24 @@ def complete_faults(
     ctx: click.Context, param: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
     """Complete the names of faults, also after a comma."""
-    from conclave.tools.explore.faults.table import ALL, FAULTS
+    from conclave.tools.explore.faults.table import FAULTS
 
+    return _completed(incomplete, FAULTS)
+
+
+def complete_properties(
+    ctx: click.Context, param: click.Parameter, incomplete: str
+) -> list[CompletionItem]:
+    """Complete the names of properties, also after a comma."""
+    from conclave.tools.explore.model.properties import PROPERTIES
+
+    return _completed(incomplete, PROPERTIES)
+
+
+def _completed(incomplete: str, names: Iterable[str]) -> list[CompletionItem]:
     *before, last = incomplete.split(",")
-    fitting = (each for each in (*FAULTS, ALL) if each.startswith(last) and each not in before)
+    words = (*names, "all") if before else (*names, "all", "none")
+    fitting = (each for each in words if each.startswith(last) and each not in before)
     return [CompletionItem(",".join([*before, each])) for each in fitting]
 
 
@@ -110,7 +125,16 @@ def complete_faults(
     multiple=True,
     shell_complete=complete_faults,
     help="Faults to inject, or 'all'. Default: 'faults' in FILE, or else crash, lost, reject, "
-    "delay, gap, pause and down. The others are race, stale, conflict, late and cut.",
+    "delay, gap, pause and down. The others are race, stale, conflict, late and cut. 'none' checks "
+    "only the properties.",
+)
+@click.option(
+    "--properties",
+    metavar="NAME,…",
+    multiple=True,
+    shell_complete=complete_properties,
+    help="Properties of a controller to check before the first fault, or 'all' or 'none': alive, "
+    "quiet, updates, cleanup and repair. Default: 'properties' in FILE, or all with --faults none.",
 )
 @click.option(
     "--only",
@@ -235,6 +259,7 @@ def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> 
 
     On Kubernetes, your controller gets a KUBECONFIG, and one control plane is restored for each
     run. After each step, the objects must converge to the state they reach without a fault.
+    --properties finds the bugs that need no fault, such as a field whose change is ignored.
     `conclave kube scenario` writes FILE from an operator's manifests.
 
     Without a file, PROGRAM is a server that --scenario tests. Without --scenario, PROGRAM runs to
@@ -243,8 +268,9 @@ def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> 
     The output has each finding, and counts the rest. -v prints the whole report, with the entries
     of 'accept' for its findings.
 
-    The exit code is 11 after a finding: a failure that reproduces with its fault but not without.
-    It is 12 if the search is inconclusive, for example because the scenario fails without a fault.
+    The exit code is 11 after a finding: a failure that reproduces with its fault but not without,
+    or a property that does not hold. It is 12 if the search is inconclusive, for example because
+    the scenario fails without a fault.
     """
     # CONCLAVE_CLUSTER and the settings files name the cluster of other commands, and are ignored.
     for each in (ctx, ctx.find_root()):

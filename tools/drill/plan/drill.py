@@ -184,8 +184,11 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Objects and fields that a search on Kubernetes does not compare, such as
     `Secret default/db data.password`. Only `conclave explore` uses this key."""
     faults: tuple[str, ...] | None = None
-    """The faults of a search, or `all`. Default: crash, lost, reject, delay, gap, pause and down.
-    In a file, only `conclave explore` uses this key."""
+    """The faults of a search, or `all` or `none`. Default: crash, lost, reject, delay, gap, pause
+    and down. In a file, only `conclave explore` uses this key."""
+    properties: tuple[str, ...] = ()
+    """The properties of a controller that a search checks without a fault, or `all`: alive, quiet,
+    updates, cleanup and repair. Only `conclave explore` uses this key."""
     fail_on: tuple[str, ...] = ()
     """Texts that show a wrong result. A step that fails with one of them in its output fails the
     run, and is not retried. Only `conclave explore` uses this key."""

@@ -23,6 +23,7 @@ from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.result import Mismatch, RunResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.objects.expected import Mask
+from conclave.tools.explore.properties.cases import Cases
 
 NUMBERS: Final = count(1)
 
@@ -95,6 +96,10 @@ class Backend(ABC):
     def count_masked(self, mismatch: Mismatch) -> int:
         """Return how many differences of a run these masks cover."""
         return 0
+
+    def cases(self) -> Cases | None:
+        """Return the cases of the properties; None = the server has no controllers."""
+        return None
 
     def notes(self, clean: RunResult) -> Iterable[str]:
         """Return the notes of the report about this server."""

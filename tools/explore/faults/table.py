@@ -21,6 +21,7 @@ from conclave.tools.explore.faults.pause import Pause
 from conclave.tools.explore.faults.race import Race
 from conclave.tools.explore.faults.reject import Reject
 from conclave.tools.explore.faults.stale import Stale
+from conclave.tools.explore.model.properties import ALL, NONE
 from conclave.tools.explore.model.server import Server
 
 FaultName: TypeAlias = Literal[
@@ -31,8 +32,8 @@ FAULTS: Final[Mapping[FaultName, type[Fault]]] = {
     cast(FaultName, each.name): each
     for each in (Crash, Lost, Reject, Delay, Gap, Pause, Down, Race, Stale, Conflict, Late, Cut)
 }
+RARE_FAULTS: Final = tuple(name for name, fault in FAULTS.items() if fault.is_rare)
 DEFAULT_FAULTS: Final = tuple(name for name, fault in FAULTS.items() if fault.is_default)
-ALL: Final = "all"
 
 
 def faults_on(server: Server) -> list[FaultName]:
@@ -52,7 +53,12 @@ def read_faults(texts: Iterable[str]) -> tuple[list[FaultName], bool]:
         BadRequest: a name is unknown.
     """
     words = [word.strip() for each in texts for word in each.split(",")]
-    return [read_fault(word) for word in words if word != ALL], ALL in words
+    return [read_fault(word) for word in words if word not in (ALL, NONE)], ALL in words
+
+
+def selects_none(texts: Iterable[str]) -> bool:
+    """Whether `none` is the only word in such texts."""
+    return {word.strip() for each in texts for word in each.split(",")} == {NONE}
 
 
 def read_fault(word: str) -> FaultName:

@@ -16,7 +16,7 @@ from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.report.notes import Notes
-from conclave.tools.explore.run.kinds import FaultRun, Repetition, RunKind, is_long
+from conclave.tools.explore.run.kinds import FaultRun, PropertyTest, Repetition, RunKind, is_long
 from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Order
 
@@ -132,7 +132,7 @@ class Dispatcher:
             # The first job stays free longest, because only it can perform each clean run.
             for job in reversed(free):
                 would_learn_masks = job is not self._pool.jobs[0] and job.backend.has_own_values
-                if isinstance(order.kind, FaultRun) or not would_learn_masks:
+                if isinstance(order.kind, FaultRun | PropertyTest) or not would_learn_masks:
                     return order, job
         return None
 

@@ -37,6 +37,10 @@ ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
 """Verbs of records that come with time, and say little about what a program does."""
 NOT_REQUESTS: Final = frozenset({CONNECT, DISCONNECT, END, DROPPED})
 DISCOVERY: Final = frozenset({HTTP, "health", "status", "alarm", "member-list"})
+OLD_ELECTION: Final = "control-plane.alpha.kubernetes.io/leader"
+"""Older controllers renew their leadership in this annotation of a ConfigMap."""
+LOOP_MIN: Final = 8
+"""So many changes of one object, in a wait that does not end, are a loop."""
 RULES_MAX: Final = 5
 Key = TypeVar("Key")
 
@@ -70,6 +74,18 @@ def is_change(record: Record) -> bool:
     """Whether a request has changed the user's data."""
     is_write = record.verb in CHANGES and not is_routine(record)
     return is_write and record.outcome == "ok" and not record.unchanged
+
+
+def real_changes(records: Iterable[Record], revision: int = 0) -> list[Record]:
+    """Return the writes to Kubernetes after a revision that have certainly changed an object. The
+    response to any other write has a version that was seen before."""
+    found, seen = list[Record](), set[int]()
+    for each in filter(is_change, records):
+        is_new = each.revision > revision and each.revision not in seen
+        if (is_new or each.verb == "delete") and OLD_ELECTION not in each.request + each.changes:
+            found.append(each)
+            seen.add(each.revision)
+    return found
 
 
 def overlaps(first: Record, second: Record) -> bool:

@@ -11,8 +11,11 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
+from conclave.cluster.host.log_errors import error_excerpt
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.explore.model.observation import Observation
+from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Sign, StepProgress
 from conclave.tools.explore.model.records import count_requests, without_numbers, without_ordinals
 from conclave.tools.explore.model.start import Start
@@ -32,15 +35,21 @@ SymptomKind: TypeAlias = Literal[
     "deletes",
     "finalizer",
     "unknown",
+    "alive",
+    "quiet",
+    "updates",
+    "cleanup",
+    "repair",
 ]
 """`no-watch`: a controller has stopped watching. `objects`: those of Kubernetes differ from the
 clean runs. `deletes`: a controller with a stale list has deleted an object that they keep.
 `finalizer`: it has removed another client's finalizer.
-`unknown`: conclave could not perform or check the run. That is never a finding."""
+`unknown`: conclave could not perform or check the run. That is never a finding. The last five are
+the properties that do not hold."""
 
 
 RunOutcome: TypeAlias = Literal[
-    "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted"
+    "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted", "skipped"
 ]
 Identity: TypeAlias = tuple[str | None, str, str]
 
@@ -67,6 +76,8 @@ class Symptom(NamedTuple):
     """The values that were hidden in it. An entry of version 0.6.0 may still have them."""
     is_weak: bool = False
     """The objects differ only in a status or a message, which timing often explains."""
+    group: str = ""
+    """Failures with the same group are one finding, whatever their texts; "" = it has none."""
 
     @property
     def subject(self) -> str:
@@ -79,16 +90,26 @@ class Symptom(NamedTuple):
     @property
     def identity(self) -> Identity:
         """Failures with the same identity are one finding. Objects may differ after any step."""
+        if self.group:
+            return None, self.group, ""
         title = self.kind if self.kind == "objects" else self.text
         return self.fault, title, without_numbers(self.output)
 
     def repeats(self, other: Symptom) -> bool:
         """Whether another run of the same name has failed in this way."""
+        if self.group:
+            return self.group == other.group
         if self.kind == other.kind == "objects":
             return self.output.splitlines()[0] == other.output.splitlines()[0]
         # A scenario may have the same check twice, and a race decides which one fails.
         is_same_check = self.kind == other.kind == "fails" and self.detail[:1] == other.detail[:1]
         return self.text == other.text or (is_same_check and bool(self.detail))
+
+
+def panic_symptom(panic: Panic) -> Symptom:
+    """Return a panic or an exit as a failure of the property `alive`."""
+    text, lines = f"{panic.replica} {panic.text}", error_excerpt(panic.log, 1)
+    return Symptom("alive", text, tuple(lines), facts=panic.message, group=panic.identity)
 
 
 class Failed(Exception):
@@ -132,15 +153,6 @@ class OwnExit(NamedTuple):
     reason: str
     log: tuple[str, ...] = ()
     """Its last lines."""
-
-
-class Panic(msgspec.Struct, frozen=True):
-    """A controller has panicked, or has exited by itself."""
-
-    replica: str
-    text: str
-    """A clause without its subject, such as `exits (exit code 2)`."""
-    log: tuple[str, ...]
 
 
 class Mismatch(NamedTuple):
@@ -286,6 +298,8 @@ class RunResult:
     progress: list[StepProgress] = field(default_factory=list)
     stuck: list[Sign] = field(default_factory=list)
     """Both only of a `FirstRun`."""
+    observations: list[Sequence[Observation]] = field(default_factory=list)
+    """Of a `PropertyTest`: those of each case that it has performed."""
 
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""

@@ -31,6 +31,7 @@ from conclave.tools.drill.plan.step import (
     step_name,
 )
 from conclave.tools.drill.plan.variable import as_written
+from conclave.tools.explore.model.properties import PropertyName, read_properties
 from conclave.tools.explore.model.server import API_SERVER, ETCD, Server
 from conclave.tools.explore.model.waits import EXPECT_MS, STEP_MS
 
@@ -77,9 +78,8 @@ class Scenario:
     @property
     def unused(self) -> tuple[str, ...]:
         """All keys that have no effect in this search."""
-        compares = self.server.has_controllers and not self.is_one_shot
         is_unused = {
-            "ignore": self.drill.ignore and not compares,
+            "ignore": self.drill.ignore and not self.compares_objects,
             "recovery": self.recovery_s is not None and self.is_one_shot,
             "fail_on": self.drill.fail_on and not any(map(is_action, self.drill.steps)),
         }
@@ -104,6 +104,16 @@ class Scenario:
     def is_one_shot(self) -> bool:
         """Whether its program exits by itself."""
         return isinstance(self.drill.steps[0], OneShot)
+
+    @property
+    def compares_objects(self) -> bool:
+        """Whether its program is a controller of Kubernetes."""
+        return self.server.has_controllers and not self.is_one_shot
+
+    @property
+    def properties(self) -> tuple[PropertyName, ...]:
+        """The properties that its searches check."""
+        return read_properties(self.drill.properties)
 
     @property
     def server(self) -> Server:

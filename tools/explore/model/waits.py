@@ -151,6 +151,15 @@ QUIET_TIMES_MAX: Final = 4
 CLEAN_S: Final = 30.0
 """Some objects never come to rest. This limits a wait in a clean run."""
 
+# Properties.
+
+REACTION_QUIET_S: Final = 0.3
+"""The survey's quiet time after a change. Controllers react to an event within milliseconds."""
+NO_WRITE_S: Final = 6.0
+"""The writes have ended after this time without one. Many loops requeue after 5 s."""
+BATCH_S: Final = 20.0
+"""A run begins no further case after this time, so that a time limit loses few results."""
+
 # Intervals of polls. Shorter ones would take the CPU from the program.
 
 LEADER_POLL_S: Final = 0.05
@@ -167,5 +176,7 @@ OBJECTS_POLL_MAX_S: Final = 0.2
 """These intervals grow with the wait, because most waits are short."""
 BURST_S: Final = 2.0
 """In this first part of a wait, objects that keep changing are not compared."""
+WRITES_POLL_S: Final = 0.5
+"""A loop of writes has a long trace."""
 CPU_POLL_S: Final = 0.4
 """The kernel counts CPU time in steps of 10 ms, which a shorter interval cannot tell from noise."""

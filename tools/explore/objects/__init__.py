@@ -10,5 +10,6 @@ compare     the differences between two snapshots
 whole       all places at which a long value differs, for `accept`
 history     what a step does to the values that masks hide; `certificates` may be renewed
 ignore      the user's masks
+children    the objects that a controller writes, as the properties compare them
 expected    the snapshots of the clean runs, and the masks that they teach
 """

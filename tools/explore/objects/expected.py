@@ -16,13 +16,14 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final
 
 import msgspec
 
 from conclave.cluster.model.point import ANY
 from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.explore.objects.children import Place
 from conclave.tools.explore.objects.compare import (
     UID,
     Difference,
@@ -44,8 +45,6 @@ NAME: Final = "metadata.name"
 VALUES_MAX: Final = 4
 Values = dict[str | None, None]
 """In the order in which they were seen."""
-Place = tuple[str, str]
-"""An object and a field."""
 OwnValues = dict[tuple[int, str, str], str]
 """By step, object and field: the values that one job has instead of those of the first job."""
 
@@ -92,6 +91,33 @@ class Expected:
         """Whether a clean run has reached this step."""
         return step in self._clean
 
+    def objects_of(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
+        """As `Snapshot.objects`, with the titles of this search."""
+        self._names.add(snapshot.kinds)
+        return snapshot.objects(self._random_names, also, self._names)
+
+    def titles(self, snapshot: Snapshot) -> Callable[[Stored], str]:
+        """As `Snapshot.titles`, for this search."""
+        self._names.add(snapshot.kinds)
+        return snapshot.titles(self._random_names, self._names)
+
+    def varies(self, title: str, field: str) -> bool:
+        """Whether a field has a learned mask after any step; "" = the number of such objects."""
+        return any((step, title, field) in self._varying for step in self._clean)
+
+    def is_ignored(self, title: str, field: str) -> bool:
+        """Whether `ignore` covers a field. It tries all rules, to record those that match."""
+        kind = self._names.kind_in(title)
+        is_ignored = False
+        for entry, rules in self._rules.items():
+            for rule in rules:
+                if rule.covers(kind, title, field):
+                    is_ignored = True
+                    self._used.add(entry)
+                    if rule.has_bare_kind:
+                        self._bare_matches[entry, kind.kind].add(kind)
+        return is_ignored
+
     def differences(
         self, step: int, snapshot: Snapshot, own: OwnValues | None = None
     ) -> list[Difference]:
@@ -120,8 +146,8 @@ class Expected:
 
     def kept_title(self, snapshot: Snapshot, stored: Stored) -> str | None:
         """Return the title of an object; None = `ignore` allows a run to replace it."""
-        title = snapshot.titles(self._random_names, self._names)(stored)
-        return None if self._is_ignored(title, UID) else title
+        title = self.titles(snapshot)(stored)
+        return None if self.is_ignored(title, UID) else title
 
     def varying_histories(self) -> Iterator[tuple[int, str, str]]:
         """Yield the step, the object and the field of damage that a search cannot detect, because
@@ -130,7 +156,7 @@ class Expected:
             for place in sorted(runs[0]):
                 seen = {each[place] for each in runs if place in each}
                 varies = len({each.has_changed for each in seen}) > 1
-                if varies and any(it.is_damage for it in seen) and not self._is_ignored(*place):
+                if varies and any(it.is_damage for it in seen) and not self.is_ignored(*place):
                     yield step, *place
 
     def learn(self, step: int, snapshot: Snapshot) -> None:
@@ -168,7 +194,7 @@ class Expected:
         clean_ends = self._creations or [Snapshot()]
         clean = [each.creations(self._random_names, self._names) for each in clean_ends]
         for title in sorted(found.keys() | clean[0].keys()):
-            if all(found[title] != it[title] for it in clean) and not self._is_ignored(title, ""):
+            if all(found[title] != it[title] for it in clean) and not self.is_ignored(title, ""):
                 yield title, found[title], clean[0][title]
 
     @property
@@ -213,14 +239,10 @@ class Expected:
         for objects in self._clean.values():
             for title, group in objects.items():
                 for field in {"", UID}.union(*group):
-                    self._is_ignored(title, field)
-
-    def _objects(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
-        self._names.add(snapshot.kinds)
-        return snapshot.objects(self._random_names, also, self._names)
+                    self.is_ignored(title, field)
 
     def _history(self, snapshot: Snapshot) -> History:
-        return history_of(snapshot, snapshot.titles(self._random_names, self._names))
+        return history_of(snapshot, self.titles(snapshot))
 
     def _deviations(self, step: int, snapshot: Snapshot) -> Iterator[tuple[Difference, bool]]:
         found = deviations(self._history(snapshot), self._histories[step])
@@ -229,31 +251,18 @@ class Expected:
     def _sides(self, step: int, snapshot: Snapshot) -> tuple[Objects, Objects]:
         """Return the objects of a run and of the first clean one. An object that is compared in
         one of them is so in both."""
-        found, clean = self._objects(snapshot), self._clean[step]
+        found, clean = self.objects_of(snapshot), self._clean[step]
         if missing := clean.keys() - found.keys():
-            found = self._objects(snapshot, missing)
+            found = self.objects_of(snapshot, missing)
         if extra := found.keys() - clean.keys():
-            clean = self._objects(self._snapshots[step][0], extra)
+            clean = self.objects_of(self._snapshots[step][0], extra)
         return found, clean
 
     def _is_relevant(self, difference: Difference) -> bool:
         """A controller may observe a generation that it has no reason to observe in a clean run."""
-        is_ignored = self._is_ignored(difference.object, difference.field)
+        is_ignored = self.is_ignored(difference.object, difference.field)
         is_newer = difference.clean is None and difference.found == CURRENT_GENERATION
         return not (is_ignored or is_newer or difference.clean == OLD_GENERATION)
-
-    def _is_ignored(self, title: str, field: str) -> bool:
-        """Tries all rules, because it also records the entries that match."""
-        kind = self._names.kind_in(title)
-        is_ignored = False
-        for entry, rules in self._rules.items():
-            for rule in rules:
-                if rule.covers(kind, title, field):
-                    is_ignored = True
-                    self._used.add(entry)
-                    if rule.has_bare_kind:
-                        self._bare_matches[entry, kind.kind].add(kind)
-        return is_ignored
 
     def is_learned(self, step: int, difference: Difference) -> bool:
         """Whether a learned mask covers a difference. Masks are narrow, because the variation may
@@ -275,7 +284,7 @@ class Expected:
     def _learn_masks(self, step: int) -> None:
         """Compare the later clean runs with the first one."""
         snapshots = self._snapshots[step]
-        runs = [self._objects(each) for each in snapshots]
+        runs = [self.objects_of(each) for each in snapshots]
         self._clean[step] = runs[0]
         self._equal_secrets[step] = self._equal_secrets_in(runs)
         self._histories[step] = [self._history(each) for each in snapshots]
@@ -290,14 +299,14 @@ class Expected:
         secrets = [each for each in sorted(runs[0]) if self._names.kind_in(each) == SECRET]
         for title in secrets:
             for field in runs[0][title][0]:
-                if field.startswith("data") and not self._is_ignored(title, field):
+                if field.startswith("data") and not self.is_ignored(title, field):
                     values = tuple(_value(run, (title, field)) for run in runs)
                     by_values[values].append((title, field))
         return [it for values, it in by_values.items() if all(values) and len(set(values)) > 1]
 
     def _learn_names(self, step: int, snapshot: Snapshot) -> None:
         """An extra object and a missing one of the same kind have a random name."""
-        found, clean = self._objects(snapshot), self._objects(self._snapshots[step][0])
+        found, clean = self.objects_of(snapshot), self.objects_of(self._snapshots[step][0])
         names = defaultdict[tuple[GroupKind, str], list[str]](list)
         for each in differences(found, clean, self._is_relevant):
             if not each.field:

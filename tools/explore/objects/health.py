@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from conclave.tools.explore.objects.kinds import POD, GroupKind
+from conclave.tools.explore.objects.kinds import POD, STATEFUL_SET, GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.kube.api import condition_status
@@ -20,6 +20,7 @@ from conclave.tools.kube.informer import key_of
 HEALTHY: Final = ("Ready", "Available")
 BUSY: Final = ("Progressing", "Reconciling")
 """Types of conditions, by the conventions of Kubernetes and of kstatus."""
+WORKLOADS: Final = (GroupKind("apps", "Deployment"), STATEFUL_SET)
 FAILED_PHASE: Final = re.compile(r"(?i)fail|error|invalid|degraded|unhealthy")
 BUSY_PHASE: Final = re.compile(r"(?i)pending|waiting|(creat|provision|initiali[sz]|reconcil)ing")
 
@@ -49,11 +50,19 @@ class Resource(NamedTuple):
         status = self.document.get("status")
         return status if isinstance(status, dict) else {}
 
-    def conditions(self, types: tuple[str, ...]) -> list[Document]:
-        """Return its conditions of some types."""
+    def conditions(self, types: tuple[str, ...] = ()) -> list[Document]:
+        """Return its conditions of some types; () = all."""
         listed = self.status.get("conditions")
         listed = listed if isinstance(listed, list) else []
-        return [it for it in listed if isinstance(it, dict) and it.get("type") in types]
+        found = (each for each in listed if isinstance(each, dict))
+        return [each for each in found if not types or each.get("type") in types]
+
+    @property
+    def is_observed(self) -> bool:
+        """Whether its status says that the controller has seen its current generation."""
+        places = self.status, *self.conditions(HEALTHY)
+        generation = self.document["metadata"].get("generation")
+        return any(each.get("observedGeneration") == generation for each in places)
 
     def false_conditions(self) -> list[Document]:
         """Return the conditions which say that it is not ready."""
@@ -97,7 +106,7 @@ class Health:
 
     def documents(self, kind: GroupKind) -> list[Document]:
         """Return the objects of a kind."""
-        return [_document(each) for each in self._snapshot.present if each.kind == kind]
+        return [each.document for each in self._snapshot.present if each.kind == kind]
 
     @cached_property
     def resources(self) -> list[Resource]:
@@ -105,7 +114,7 @@ class Health:
         found = list[Resource]()
         for each in self._snapshot.present:
             if definition := self._definitions.get(each.kind):
-                found.append(Resource(each, _document(each), definition))
+                found.append(Resource(each, each.document, definition))
         return sorted(found, key=lambda each: each.title)
 
     @cached_property
@@ -124,6 +133,16 @@ class Health:
         """Whether a custom resource says that it is ready, and none says the opposite."""
         has_condition = any(each.conditions(HEALTHY) for each in self.resources)
         return has_condition and not any(each.false_conditions() for each in self.resources)
+
+    def unready_workloads(self) -> Iterator[str]:
+        """Yield the titles of the run's Deployments and StatefulSets that lack a ready pod."""
+        for stored in self._snapshot.present:
+            if stored.kind in WORKLOADS and stored.uid in self._new:
+                document = stored.document
+                status = document.get("status") or {}
+                lacks_pod = status.get("readyReplicas", 0) < document["spec"].get("replicas", 1)
+                if lacks_pod or status.get("unavailableReplicas"):
+                    yield title_of(document)
 
     def changed_resources(self) -> list[Resource]:
         """Return the custom resources that the current step has created, or whose spec it has
@@ -169,7 +188,7 @@ class Health:
     @cached_property
     def _generations_before(self) -> dict[str, Any]:
         before = (each for each in self._snapshot.before if each.kind in self._definitions)
-        return {each.uid: _document(each)["metadata"].get("generation") for each in before}
+        return {each.uid: each.document["metadata"].get("generation") for each in before}
 
 
 def title_of(document: Document) -> str:
@@ -179,10 +198,6 @@ def title_of(document: Document) -> str:
 
 def _is_true(condition: Document) -> bool:
     return str(condition.get("status")).lower() == "true"
-
-
-def _document(stored: Stored) -> Document:
-    return msgspec.json.decode(stored.text, type=dict[str, Any])
 
 
 @lru_cache(maxsize=512)  # a definition may have megabytes

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from conclave.tools.explore.objects.certificates import renewed_keys
 from conclave.tools.explore.objects.compare import CHANGED, KEPT, UID, Difference
 from conclave.tools.explore.objects.fields import path_to, stored_fields
-from conclave.tools.explore.objects.kinds import CLAIM, CORE, DEFINITION, SECRET, GroupKind
+from conclave.tools.explore.objects.kinds import CLAIM, CORE, DEFINITION, POD, SECRET, GroupKind
 from conclave.tools.explore.objects.snapshot import TEXTS_MAX, Snapshot
 from conclave.tools.explore.objects.stored import Stored
 
@@ -71,6 +71,28 @@ def deviations(found: History, clean: Sequence[History]) -> Iterator[tuple[Diffe
         if all(place in it and it[place].has_changed != change.has_changed for it in clean):
             values = (CHANGED, KEPT) if change.has_changed else (KEPT, CHANGED)
             yield Difference("wrong", *place, *values), change.is_damage
+
+
+def replacements(
+    before: Snapshot, after: Snapshot, title_of: Callable[[Stored], str]
+) -> Iterator[Difference]:
+    """Yield the run's pods, Secrets and claims that are gone, and the new values of its Secrets."""
+    new, present = {it.uid for it in before.created}, {it.uid: it for it in after.present}
+    for old in (each for each in before.present if each.uid in new):
+        if old.kind not in (POD, SECRET, CLAIM) or _ends_by_itself(old):
+            continue
+        if old.uid not in present or "deletionTimestamp" in present[old.uid].document["metadata"]:
+            yield Difference("wrong", title_of(old), UID, CHANGED, KEPT)
+        elif old.kind == SECRET:
+            history = _history_of_title(title_of(old), (old,), (present[old.uid],))
+            changed = (place for place, it in history.items() if it.has_changed and it.is_damage)
+            yield from (Difference("wrong", *place, CHANGED, KEPT) for place in sorted(changed))
+
+
+def _ends_by_itself(stored: Stored) -> bool:
+    document = stored.document
+    is_task = stored.kind == POD and document["spec"].get("restartPolicy", "Always") != "Always"
+    return is_task or "deletionTimestamp" in document["metadata"]
 
 
 def has_template_with(stored: Stored, texts: Sequence[str]) -> bool:

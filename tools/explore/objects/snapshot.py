@@ -32,6 +32,7 @@ TIME: Final = re.compile(
 )
 TOKEN_VOLUME: Final = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
 """The volume that the API server adds to each pod."""
+A_TIME: Final = "a time"
 TEXTS_MAX: Final = 4_096
 """A run takes many snapshots, and most objects are the same in all. So their texts are cached."""
 Objects: TypeAlias = Mapping[str, Sequence[Fields]]
@@ -153,7 +154,7 @@ def _with_words(text: str, words: tuple[str, ...], days: frozenset[str]) -> str:
     """`words` replace the text's UIDs and addresses, in their order."""
     remaining = iter(words)
     text = UID_OR_ADDRESS.sub(lambda _: next(remaining), text)
-    text = TIME.sub(lambda it: "a time" if it["day"] in days else it[0], text)
+    text = TIME.sub(lambda it: A_TIME if it["day"] in days else it[0], text)
     return TOKEN_VOLUME.sub(ANY, text)
 
 

@@ -58,6 +58,8 @@ class Stored(NamedTuple):
     """Its JSON."""
     is_compared: bool
     """False = only if it is in the other run too: a controller may annotate a namespace there."""
+    is_of_kubernetes: bool = False
+    """Only Kubernetes has written it so far."""
 
     @property
     def is_never_compared(self) -> bool:
@@ -65,13 +67,18 @@ class Stored(NamedTuple):
         return self.kind in NEVER_COMPARED
 
     @property
+    def document(self) -> dict[str, Any]:
+        """Its JSON as values."""
+        return msgspec.json.decode(self.text, type=dict[str, Any])
+
+    @property
     def finalizers(self) -> list[str]:
         """Its `metadata.finalizers`."""
-        return list(msgspec.json.decode(self.text)["metadata"].get("finalizers") or ())
+        return list(self.document["metadata"].get("finalizers") or ())
 
     def path(self, resource: str) -> str:
         """Return its path on the API server. `resource` is the plural of its kind."""
-        version = msgspec.json.decode(self.text)["apiVersion"]
+        version = self.document["apiVersion"]
         root = "api" if self.kind.group == CORE else "apis"
         scope = f"/namespaces/{self.namespace}" if self.namespace else ""
         return quote(f"/{root}/{version}{scope}/{resource}/{self.name}")
@@ -99,6 +106,7 @@ def read_stored(value: bytes) -> Stored | None:
             address=_address_of(kind, document),
             text=value.decode(),
             is_compared=_is_compared(kind, metadata),
+            is_of_kubernetes=_is_of_kubernetes(metadata),
         )
     return None
 
@@ -106,12 +114,16 @@ def read_stored(value: bytes) -> Stored | None:
 def _is_compared(kind: GroupKind, metadata: dict[str, Any]) -> bool:
     """An object that only Kubernetes has written follows from its owner. The pods and claims of a
     stateful set count nevertheless, because operators delete them. So do orphans."""
-    managers = {each.get("manager") for each in metadata.get("managedFields") or ()}
     owners = {group_kind_of(each) for each in metadata.get("ownerReferences") or ()}
     is_stateful = kind == CLAIM or (kind == POD and STATEFUL_SET in owners)
     is_orphan = kind in OWNED and not owners
-    by_others = not managers or not managers <= OF_KUBERNETES
+    by_others = not _is_of_kubernetes(metadata)
     return kind not in NEVER_COMPARED and (by_others or is_stateful or is_orphan)
+
+
+def _is_of_kubernetes(metadata: dict[str, Any]) -> bool:
+    managers = {each.get("manager") for each in metadata.get("managedFields") or ()}
+    return bool(managers) and managers <= OF_KUBERNETES
 
 
 def _address_of(kind: GroupKind, document: dict[str, Any]) -> str:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from itertools import chain
+from types import MappingProxyType
 
 from msgspec.structs import replace
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.faults.table import FAULTS, FaultName, faults_on
+from conclave.tools.explore.faults.table import FAULTS, FaultName, faults_on, read_fault
 from conclave.tools.explore.model.records import allows_stale
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Scenario
@@ -20,14 +21,27 @@ from conclave.tools.explore.plan.order import first_pass
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points, occurrences
 from conclave.tools.explore.plan.selector import Name, Selector, has_unknown_keys
+from conclave.tools.explore.properties.cases import Case
 
 
 class Catalog:
-    """The possible runs of one search."""
+    """The possible runs of one search.
+
+    Args:
+        cases: the runs of its properties, in their order.
+    """
 
     def __init__(
-        self, scenario: Scenario, clean_runs: Sequence[RunResult], points: Points, choice: Choice
+        self,
+        scenario: Scenario,
+        clean_runs: Sequence[RunResult],
+        points: Points,
+        choice: Choice,
+        cases: Mapping[PlannedRun, Case] = MappingProxyType({}),
     ) -> None:
+        self.cases = {run: it for run, it in cases.items() if it.field is None or it.field.edits}
+        self.untried_fields = [run.point.key for run in cases if run not in self.cases]
+        """No valid value is known for them."""
         self.scenario = scenario
         self._clean_runs = clean_runs
         self._offered = [*points.seen, *points.similar]
@@ -35,7 +49,10 @@ class Catalog:
         self._every_fault = Choice(usual=list(FAULTS), named_usual=choice.all_named)
         self.clean, self.points, self.choice = clean_runs[0], points, choice
         self._possible = choose_runs(scenario, self.clean, points.seen, self._every_fault)
-        self.whole = [run for run in self._possible if run.fault in choice.whole_faults]
+        self.whole = [
+            *self.cases,
+            *(it for it in self._possible if it.fault in choice.whole_faults),
+        ]
         """The runs of a whole search."""
         self.first_pass = set[PlannedRun]()
         """Selected runs keep the user's order, so they have none."""
@@ -76,6 +93,8 @@ class Catalog:
     def has(self, planned: PlannedRun) -> bool:
         """Whether a clean run has the point of a run."""
         point, owners = planned.point, self.scenario.owners
+        if planned.is_of_property:
+            return planned in self.cases
         if planned.step:
             return point.service in owners and planned.step <= len(self.clean.steps)
         if point.as_of is not None:
@@ -93,16 +112,20 @@ class Catalog:
 
     def step_of(self, planned: PlannedRun) -> int:
         """Return the step that causes a run's point; 0 = the start of the services."""
+        if planned.is_of_property:
+            return self.clean.action_of(self.cases[planned].after) if planned in self.cases else 0
         return planned.causing_step(self.record_of(planned), self.clean)
 
     def selector_of(self, planned: PlannedRun) -> Selector | None:
-        """Return a selector that includes a run; None = a whole search leaves the run out."""
+        """Return a selector that includes a fault's run; None = a whole search leaves it out."""
         is_listed = self.identity(planned) in map(self.identity, self.whole)
-        return Selector(planned.fault, step=self.step_of(planned)) if is_listed else None
+        return (
+            Selector(read_fault(planned.fault), step=self.step_of(planned)) if is_listed else None
+        )
 
     def record_of(self, planned: PlannedRun) -> Record | None:
         """Return a run's point in the first clean run; None = it has no record there."""
-        if planned.step:
+        if planned.step or planned.is_of_property:
             return None
         point = replace(planned.point, before=False)
         if found := self._records.get(point) or self.points.write_at(point):

@@ -20,7 +20,9 @@ from conclave.tools.explore.faults.table import (
     faults_at,
     faults_on,
     read_faults,
+    selects_none,
 )
+from conclave.tools.explore.model.properties import ALL, PROPERTIES, PropertyName, read_properties
 from conclave.tools.explore.model.records import CHANGES, STEP
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Scenario
@@ -45,6 +47,10 @@ class Choice:
     selectors: Sequence[Selector] = ()
     shard: tuple[int, int] = (1, 1)
     """A number from 1, and the count of shards."""
+    has_faults: bool | None = None
+    """False = the user has asked for none; None = the scenario decides."""
+    properties: Collection[PropertyName] = ()
+    """Those of the scenario, and of `only`."""
 
     @property
     def selections(self) -> list[Selector | Name]:
@@ -54,12 +60,14 @@ class Choice:
     @property
     def named_faults(self) -> list[FaultName]:
         """The faults in any option."""
-        of_runs = [fault for fault, _ in self.only if fault is not None]
+        of_runs = [name for fault, _ in self.only for name in FAULTS if name == fault]
         return [*self.faults, *of_runs, *(each.fault for each in self.selectors)]
 
     @property
     def whole_faults(self) -> set[FaultName]:
         """The faults of a whole search."""
+        if self.has_faults is False:
+            return set()
         return {*(self.usual or DEFAULT_FAULTS), *self.named_faults}
 
     @property
@@ -68,15 +76,17 @@ class Choice:
         return {*self.named_faults, *self.named_usual}
 
     def allows(self, planned: PlannedRun) -> bool:
-        """Whether a run has one of the faults, and is in the shard."""
-        faults = self.faults or self.whole_faults
-        return planned.fault in faults and _in_shard(planned, *self.shard)
+        """Whether a run has one of the faults or properties, and is in the shard."""
+        chosen = {*(self.faults or self.whole_faults), *self.properties}
+        return planned.fault in chosen and _in_shard(planned, *self.shard)
 
     def for_scenario(self, scenario: Scenario) -> Choice:
-        """Return the choice with the scenario's `faults`, and with none that its server lacks.
+        """Return the choice with the scenario's `faults` and `properties`, and with no fault that
+        its server lacks.
 
         Raises:
-            BadRequest: the user has named such a fault.
+            BadRequest: the user has named such a fault, or a property of a program that is not a
+                controller.
         """
         server = scenario.server
         named, is_all = read_faults(scenario.drill.faults or ())
@@ -88,15 +98,28 @@ class Choice:
                     hint=f"choose from {', '.join(supported[:-1])} and {supported[-1]}",
                 )
         usual = self.usual or (FAULTS if is_all else named) or DEFAULT_FAULTS
+        is_asked = self.has_faults or self.named_faults or any(it is None for it, _ in self.only)
+        has_none = self.has_faults is False or (
+            selects_none(scenario.drill.faults or ()) and not is_asked
+        )
+        of_runs = {fault for fault, _ in self.only}
+        properties = [it for it in PROPERTIES if it in of_runs or it in scenario.properties]
+        if properties and not scenario.compares_objects:
+            raise BadRequest(
+                "properties need a controller that runs on Kubernetes, and steps for it",
+                hint="remove 'properties' and '--faults none'; see conclave kube scenario --help",
+            )
         return dataclasses.replace(
             self,
+            has_faults=not has_none,
+            properties=properties,
             usual=[name for name in usual if name in supported],
             named_usual=[*self.named_usual, *named],
         )
 
 
 def read_choice(
-    only: Iterable[str], faults: Iterable[str], shard: tuple[int, int] = (1, 1)
+    only: Iterable[str], faults: Collection[str], shard: tuple[int, int] = (1, 1)
 ) -> Choice:
     """Read the user's options. Commas separate faults.
 
@@ -112,7 +135,21 @@ def read_choice(
         only=[each for each in selections if not isinstance(each, Selector)],
         selectors=[each for each in selections if isinstance(each, Selector)],
         shard=shard,
+        has_faults=not selects_none(faults) if faults else None,
     )
+
+
+def with_properties(scenario: Scenario, given: Collection[str], choice: Choice) -> Scenario:
+    """Return a scenario with the properties of an option. Without faults, the default is all.
+
+    Raises:
+        BadRequest: a name is unknown.
+    """
+    texts = given or scenario.drill.properties
+    has_none = choice.has_faults is False or (
+        choice.has_faults is None and selects_none(scenario.drill.faults or ())
+    )
+    return scenario.with_keys(properties=read_properties(texts or [ALL] * has_none))
 
 
 def choose_runs(

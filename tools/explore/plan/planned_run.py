@@ -6,19 +6,20 @@
     down at app-2 step 3                   during a step
     stale at op list pods after step 3 as of step 1
 
-The point of a step names a replica.
+The point of a step names a replica. `property_runs` has the names of the runs without a fault.
 """
 
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias, cast
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point, pastable
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Fault, Wording
 from conclave.tools.explore.faults.table import FaultName, faults_at, read_fault
+from conclave.tools.explore.model.properties import PROPERTIES, PropertyName
 from conclave.tools.explore.model.records import CHANGES, STEP
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.server import Server
@@ -29,16 +30,27 @@ NAME: Final = re.compile(
     r"(?: #(?P<number>[1-9][0-9]{0,8}))?"
     r"(?: after step (?P<after>[0-9]{1,4}) as of step (?P<as_of>[0-9]{1,4}))?"
 )
+OF_PROPERTY: Final = re.compile(
+    r"alive in all steps|quiet after step [0-9]{1,4}|(?:updates|cleanup|repair) of \S+ \S.*"
+)
+RunType: TypeAlias = FaultName | PropertyName
 NUMBER: Final = re.compile("[1-9][0-9]{0,3}")
 
 
 class PlannedRun(NamedTuple):
-    """One fault at one point."""
+    """One fault at one point, or one case of a property."""
 
-    fault: FaultName
+    fault: RunType
     point: Point
 
+    @property
+    def is_of_property(self) -> bool:
+        """Whether it has no fault."""
+        return self.fault in PROPERTIES
+
     def __str__(self) -> str:
+        if self.is_of_property:
+            return f"{self.fault} {self.point}"
         return f"{self.fault} {'before' if self.point.before else 'at'} {self.point}"
 
     @property
@@ -71,12 +83,15 @@ class PlannedRun(NamedTuple):
         return Wording(*(it.format(**words) for it in fault.wording(point, server)))
 
 
-def read_name(text: str) -> tuple[FaultName | None, Point]:
+def read_name(text: str) -> tuple[RunType | None, Point]:
     """Read the name of a run, or that of a point. The fault of a point is None.
 
     Raises:
         BadRequest: it is neither, or the fault cannot be injected there.
     """
+    if OF_PROPERTY.fullmatch(" ".join(text.split())):
+        name, verb, *rest = text.split()
+        return cast(PropertyName, name), Point("", verb, " ".join(rest))
     found = NAME.fullmatch(" ".join(text.split()))
     key = pastable(found["key"] or "") if found else ""
     if found is None or (found["verb"] == STEP and (found["number"] or not NUMBER.fullmatch(key))):

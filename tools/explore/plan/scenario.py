@@ -34,6 +34,7 @@ from conclave.tools.drill.plan.step import (
 from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.plan.variable import for_shell
 from conclave.tools.explore.faults.table import read_faults
+from conclave.tools.explore.model.properties import read_properties
 from conclave.tools.explore.model.scenario import ONE_NODE, Function, OneShot, Scenario
 from conclave.tools.explore.model.waits import READY_MS
 from conclave.tools.explore.plan.selector import read_selection
@@ -70,10 +71,11 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
                 hint="add its manifests: 'kubernetes: {install: [config/default]}'",
                 data={"key": f"services.{name}.deployment"},
             )
-    try:
-        read_faults(drill.faults or ())
-    except BadRequest as error:
-        raise BadDrill(error.message, hint=error.hint, data={"key": "faults"}) from error
+    for key, read in (("faults", read_faults), ("properties", read_properties)):
+        try:
+            read(getattr(drill, key) or ())
+        except BadRequest as error:
+            raise BadDrill(error.message, hint=error.hint, data={"key": key}) from error
     cluster = drill.cluster or ONE_NODE
     validate_drill(drill, [f"n{number + 1}" for number in range(cluster.nodes)])
     selectors = service_selectors(drill.services)

@@ -16,14 +16,14 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.table import FaultName, read_fault
-from conclave.tools.explore.plan.planned_run import read_name
+from conclave.tools.explore.plan.planned_run import RunType, read_name
 
 SELECTOR: Final = re.compile(
     r"(?P<fault>\S+)(?: on (?P<key>\S+))?(?: during step (?P<step>[0-9]{1,4}))?"
 )
 OPERATION: Final = re.compile(r'\b(?:put|delete|range) ([^\s";,]+)')
 """In the text of a transaction."""
-Name: TypeAlias = tuple[FaultName | None, Point]
+Name: TypeAlias = tuple[RunType | None, Point]
 """A run, or a point with all its faults."""
 
 

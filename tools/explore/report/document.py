@@ -13,13 +13,15 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.faults.table import FaultName
+from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Sign, StepProgress
-from conclave.tools.explore.model.result import Panic, Retry, RunOutcome, SymptomKind
+from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.model.result import Retry, RunOutcome, SymptomKind
 from conclave.tools.explore.model.scenario import Source
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.plan.coverage import LeftOut
-from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.plan.planned_run import PlannedRun, RunType
 
 SCHEMA: Final = "conclave/explore.v1"
 AcceptState: TypeAlias = Literal["matched", "obsolete", "untested"]
@@ -34,17 +36,19 @@ EXIT_CODES: Final[dict[SearchOutcome, int]] = {
 
 
 class RunRow(msgspec.Struct, frozen=True, kw_only=True):
-    """One fault at one point."""
+    """One fault at one point, or one case of a property."""
 
     name: str
     """As `--only` takes it."""
-    fault: FaultName
+    fault: RunType
+    """The fault, or the property."""
     point: Point
     outcome: RunOutcome = "left"
     """`failed`: it shows a finding. `flaky`: it has failed, and that was not confirmed.
     `not-reached`: the fault was not injected at its point. `left`: it was not run.
     `suspect`: it has failed, and the search has ended before the confirmation.
-    `accepted`: it has failed as an entry of `accept` says."""
+    `accepted`: it has failed as an entry of `accept` says.
+    `skipped`: its `remark` says why it could not check its property."""
     note: str = ""
     """Why it has this outcome; may be empty if it has passed. If it is flaky or a suspect, a
     second line has the command that repeats it."""
@@ -62,6 +66,8 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """The same with shortened values, for entries of version 0.6.0; "" = none is shortened."""
     subject: str = ""
     """With `symptom`: what has failed. Runs with the same subject probably have one cause."""
+    remark: Remark | None = None
+    """Of a property: what the run has shown, other than a failure."""
     first_pass: bool = False
     """It belongs to the first pass."""
     swept: bool = False
@@ -91,11 +97,11 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CoveredRuns(msgspec.Struct, frozen=True):
-    """The runs with one fault during one step."""
+    """The runs with one fault or property during one step."""
 
     step: int
     """0 = the start of the services."""
-    fault: FaultName
+    fault: RunType
     runs: int
     """In a whole search."""
     performed: int
@@ -147,7 +153,7 @@ class ExcerptLine(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
-    """A failure that has repeated with its fault, and not without."""
+    """A failure that has repeated with its fault and not without, or that of a property."""
 
     number: int
     kind: SymptomKind
@@ -185,6 +191,9 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """Of the kind `objects`: how they differ from those of the clean runs."""
     waited_ms: float = 0.0
     """How long the run has waited for them."""
+    property: str = ""
+    """The property whose run has failed; "" = the run has a fault. The first lines of `detail` then
+    have the command, the child's field, and both values. It has no `excerpt` or `clean_trace`."""
 
 
 class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -238,6 +247,8 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     untried_faults: dict[FaultName, int] = {}
     """The server's faults that `covered` lacks, each with the number of runs that `--faults all`
     would add; 0 = it applies to no point."""
+    untried_fields: tuple[str, ...] = ()
+    """The fields that `updates` leaves out, because it knows no valid value."""
     shard: tuple[int, int] = (1, 1)
     """Its number, and the count of shards."""
     source: Source = "yaml"

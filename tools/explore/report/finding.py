@@ -8,16 +8,18 @@ from typing import Final, Literal
 
 from conclave.cluster.model.point import escaped, pastable
 from conclave.cluster.model.trace import CUT, EVENT, Record
-from conclave.tools.drill.plan.hiding import hidden_texts
+from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.drill.run.service_trace import hidden
+from conclave.tools.explore.model.properties import CAUSES
 from conclave.tools.explore.model.records import CHANGES, is_routine, missing_rules, without_numbers
 from conclave.tools.explore.model.result import Injection, RunResult, Symptom
 from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.report.document import ExcerptLine, Finding, Trace, TraceMark
 from conclave.tools.explore.report.unsent import unsent_writes
 from conclave.tools.explore.run.kinds import Target
-from conclave.tools.explore.verdict.confirm import RunCounts
+from conclave.tools.explore.verdict.rule import Evidence, RunCounts
 from conclave.tools.terminal.view.trace_view import Repeated, folded, request_text, summary
 
 LINES_BEFORE: Final = 3
@@ -95,8 +97,8 @@ class Explanation:
             log=self._run.log,
             **counts._asdict(),
             command=command,
-            trace=self._trace(self._run, self._at_point, self._injection.time_ms),
-            clean_trace=self._trace(self._clean, self._in_clean, self._clean_time_ms()),
+            trace=_trace(self._run, self._at_point, self._injection.time_ms, self._hide),
+            clean_trace=_trace(self._clean, self._in_clean, self._clean_time_ms(), self._hide),
             differences=tuple(hidden_texts(each, self._hide) for each in differences),
             waited_ms=round(1e3 * mismatch.waited_s) if mismatch else 0.0,
         )
@@ -197,16 +199,41 @@ class Explanation:
             text=text,
         )
 
-    def _trace(self, run: RunResult, at_point: Record | None, time_ms: float) -> Trace:
-        middle = sum(each.time_ms < time_ms for each in run.records)
-        kept = run.records[max(0, middle - TRACE_BEFORE) : middle + TRACE_AFTER]
-        return Trace(
-            records=tuple(hidden(each, self._hide) for each in kept),
-            marks=tuple(TraceMark(each.time_ms, each.text) for each in run.marks),
-            point=_index_of(at_point, kept),
-            time_ms=time_ms,
-            omitted=len(run.records) - len(kept),
-        )
+
+def property_finding(planned: PlannedRun, number: int, evidence: Evidence, command: str) -> Finding:
+    """Return the finding of a property. Its name still applies after a fix."""
+    run, symptom, hide = evidence.run, evidence.symptom, evidence.run.secrets.hide
+    differences = run.mismatch.differences[:DIFFERENCES_MAX] if run.mismatch else ()
+    return Finding(
+        number=number,
+        kind=symptom.kind,
+        property=planned.fault,
+        title=symptom.text,
+        cause=next(text for name, text in CAUSES.items() if name == symptom.kind),
+        run=str(planned),
+        detail=symptom.detail,
+        excerpt=(),
+        log=(),
+        **evidence.counts._asdict(),
+        command=command,
+        regression_command=command if number else "",
+        trace=_trace(run, None, evidence.injection.time_ms, hide),
+        clean_trace=Trace(),
+        differences=tuple(hidden_texts(each, hide) for each in differences),
+        waited_ms=round(1e3 * run.mismatch.waited_s) if run.mismatch else 0.0,
+    )
+
+
+def _trace(run: RunResult, at_point: Record | None, time_ms: float, hide: Hide) -> Trace:
+    middle = sum(each.time_ms < time_ms for each in run.records)
+    kept = run.records[max(0, middle - TRACE_BEFORE) : middle + TRACE_AFTER]
+    return Trace(
+        records=tuple(hidden(each, hide) for each in kept),
+        marks=tuple(TraceMark(each.time_ms, each.text) for each in run.marks),
+        point=_index_of(at_point, kept),
+        time_ms=time_ms,
+        omitted=len(run.records) - len(kept),
+    )
 
 
 def _index_of(record: Record | None, records: Sequence[Record]) -> int | None:

@@ -25,11 +25,17 @@ from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points
 from conclave.tools.explore.report.document import RunRow
+from conclave.tools.explore.report.view.properties import remark_notes
 from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind, Sweep, Target
 from conclave.tools.explore.verdict.task import Task, open_leads
 from conclave.tools.kube.errors import NOT_READY
 from conclave.tools.settings.quantity import format_measured
 
+LACKS: Final = {
+    "updates": ", because no step creates a custom resource",
+    "cleanup": ", because no step creates a custom resource",
+    "repair": ", because no step makes the controller create an object",
+}
 RETRIES_MAX: Final = 20
 OUTPUT_LINES: Final = 8
 """The JSON report has all retries, with more of their output."""
@@ -96,7 +102,7 @@ class Notes:
         """Note why a fault lacks runs, if the user has asked for it, or for a whole search."""
         choice = self._choice
         wanted = set(choice.named_faults)
-        if not (choice.selections or choice.faults):
+        if choice.has_faults and not (choice.selections or choice.faults):
             without_point = (name for name, runs in catalog.untried_faults().items() if not runs)
             wanted.update(choice.whole_faults, without_point)
         for name, fault in FAULTS.items():
@@ -109,10 +115,13 @@ class Notes:
         choice = self._choice
         for each in points.left_out:
             is_avoidable = each.reason in ("similar-key", "too-many", "not-in-all-runs")
-            if each.changes and is_avoidable and not choice.only:
+            if each.changes and is_avoidable and choice.has_faults and not choice.only:
                 count, writes = counted(each.changes, "write"), ", ".join(first_few(each.writes))
                 self.add(f"no fault is injected at {count} ({each.text}): {writes}")
         used = {each.fault for each in chosen}
+        for unused in (it for it in choice.properties if it not in used and not choice.selections):
+            reason = LACKS.get(unused, "") if choice.shard[1] == 1 else " in this shard"
+            self.add(f"the property '{unused}' has no run{reason}")
         for name in dict.fromkeys(choice.faults):
             if name not in used:
                 runs = "run" if choice.shard[1] == 1 else "run of this shard"
@@ -201,7 +210,7 @@ class Notes:
         for title, found, usual in run.creations:
             self._creations[title].append((str(planned), found, usual))
 
-    def collected(self, clean: RunResult) -> list[Note]:
+    def collected(self, clean: RunResult, rows: Sequence[RunRow] = ()) -> list[Note]:
         """Return all notes so far."""
         of_backend = self._backend.notes(clean) if requests_of(clean) else ()
         texts = (
@@ -218,6 +227,7 @@ class Notes:
         )
         minor = *self._of_slow_starts(clean), *self._of_outages(), *self._of_harmless_runs()
         notes = [Note(text, is_minor=bool(NOT_IMITATED.search(text))) for text in texts]
+        notes += (Note(*each) for each in remark_notes(rows))
         notes += (Note(text, is_minor=True) for text in minor)
         # Notes also quote records, the names of objects, and the scenario.
         secrets = secrets_of(self._scenario.drill) | clean.secrets

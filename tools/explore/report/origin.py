@@ -46,6 +46,7 @@ def scenario_digest(scenario: Scenario) -> str:
         title="",
         jobs="",
         faults=None,
+        properties=(),
         accept=(),
         cluster=replace(cluster, settings=settings),
     )

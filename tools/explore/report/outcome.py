@@ -15,10 +15,11 @@ from conclave.tools.explore.report.document import RunRow, SearchOutcome
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.tally import Tally
 from conclave.tools.explore.report.view.extent import change_text
-from conclave.tools.explore.verdict.confirm import RunVerdict
+from conclave.tools.explore.verdict.rule import RunVerdict
 
 LIST: Final = "conclave explore --list"
 """A hint. The command line completes it with the scenario."""
+UNSTICK: Final = "give the controller what it lacks, in 'setup' or with 'images'"
 INDEPENDENT: Final = "make the runs independent: keep files in $TMPDIR, or reset them in 'always'"
 
 
@@ -41,6 +42,12 @@ def require_selections(tally: Tally) -> None:
         for run, row in tally.rows.items():
             if run.point == point:
                 tally.rows[run] = replace(row, outcome="not-reached")
+        if name := next(
+            (str(it) for it in tally.rows if it.point == point and it.is_of_property), ""
+        ):
+            similar = get_close_matches(name, list(map(str, catalog.cases)), n=3)
+            lines = [f"a similar run: {each}" for each in similar]
+            raise Inconclusive(f"the scenario has no run '{name}'", LIST, lines)
         similar = get_close_matches(str(point), [str(it.point) for it in catalog.points.seen], n=3)
         lines = [f"a similar point: {each}" for each in similar]
         raise Inconclusive(f"the clean runs have no point '{point}'", LIST, lines)
@@ -110,6 +117,8 @@ def search_outcome(
             name, verdict = performed[0], verdicts[performed[0]]
             if verdict.outcome == "not-reached":
                 raise Inconclusive(f"the fault was not injected: {name}", LIST)
+            if verdict.outcome == "skipped":
+                raise Inconclusive(f"the controller is stuck in '{name}'", UNSTICK, [verdict.note])
             hint = verdict.hint or INDEPENDENT
             raise Inconclusive(f"the fault was not tested: {name}", hint, [verdict.note])
     return "passed"

@@ -55,6 +55,7 @@ class EarlierResults:
     def __init__(self, origin: Origin, catalog: Catalog, acceptance: Acceptance) -> None:
         self._program_digest = origin.program_digest
         self._acceptance = acceptance
+        self._must_be_alive = "alive" in catalog.scenario.properties
         self._hide = catalog.clean.secrets.hide
         by_age = sorted(origin.rows, key=lambda row: row.performed)
         earlier = {catalog.identity(row.planned): self._taken_over(row) for row in by_age}
@@ -98,6 +99,8 @@ class EarlierResults:
     def _taken_over(self, row: RunRow) -> RunRow:
         if row.outcome == "left":
             return row
+        if self._must_be_alive and row.outcome == "passed" and row.panics:
+            return RunRow(name=row.name, fault=row.fault, point=row.point)
         changed = row.program_digest != self._program_digest
         row = replace(
             hidden_row(row, self._hide), taken_over=True, program_changed=changed, finding=0

@@ -11,17 +11,17 @@ from typing import Any
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
-from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.faults.table import RARE_FAULTS
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.report.accept import Acceptance, proposed_entries, symptom_text
 from conclave.tools.explore.report.document import CoveredRuns, Finding, RunRow, SearchReport
-from conclave.tools.explore.report.finding import Explanation
+from conclave.tools.explore.report.finding import Explanation, property_finding
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.resume import EarlierResults, Origin
 from conclave.tools.explore.report.symptom_pattern import pattern_of
-from conclave.tools.explore.verdict.confirm import Evidence, RunVerdict
+from conclave.tools.explore.verdict.rule import Evidence, RunVerdict
 from conclave.tools.explore.verdict.task import Task
 
 
@@ -92,7 +92,7 @@ class Tally:
         done = Counter(self._cells[run] for run, row in self.rows.items() if row.outcome != "left")
         whole = sorted(Counter(self._cells.values()).items())
         # A time limit can make the schedule confirm a rare fault before another one.
-        rare = {row.name for row in rows if FAULTS[row.fault].is_rare}
+        rare = {row.name for row in rows if row.fault in RARE_FAULTS}
         findings = sorted(self._findings, key=lambda each: each.run in rare)
         return replace(
             report,
@@ -174,15 +174,17 @@ class Tally:
 
     def _explain(self, task: Task, number: int, evidence: Evidence) -> Finding:
         catalog, planned = self.catalog, task.planned
+        command = self._command_for(str(planned))
+        if planned.is_of_property:
+            return property_finding(planned, number, evidence, command)
         explanation = Explanation(
             catalog.scenario,
-            task.survey.target,
+            task.target,
             evidence.run,
             evidence.injection,
             catalog.clean,
             catalog.points.write_at(planned.point),
         )
-        command = self._command_for(str(planned))
         finding = explanation.finding(number, evidence.symptom, evidence.counts, command)
         if number and (selector := catalog.selector_of(planned)):
             return replace(finding, regression_command=self._command_for(str(selector)))
@@ -202,6 +204,7 @@ class Tally:
             duration_ms=round(1e3 * task.spent_s),
             symptom=self._text_of(verdict.symptom) if verdict.symptom else "",
             subject=verdict.symptom.subject if verdict.symptom else "",
+            remark=verdict.remark,
             first_pass=self.rows[planned].first_pass,
             short_symptom=self._short_text_of(verdict.symptom) if verdict.symptom else "",
             panics=tuple(task.panics),
@@ -216,6 +219,8 @@ def _why_not(verdict: RunVerdict) -> str:
     """Return why a suspect is not a finding."""
     if verdict.outcome == "accepted":
         return f"the scenario accepts it: {verdict.note}"
+    if verdict.remark and verdict.remark.skips:
+        return verdict.note
     if verdict.outcome == "passed":
         return verdict.note or "it passed when it was repeated"
     return "the failure did not repeat, or occurs without the fault too"

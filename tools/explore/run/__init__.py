@@ -3,7 +3,8 @@
     kinds ──► run ──► result
                ├── steps, services, starts, leaders, leases, comparison: wait and look
                │        └── rules/: say what follows from each look
-               └── injector: gives the fault its means; sweeper: does so for several
+               ├── injector: gives the fault its means; sweeper: does so for several
+               └── cases/: the actions of a property, instead of a fault
 
 Nothing here does I/O, except through the run's `backend.cluster` and its clock.
 """

@@ -16,6 +16,7 @@ from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.kube.clean_runs import Watch
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.backend.kube.writes import (
+    creations,
     deleted_by_services,
     deletions,
     live_updates,
@@ -33,8 +34,17 @@ from conclave.tools.explore.objects.kinds import GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.whole import whole_text
+from conclave.tools.explore.properties.cases import StepObjects
 from conclave.tools.explore.run.activity import Activity
-from conclave.tools.explore.run.kinds import CleanRun, FaultRun, FirstRun, JobCheck, RunKind, Sweep
+from conclave.tools.explore.run.kinds import (
+    CleanRun,
+    FaultRun,
+    FirstRun,
+    JobCheck,
+    PropertyTest,
+    RunKind,
+    Sweep,
+)
 from conclave.tools.explore.run.rules.objects import Look, Next, decide, decide_clean
 from conclave.tools.explore.run.rules.step import untested
 from conclave.tools.explore.run.services import Services
@@ -134,6 +144,8 @@ class Comparison:
                 accepted = self._check(step)
             case JobCheck():
                 accepted = self._check_job(step, self._kind)
+            case PropertyTest():
+                accepted = self._await_rest(step).snapshot
             case _:
                 accepted = self._learn(step)
         if self.observer:
@@ -172,8 +184,18 @@ class Comparison:
         clean.watches[step] = clean.watches.get(step, seen.watches) & seen.watches
         clean.took_s[step] = max(clean.took_s.get(step, 0.0), seen.active_s - seen.began_s)
         clean.written.setdefault(step, []).append(self._written())
+        if isinstance(self._kind, FirstRun):
+            self._keep_objects(step, seen.snapshot)
         self._writes += ((step, each) for each in self._cluster.store.writes())
         return seen.snapshot
+
+    def _keep_objects(self, step: int, snapshot: Snapshot) -> None:
+        """The cases of the properties follow from them."""
+        if self._compared < 0:
+            self._clean.of_start = snapshot.present
+            return
+        created = creations(self._cluster.store.writes(), self._cluster.records())
+        self._clean.steps.append(StepObjects(self._compared + 1, step, snapshot, *created))
 
     def _check_job(self, step: int, kind: JobCheck) -> Snapshot:
         """The objects may differ only in the job's own values."""

@@ -8,12 +8,12 @@ from typing import Any, Final
 from conclave.tools.drill.plan.hiding import Secrets, hidden_texts
 from conclave.tools.explore.model.result import RunResult, Symptom
 
-TEXTS: Final = ("text", "output", "hint", "facts", "short_facts")
+TEXTS: Final = ("text", "output", "hint", "facts", "short_facts", "group")
 
 
 def hidden_run(run: RunResult, known: Secrets) -> RunResult:
-    """Return a result without secrets, but with its exact `records` and `mismatch`. The search
-    needs those, and hides the ones that it reports.
+    """Return a result without secrets, but with its exact `records`, `mismatch` and `observations`.
+    The search needs those, and hides the ones that it reports.
 
     Args:
         known: the secrets of the scenario.

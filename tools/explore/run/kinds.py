@@ -3,6 +3,7 @@
 without a fault    FirstRun, CleanRun, StartTest, JobCheck, RetryTest, and three kinds of Idle
 with a fault       Survey, Repetition, Reference
 with several       Sweep
+of a property      PropertyTest, Creation
 """
 
 from __future__ import annotations
@@ -10,14 +11,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Fault
 from conclave.tools.explore.model.result import FailedRetry, RunResult
 from conclave.tools.explore.model.start import Start, SuspectedPause
+from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.writes import WriteMatch
+from conclave.tools.explore.properties.cases import Case
 
 
 class Wait(Enum):
@@ -114,6 +117,11 @@ class FaultRun(RunKind):
     unrepeatable: Sequence[FailedRetry] = ()
     """How steps fail in a `RetryTest`."""
 
+    @property
+    def planned(self) -> PlannedRun:
+        """Its fault and its point."""
+        return self.target.planned
+
 
 class Survey(FaultRun):
     """The first try of a fault."""
@@ -138,11 +146,40 @@ class Sweep(FaultRun):
     """By step: one fault, or a crash at each of several writes of one service."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class PropertyTest(RunKind):
+    """Performs cases of one property that follow the same step. It may end before the last one."""
+
+    planned: PlannedRun
+    """That of its first case."""
+    cases: Sequence[Case]
+    wait: Wait = Wait.SHORTEST
+    doubts: Mapping[int, Sequence[Difference]] = field(default_factory=dict)
+    """Of `updates`: the edits of an earlier run, each with what was wrong after it. The run repeats
+    these edits, and waits for those places."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Creation(PropertyTest):
+    """Creates the sample of its case with another desired state, instead of changing it."""
+
+    desired: dict[str, Any]
+    titles: Sequence[str] = ()
+    """The children that it will probably have."""
+
+
 def is_long(kind: RunKind) -> bool:
     """Whether a run mostly waits."""
-    return isinstance(kind, Idle) or (isinstance(kind, FaultRun) and kind.wait is Wait.LONG)
+    return isinstance(kind, Idle) or wait_of(kind) is Wait.LONG
+
+
+def wait_of(kind: RunKind) -> Wait:
+    """Return how long a run waits for the program."""
+    return kind.wait if isinstance(kind, FaultRun | PropertyTest) else Wait.SHORT
 
 
 def confirms(kind: RunKind) -> bool:
     """Whether a run can make a finding. An overloaded machine then extends its time limits."""
+    if isinstance(kind, PropertyTest):
+        return kind.wait is not Wait.SHORTEST
     return isinstance(kind, Repetition) or (isinstance(kind, Reference) and kind.of_repetition)

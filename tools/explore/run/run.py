@@ -20,15 +20,16 @@ from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.cluster import LOG_LINES, RunCluster
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.clock import Clock
+from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.records import longest_ttl_s
 from conclave.tools.explore.model.result import (
     Failed,
     Injection,
     OwnExit,
-    Panic,
     RunResult,
     StepBegin,
     Symptom,
+    panic_symptom,
 )
 from conclave.tools.explore.model.scenario import (
     ExpectFunction,
@@ -39,6 +40,8 @@ from conclave.tools.explore.model.scenario import (
 )
 from conclave.tools.explore.model.timeline import Timeline
 from conclave.tools.explore.model.waits import LINGER_S, NOTICE_S
+from conclave.tools.explore.run.cases.reactions import Reactions
+from conclave.tools.explore.run.cases.tester import Tester
 from conclave.tools.explore.run.comparison import Comparison
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.injector import Injector
@@ -48,12 +51,13 @@ from conclave.tools.explore.run.kinds import (
     Idle,
     IdleAfterResync,
     IdleWithoutDeletion,
+    PropertyTest,
     RetryTest,
     RunKind,
     StartTest,
     Sweep,
-    Wait,
     confirms,
+    wait_of,
 )
 from conclave.tools.explore.run.leaders import Leaders
 from conclave.tools.explore.run.leases import Leases
@@ -89,9 +93,8 @@ class Run:
         self._clock = cluster.clock
         self._control = control
         self._timeline = Timeline(cluster.clock, control.ended)
-        wait = kind.wait if isinstance(kind, FaultRun) else Wait.SHORT
         load = control.load if confirms(kind) else lambda _: 0.0
-        limits = Limits(self._scenario, kind.clean, wait)
+        limits = Limits(self._scenario, kind.clean, wait_of(kind))
         self._services = services = Services(cluster, self._timeline, limits, load)
         self._starts = starts = Starts(kind, services)
         self._leases = Leases(kind, services)
@@ -107,6 +110,10 @@ class Run:
         if isinstance(kind, FaultRun):
             injector = Sweeper if isinstance(kind, Sweep) else Injector
             self._injector = injector(kind, services, starts, self._leases, self._objects)
+        self._tester: Tester | None = None
+        if isinstance(kind, PropertyTest) and isinstance(cluster, KubeCluster):
+            reactions = Reactions(kind, cluster, services, starts)
+            self._tester = Tester(reactions, self._perform_step, self._end_step)
         self._own = RunResult()
         """This class's share of the result."""
 
@@ -122,7 +129,10 @@ class Run:
         try:
             try:
                 self._set_up()
-                if self._start_services() and self._perform_steps():
+                has_started = self._start_services()
+                if self._tester:
+                    self._tester.perform()
+                elif has_started and self._perform_steps():
                     self._check_end()
             except Failed:
                 # Two leaders, or an exit, are the cause of what fails after them.
@@ -167,17 +177,24 @@ class Run:
             self._await_blocking_fault()
             if isinstance(step, OneShot) and step.is_second and not self._before_second_run(step):
                 return False
-            begin = StepBegin(self._clock.now_ms(), self._services.running(), is_wait(step))
-            self._own.steps.append(begin)
-            if self._spans_steps and is_wait(step):  # it would wait for the held call
+            if not self._perform_step(number):
                 continue
-            self._before_step(step, number)
-            self._steps.perform(step, number)
-            self._own.steps_s += self._clock.now_s() - begin.time_ms / 1e3
             if isinstance(self._kind, RetryTest) and number == self._kind.step:
                 return False
             self._end_step(number)
         return self._has_fault_if_due(LINGER_S)
+
+    def _perform_step(self, number: int) -> bool:
+        """Return False if the step is left out."""
+        step = self._scenario.drill.steps[number - 1]
+        begin = StepBegin(self._clock.now_ms(), self._services.running(), is_wait(step))
+        self._own.steps.append(begin)
+        if self._spans_steps and is_wait(step):  # it would wait for the held call
+            return False
+        self._before_step(step, number)
+        self._steps.perform(step, number)
+        self._own.steps_s += self._clock.now_s() - begin.time_ms / 1e3
+        return True
 
     def _before_step(self, step: Step, number: int) -> None:
         if self._injector is None:
@@ -355,6 +372,9 @@ class Run:
         if injection and symptom:  # the idle run has to last as long
             injection.lasted_s += self._starts.starting_s(self._timeline.waited_s(0.0))
         exits = self._services.exits()
+        panics = self._panics(exits)
+        if injection and panics and not symptom and "alive" in self._scenario.properties:
+            symptom = panic_symptom(panics[0])
         result = replace(
             self._own,
             symptom=symptom,
@@ -368,7 +388,8 @@ class Run:
             starts=self._services.starts(),
             ready_s=self._services.ready_s,
             exits=exits,
-            panics=self._panics(exits),
+            panics=panics,
+            observations=self._tester.observations if self._tester else [],
             retries=self._steps.retries,
             failed_retries=self._steps.failed_retries,
             gave_up_early=self._steps.gave_up_early,
@@ -403,11 +424,11 @@ class Run:
 
     def _panics(self, exits: Sequence[OwnExit]) -> list[Panic]:
         """Return at most one for each controller, and none that the first clean run has too."""
-        if self._objects is None or (self._injector and not self._injector.fault.lists_panics):
+        is_listed = self._injector is None or self._injector.fault.lists_panics
+        if self._objects is None or not (is_listed or "alive" in self._scenario.properties):
             return []
-        usual = {(each.replica, each.text) for each in self._kind.clean.panics}
-        found = (self._services.panic_of(each, exits) for each in self._scenario.owners)
-        return [each for each in found if each and (each.replica, each.text) not in usual]
+        is_of_alive = isinstance(self._kind, PropertyTest) and self._kind.planned.fault == "alive"
+        return self._services.panics(exits, () if is_of_alive else self._kind.clean.panics)
 
     def _with_logs(self, result: RunResult) -> RunResult:
         """A failure gets the log of the affected replica, and that of another one that exited."""

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from math import inf
 from typing import Final, cast
 
-from conclave.cluster.host.stack_trace import GO, RUST
 from conclave.cluster.model.document import Event, Exit, exit_reason
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.judge.service import is_death
 from conclave.tools.drill.plan.service import replicas_of
 from conclave.tools.explore.backend.cluster import RunCluster
-from conclave.tools.explore.model.result import Failed, OwnExit, Panic
+from conclave.tools.explore.model.panic import Panic, is_panic
+from conclave.tools.explore.model.result import Failed, OwnExit
 from conclave.tools.explore.model.start import Process, processes_of
 from conclave.tools.explore.model.timeline import Phase, Timeline
 from conclave.tools.explore.model.waits import CPU_POLL_S, QUIET_S, SERVICE_POLL_MS, SETTLE_S
@@ -28,7 +28,7 @@ LOST_ELECTION: Final = re.compile(
     r"(?i)(?:leader ?election|leadership|lease) lost|stopped leading"
     r"|lost (?:the |its )?(?:leader|lease|election)"
 )
-"""A controller exits on purpose when it loses its Lease. This only shortens the list of panics."""
+"""A controller exits on purpose when it loses its Lease."""
 
 
 class Services:
@@ -140,14 +140,19 @@ class Services:
             found.append(OwnExit(time_ms_of(death), death["node"], reason, log))
         return found
 
-    def panic_of(self, replica: str, exits: Sequence[OwnExit]) -> Panic | None:
-        """Return a replica's first exit or panic. A restart hides both."""
+    def panics(self, exits: Sequence[OwnExit], usual: Iterable[Panic]) -> list[Panic]:
+        """Return each replica's first exit or panic, unless it is usual. A restart hides both."""
+        known = {(each.replica, each.identity) for each in usual}
+        found = filter(None, (self._panic_of(each, exits) for each in self._owners))
+        return [each for each in found if (each.replica, each.identity) not in known]
+
+    def _panic_of(self, replica: str, exits: Sequence[OwnExit]) -> Panic | None:
         for each in exits:
             if each.replica == replica and not any(map(LOST_ELECTION.search, each.log)):
                 return Panic(replica, f"exits ({each.reason})", each.log)
         log = tuple(self.cluster.log_of(replica))
         for line in log:
-            if (GO.search(line) or RUST.search(line)) and not LOST_ELECTION.search(line):
+            if is_panic(line) and not LOST_ELECTION.search(line):
                 return Panic(replica, "panics", log)
         return None
 

@@ -1,10 +1,14 @@
 """Decides which runs a search needs, and what their results mean. Pure.
 
 baseline   repeats the first clean run until its steps wait for the services' start
+rule       what a rule asks for, and what it decides
 confirm    turns the results of the runs with one fault into a verdict
+cases      does so for the case of a property; `updates` and `creations` find the wanted children
+findings   the failures that are known already
 idle       the clean runs that show that time alone is not the cause of a failure
 task       the state of one planned run
 sweeps     puts several faults into one run, to find the suspects sooner
+batches    puts several cases into one run
 suspects   decides which suspect is confirmed next
-schedule   decides which run comes next: a sweep, the survey, or a confirmation
+schedule   decides which run comes next: a batch, a sweep, the survey, or a confirmation
 """

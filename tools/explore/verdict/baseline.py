@@ -39,7 +39,8 @@ from conclave.tools.explore.model.waits import (
 )
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.run.kinds import FirstRun, StartTest
-from conclave.tools.explore.verdict.confirm import Rule, run_without_fault
+from conclave.tools.explore.verdict.confirm import run_without_fault
+from conclave.tools.explore.verdict.rule import Rule
 
 ROUNDS_MAX: Final = 4
 """Each round finds at least one more pause of a start."""

@@ -1,4 +1,4 @@
-"""The rules that turn the results of runs into verdicts.
+"""The rules that turn the results of runs with a fault into verdicts.
 
 A run that fails is a *suspect*. It becomes a *finding* after three more runs. If one of them
 disagrees, it is *flaky*.
@@ -13,31 +13,28 @@ A fault with a `Reference` run passes if that run fails in the same way.
 
 If the retries of a step fail, a clean run first shows whether that step can be repeated at all.
 
-Each rule is a generator: it yields the run that it needs, receives the result, and returns its
-decision. "Outcomes" in docs/reference/searches.md has the same rules in words.
+"Outcomes" in docs/reference/searches.md has the same rules in words.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
-from typing import Final, NamedTuple, TypeAlias, TypeVar
 
+from conclave.tools.explore.model.properties import PropertyName
 from conclave.tools.explore.model.result import (
     FailedRetry,
     Identity,
-    Injection,
     Mismatch,
-    RunOutcome,
     RunResult,
     Symptom,
 )
 from conclave.tools.explore.model.waits import SHORT_WAIT_S, STEP_MS
-from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.run.kinds import (
     FaultRun,
     Idle,
+    PropertyTest,
     Reference,
     Repetition,
     RetryTest,
@@ -46,84 +43,21 @@ from conclave.tools.explore.run.kinds import (
     Target,
     Wait,
 )
+from conclave.tools.explore.verdict.cases import CaseRules
+from conclave.tools.explore.verdict.findings import AcceptReason, Findings
 from conclave.tools.explore.verdict.idle import IdleRuns, idle_like
-
-ATTEMPTS: Final = 2
-"""A run that says nothing about its fault is performed this often."""
-
-
-class Needed(NamedTuple):
-    """The next run that a rule needs."""
-
-    kind: RunKind
-    alone: bool = False
-    """No other run may be active, and the machine should be calm."""
-
-
-Decision = TypeVar("Decision")
-Rule: TypeAlias = Generator[Needed, RunResult, Decision]
-
-
-class RunCounts(NamedTuple):
-    """The runs behind a finding. `report.Finding` describes the fields."""
-
-    failed_runs: int
-    fault_runs: int
-    failed_clean_runs: int
-    clean_runs: int
-
-
-class Evidence(NamedTuple):
-    """The run that explains a suspect or a new finding."""
-
-    run: RunResult
-    injection: Injection
-    symptom: Symptom
-    counts: RunCounts
-    repetitions: Sequence[Symptom] = ()
-    """Of a finding: its symptom in each run."""
-
-
-class Suspect(NamedTuple):
-    """A run that has failed once."""
-
-    kind: Survey
-    evidence: Evidence
-    is_repeated: bool = False
-    """It has failed again with the short wait."""
-
-    @property
-    def subject(self) -> str:
-        """The same for suspects that probably have one cause."""
-        return self.evidence.symptom.subject
-
-    @property
-    def is_weak(self) -> bool:
-        """Whether its symptom is."""
-        return self.evidence.symptom.is_weak
-
-    @property
-    def group(self) -> Identity:
-        """The same for suspects with the same symptom."""
-        return self.evidence.symptom.identity
-
-
-class RunVerdict(NamedTuple):
-    """The outcome of one planned run."""
-
-    outcome: RunOutcome
-    note: str = ""
-    finding: int = 0
-    evidence: Evidence | None = None
-    """None = its finding, if it has one, is known already."""
-    is_tested: bool = True
-    """Whether the fault was injected, and conclave could check the result."""
-    passed: Sequence[RunResult] = ()
-    """The runs that have passed. One has a symptom if its reference run explains that."""
-    hint: str | None = None
-    """How to make an untested run a test."""
-    symptom: Symptom | None = None
-    """Of a run that is failed, a suspect or accepted."""
+from conclave.tools.explore.verdict.rule import (
+    ATTEMPTS,
+    Evidence,
+    Needed,
+    Rule,
+    RunCounts,
+    RunVerdict,
+    Suspect,
+    TaskRules,
+    last_line,
+    untested,
+)
 
 
 def run_without_fault(kind: RunKind, *, alone: bool = False) -> Rule[RunResult]:
@@ -141,20 +75,19 @@ class Rules:
     Args:
         count_masked: returns how many differences of objects the clean runs have too, by now.
         extra_wait_s: how much longer the long wait is than the short one.
-        accept_reason: returns why the scenario accepts a failure, if it does.
     """
 
     def __init__(
         self,
         count_masked: Callable[[Mismatch], int],
         extra_wait_s: float = 0.0,
-        accept_reason: Callable[[PlannedRun, Symptom], str | None] = lambda *_: None,
+        accept_reason: AcceptReason = lambda *_: None,
+        properties: Collection[PropertyName] = (),
     ) -> None:
-        self._accept_reason = accept_reason
         self._count_masked = count_masked
         self._extra_wait_s = extra_wait_s
-        self._findings: dict[Identity, int] = {}
-        """Their numbers."""
+        self._findings = Findings(accept_reason)
+        self.of_cases = CaseRules(self._findings, properties, SHORT_WAIT_S + extra_wait_s)
         self._idle_runs = IdleRuns()
         self._references: dict[tuple[str, int], RunResult] = {}
         """By service and step."""
@@ -167,21 +100,25 @@ class Rules:
         self._with_fault = defaultdict[Target, list[Symptom | None]](list)
         """The result of each run that has tested a fault, even if its confirmation began again."""
 
+    def of(self, survey: Survey | PropertyTest) -> TaskRules:
+        """Return the rules for the task that begins with this run."""
+        return self.of_cases if isinstance(survey, PropertyTest) else self
+
     def count_clean(self, run: RunResult) -> None:
         """Count a run without a fault as evidence."""
         self._without_fault.append(run.symptom)
 
-    def survey(self, kind: Survey) -> Rule[RunVerdict | Suspect]:
+    def survey(self, kind: Survey) -> Rule[RunVerdict | Suspect[Survey]]:
         """Perform a run with a fault, and decide its outcome unless it fails in a new way."""
         run = yield from self._try(kind)
         symptom, injection = run.symptom, run.injection
         if injection is None or not _is_test(run):
-            return _untested(run)
+            return untested(run)
         if symptom is None:
             return RunVerdict("passed", passed=[run])
         if (yield from self._finds_unrepeatable(kind, run)):
             return (yield from self.survey(kind))
-        if not run.gave_up_early and (accepted := self._accepted(kind, symptom)):
+        if not run.gave_up_early and (accepted := self._findings.accepted(kind.planned, symptom)):
             return accepted
         if excused := (yield from self._by_reference(kind, run)):
             return excused
@@ -191,7 +128,7 @@ class Rules:
             self._idle_runs.foresee(self._likely_idle(suspect))
         return self.joined(suspect) or suspect
 
-    def repeat(self, suspect: Suspect) -> Rule[RunVerdict | Suspect]:
+    def repeat(self, suspect: Suspect[Survey]) -> Rule[RunVerdict | Suspect[Survey]]:
         """Test a suspect with the short waits. Most noise ends here: the failure does not repeat,
         or the objects of a clean run go on changing in the same way."""
         kind, first, injection = suspect.kind, suspect.evidence.run, suspect.evidence.injection
@@ -206,7 +143,7 @@ class Rules:
             return (yield from self.survey(kind))
         return suspect._replace(is_repeated=True)
 
-    def confirm(self, suspect: Suspect) -> Rule[RunVerdict | Suspect]:
+    def confirm(self, suspect: Suspect[Survey]) -> Rule[RunVerdict | Suspect[Survey]]:
         """Decide the outcome of a suspect. It begins again if its first run was misleading."""
         if known := self.joined(suspect):
             return known
@@ -217,19 +154,15 @@ class Rules:
             return (yield from self.survey(replace(suspect.kind, wait=Wait.SHORT)))
         if isinstance(decision, RunVerdict):
             return decision
-        symptom, identity = decision.symptom, _expected_symptom(suspect, runs[1]).identity
-        if number := self._findings.get(identity):  # another job has confirmed it meanwhile
-            return RunVerdict("failed", symptom.text, number, symptom=symptom)
-        number = self._findings[identity] = len(self._findings) + 1
-        return RunVerdict("failed", symptom.text, number, decision, symptom=symptom)
+        return self._findings.add(_expected_symptom(suspect, runs[1]).identity, decision)
 
-    def confirmation_s(self, suspect: Suspect) -> float:
+    def confirmation_s(self, suspect: Suspect[Survey]) -> float:
         """Estimate the time that one job needs to confirm a suspect."""
         run = suspect.evidence.run
         long_s = STEP_MS / 1e3 if run.gave_up_early else self._extra_wait_s
         return 3 * run.took_s + long_s + self._likely_idle(suspect).idle_s
 
-    def early_idle(self, suspect: Suspect) -> Idle | None:
+    def early_idle(self, suspect: Suspect[Survey]) -> Idle | None:
         """Return the idle run that a suspect will probably need. `take_idle` takes its result."""
         likely = self._likely_idle(suspect)
         return None if self._idle_runs.covers(likely) else self._idle_runs.shared(likely)
@@ -242,7 +175,7 @@ class Rules:
     # The three runs of a confirmation. Each adds its result to `runs`, and hands over to the next.
 
     def _second_run(
-        self, suspect: Suspect, runs: list[RunResult]
+        self, suspect: Suspect[Survey], runs: list[RunResult]
     ) -> Rule[RunVerdict | Evidence | None]:
         """None = the survey has given a step up too soon."""
         kind = Repetition(clean=suspect.kind.clean, target=suspect.kind.target, wait=Wait.LONG)
@@ -253,20 +186,20 @@ class Rules:
                 return RunVerdict(
                     "passed", f"the recovery took {run.recovery_s:.0f} s", passed=[run]
                 )
-            if run.symptom and (accepted := self._accepted(kind, run.symptom)):
+            if run.symptom and (accepted := self._findings.accepted(kind.planned, run.symptom)):
                 return accepted
         if excused := (yield from self._by_reference(kind, run)):
             return excused
         expected = _expected_symptom(suspect, run)
         if not (run.injection and run.symptom and run.symptom.repeats(expected)):
             return None if runs[0].gave_up_early else self._flaky(kind, expected, runs[0])
-        if known := self._known(expected):
+        if known := self._findings.known(expected):
             return known
         second = suspect.evidence._replace(run=run, injection=run.injection, symptom=run.symptom)
         return (yield from self._third_run(suspect, second, runs))
 
     def _third_run(
-        self, suspect: Suspect, second: Evidence, runs: list[RunResult]
+        self, suspect: Suspect[Survey], second: Evidence, runs: list[RunResult]
     ) -> Rule[RunVerdict | Evidence]:
         survey, expected = suspect.kind, _expected_symptom(suspect, second.run)
         has_revoked, has_moved = bool(second.run.leases.revoked), _has_moved(*runs)
@@ -349,20 +282,16 @@ class Rules:
 
     # What is known already.
 
-    def joined(self, suspect: Suspect) -> RunVerdict | None:
+    def joined(self, suspect: Suspect[Survey]) -> RunVerdict | None:
         """Return the verdict of a suspect that has the symptom of a finding. A step that was given
         up early may only be slow, and may hide another symptom."""
-        return None if suspect.evidence.run.gave_up_early else self._known(suspect.evidence.symptom)
+        return (
+            None
+            if suspect.evidence.run.gave_up_early
+            else self._findings.known(suspect.evidence.symptom)
+        )
 
-    def _accepted(self, kind: FaultRun, symptom: Symptom) -> RunVerdict | None:
-        reason = self._accept_reason(kind.target.planned, symptom)
-        return RunVerdict("accepted", reason, symptom=symptom) if reason else None
-
-    def _known(self, symptom: Symptom) -> RunVerdict | None:
-        number = self._findings.get(symptom.identity)
-        return RunVerdict("failed", symptom.text, number, symptom=symptom) if number else None
-
-    def _likely_idle(self, suspect: Suspect) -> Idle:
+    def _likely_idle(self, suspect: Suspect[Survey]) -> Idle:
         run, injection = suspect.evidence.run, suspect.evidence.injection
         extra_s = self._extra_wait_s if run.mismatch else 0.0
         return idle_like(suspect.kind, run, injection, injection.lasted_s + extra_s)
@@ -375,7 +304,7 @@ class Rules:
         tests, revoked = self._with_fault[kind.target], last_failed.leases.revoked
         counts = f"{_count_equal(symptom, tests)} of {len(tests)} runs"
         after = f", after {revoked[0]}" if revoked else ""
-        return RunVerdict("flaky", f"{symptom.text} in {counts}{after}: {_last_line(symptom)}")
+        return RunVerdict("flaky", f"{symptom.text} in {counts}{after}: {last_line(symptom)}")
 
     def _counts(self, kind: FaultRun, symptom: Symptom) -> RunCounts:
         tests = self._with_fault[kind.target]
@@ -393,7 +322,7 @@ def _has_moved(first: RunResult, second: RunResult) -> bool:
     return len(symptoms) > 1
 
 
-def _expected_symptom(suspect: Suspect, second: RunResult) -> Symptom:
+def _expected_symptom(suspect: Suspect[Survey], second: RunResult) -> Symptom:
     """Return the symptom that has to repeat. If the objects have moved, the later state counts."""
     if second.symptom and _has_moved(suspect.evidence.run, second):
         return second.symptom
@@ -418,22 +347,5 @@ def _is_test(run: RunResult) -> bool:
     return run.symptom.kind != "unknown" if run.symptom else run.injection.missed is None
 
 
-def _untested(run: RunResult) -> RunVerdict:
-    if symptom := run.symptom:
-        when = "" if run.injection else " before the fault"
-        note = f"{symptom.text}{when}: {_last_line(symptom)}"
-        return RunVerdict("flaky", note, is_tested=False, hint=symptom.hint)
-    if run.injection and run.injection.missed:
-        return RunVerdict("not-reached", run.injection.missed, is_tested=False)
-    note = f"the fault was not injected in {ATTEMPTS} runs"
-    return RunVerdict("not-reached", note, is_tested=False)
-
-
 def _count_equal(symptom: Symptom, runs: Iterable[Symptom | None]) -> int:
     return sum(each is not None and each.repeats(symptom) for each in runs)
-
-
-def _last_line(symptom: Symptom) -> str:
-    if symptom.output and symptom.kind != "objects":
-        return symptom.output
-    return symptom.detail[0].splitlines()[0] if symptom.detail else ""

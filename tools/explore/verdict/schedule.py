@@ -3,8 +3,9 @@
     sweep ┄┄► survey ──► verdict ◄───────────────────┐
                 └──► suspect ──► waits ──► confirmation
 
-The *survey* performs each planned run once, and `sweeps` may change its order. `suspects` says
-which suspect is confirmed next.
+The *survey* performs each planned run once. Those of properties come first, most of them in
+`batches`, and `sweeps` may change the order of the others. `suspects` says which suspect is
+confirmed next.
 
 A run that was flaky or not reached beside other runs begins again, alone. So jobs lose no finding.
 """
@@ -17,18 +18,20 @@ from enum import IntEnum, auto
 from itertools import count
 from math import inf
 from statistics import fmean, median
-from typing import Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, cast
 
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.run.kinds import FaultRun, Idle, Reference, RunKind, Sweep, is_long
-from conclave.tools.explore.verdict.confirm import Rule, Rules, RunVerdict, Suspect
+from conclave.tools.explore.verdict.batches import Batches
+from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.idle import is_alike
+from conclave.tools.explore.verdict.rule import Rule, RunVerdict, Suspect
 from conclave.tools.explore.verdict.suspects import Next, Suspects
 from conclave.tools.explore.verdict.sweeps import Sweeps
 from conclave.tools.explore.verdict.task import Order, Task, open_leads
 
 SWEEP_RUNS: Final = 2
-"""A sweep takes about as long as this many other runs."""
+"""A sweep or a batch takes about as long as this many other runs."""
 
 
 class Urgency(IntEnum):
@@ -85,8 +88,10 @@ class Schedule:
         self._turns = count()
         self._survey_times_s: list[float] = []
         self._run_s = self._confirmations_s = self._busy_s = 0.0
+        self._batches = Batches(rules.of_cases, tasks[self._least :])
         for task in tasks:
-            self._begin(task, rules.survey(task.survey))
+            if task not in self._batches:
+                self._begin_survey(task)
 
     def wanted(self, left_s: float) -> list[Order]:
         """Return the runs that still lack a result, the most urgent first; [] = the search is over.
@@ -110,6 +115,8 @@ class Schedule:
         order.has_begun, self._wanted = True, {}
         if isinstance(order.kind, Sweep):
             self._sweeps.begin()
+        elif order.is_shared:
+            self._batches.begin(order)
         elif not order.task.has_begun:
             order.task.turn = next(self._turns)
             self._go_on_with_suspects()  # it may be the last task of the first pass
@@ -123,6 +130,8 @@ class Schedule:
         self._busy_s += 0.0 if is_long(order.kind) else run.took_s
         if isinstance(order.kind, Sweep):
             self._on_change(self._sweeps.take(order, run))
+        elif order.is_shared:
+            self._take_batch(order, run)
         elif order in self._orders:
             self._orders.remove(order)
             self._take_own(order, run)
@@ -142,7 +151,8 @@ class Schedule:
     def _in_order(self, time: Time) -> list[Order]:
         if time.is_up:
             self._give_up_runs(time)
-        due = [it for it in (*self._sweeps.orders(), *self._orders) if self._is_due(it, time)]
+        orders = *self._batches.orders(), *self._sweeps.orders(), *self._orders
+        due = [each for each in orders if self._is_due(each, time)]
         suspects = self._suspects
         if not suspects.confirms_rare and (time.is_short or not due) and suspects.are_all_rare():
             suspects.confirms_rare = True
@@ -157,6 +167,8 @@ class Schedule:
                 return urgencies[order], task.turn, not order.is_early
             if task.place < self._least and not is_sweep:
                 return Urgency.SURVEY, -inf, task.place
+            if task.planned.is_of_property:
+                return Urgency.SURVEY, -1, not order.goes_on, task.place
             if task in leads and not is_sweep:
                 return Urgency.SURVEY, leads[task].rank, task.place
             is_later = not task.is_first_pass, task in covered, task.lead is None
@@ -174,19 +186,19 @@ class Schedule:
 
     def _is_due(self, order: Order, time: Time) -> bool:
         task = order.task
-        if not isinstance(order.kind, Sweep):
+        if not order.is_shared:
             is_first = task.place < self._least and not (task.suspect or task.discarded)
             if is_first or task.is_urgent or (task.suspect and task.outlasts_limit):
                 return True
             if task.has_begun and (task.suspect or not task.discarded):
                 return not time.is_up
-        if order.has_begun:
+        if order.has_begun or order.goes_on:
             return not time.is_up
-        return time.room >= (SWEEP_RUNS if isinstance(order.kind, Sweep) else 1)
+        return time.room >= (SWEEP_RUNS if order.is_shared else 1)
 
     def _urgencies(self, due: Sequence[Order], time: Time) -> dict[Order, Urgency]:
         """Return those of the tasks that have begun."""
-        begun = [it for it in due if it.task.has_begun and not isinstance(it.kind, Sweep)]
+        begun = [it for it in due if it.task.has_begun and not it.is_shared]
         found = {each: self._urgency(each, time) for each in begun}
         # A run alone stops all others. So the survey goes on until the long waits are over, and
         # no further one begins.
@@ -223,6 +235,14 @@ class Schedule:
             self._run_s = median(self._survey_times_s)
         self._advance(task, run)
 
+    def _take_batch(self, order: Order, run: RunResult) -> None:
+        for task, decision in self._batches.take(order, run):
+            task.turn = next(self._turns)
+            if isinstance(decision, Suspect) and decision.evidence.symptom.kind == "alive":
+                task.panics = decision.evidence.run.panics
+            self._end(task, decision)
+        self._go_on_with_suspects()
+
     def _go_on_with_suspects(self) -> None:
         while found := self._suspects.pop():
             task, suspect, what = found
@@ -232,8 +252,10 @@ class Schedule:
                 self._begin_confirmation(task, suspect)
         self._confirmations_s = self._suspects.confirmations_s()
 
-    def _begin_confirmation(self, task: Task, suspect: Suspect) -> None:
-        self._begin(task, self._rules.confirm(suspect))
+    def _begin_confirmation(self, task: Task, suspect: Suspect[Any]) -> None:
+        self._begin(task, self._rules.of(task.survey).confirm(suspect))
+        if task.planned.is_of_property:
+            return
         is_likely = task.suspect and self._suspects.is_first_of_group(suspect)
         if not (self._is_parallel and is_likely and not task.discarded):
             return
@@ -242,7 +264,10 @@ class Schedule:
             if not any(isinstance(each, Idle) and is_alike(each, idle) for each in early):
                 self._orders.append(Order(task, idle, is_early=True))
 
-    def _begin(self, task: Task, rule: Rule[RunVerdict | Suspect]) -> None:
+    def _begin_survey(self, task: Task) -> None:
+        self._begin(task, self._rules.of(task.survey).survey(task.survey))
+
+    def _begin(self, task: Task, rule: Rule[RunVerdict | Suspect[Any]]) -> None:
         task.rule = rule
         self._advance(task, None)
 
@@ -252,11 +277,11 @@ class Schedule:
             needed = next(task.rule) if run is None else task.rule.send(run)
         except StopIteration as end:
             task.rule = None
-            self._end(task, cast("RunVerdict | Suspect", end.value))
+            self._end(task, cast("RunVerdict | Suspect[Any]", end.value))
         else:
             self._orders.append(Order(task, needed.kind, needed.alone or bool(task.discarded)))
 
-    def _end(self, task: Task, decision: RunVerdict | Suspect) -> None:
+    def _end(self, task: Task, decision: RunVerdict | Suspect[Any]) -> None:
         self._orders = [each for each in self._orders if each.task is not task]
         if isinstance(decision, Suspect):
             task.suspect = decision
@@ -268,12 +293,12 @@ class Schedule:
         if self._is_parallel and is_unclear and task.discarded is None:
             task.discarded = decision
             self._on_change([task])
-            self._begin(task, self._rules.survey(task.survey))
+            self._begin_survey(task)
             return
         decision = _of_both_forms(task.earlier, decision)
         if task.later_forms and decision.outcome in ("passed", "accepted"):
             task.earlier, task.survey = decision, task.later_forms.pop(0)
-            self._begin(task, self._rules.survey(task.survey))
+            self._begin_survey(task)
             return
         task.earlier, task.verdict = None, decision
         self._on_change([task])

@@ -15,9 +15,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
+from typing import Any
 
 from conclave.tools.explore.model.result import Identity
-from conclave.tools.explore.verdict.confirm import Rules, RunVerdict, Suspect
+from conclave.tools.explore.verdict.confirm import Rules
+from conclave.tools.explore.verdict.rule import RunVerdict, Suspect
 from conclave.tools.explore.verdict.task import Task
 
 
@@ -43,7 +45,7 @@ class Suspects:
         self._found_subjects = set[str]()
         self.confirms_rare = False
 
-    def __iter__(self) -> Iterator[tuple[Task, Suspect]]:
+    def __iter__(self) -> Iterator[tuple[Task, Suspect[Any]]]:
         return ((each, each.suspect) for each in self._tasks if each.suspect)
 
     @property
@@ -55,7 +57,7 @@ class Suspects:
         """Whether there are suspects, but none of a common fault."""
         return {task.is_rare for task, _ in self} == {True}
 
-    def is_first_of_group(self, suspect: Suspect) -> bool:
+    def is_first_of_group(self, suspect: Suspect[Any]) -> bool:
         """Whether no other suspect with its symptom has been decided."""
         return suspect.group not in self._tried_groups
 
@@ -71,16 +73,17 @@ class Suspects:
 
     def confirmations_s(self) -> float:
         """Estimate the time for all of them. Each may need a confirmation of its own."""
-        return sum(self._rules.confirmation_s(suspect) for _, suspect in self)
+        return sum(self._rules.of(task.survey).confirmation_s(suspect) for task, suspect in self)
 
-    def pop(self) -> tuple[Task, Suspect, Next] | None:
+    def pop(self) -> tuple[Task, Suspect[Any], Next] | None:
         """Return a waiting suspect that can go on. The caller has to begin its rule."""
-        is_early = any(each.is_first_pass and not each.has_begun for each in self._tasks)
+        is_early = any(each.is_early and not each.has_begun for each in self._tasks)
         is_early |= any(task.rule and task.outlasts_limit for task, _ in self)
         repeated = {suspect.subject for _, suspect in self if suspect.is_repeated}
         for task, suspect in self._waiting():
             waits = is_early and (suspect.is_weak or suspect.subject in self._found_subjects)
-            if task.is_urgent or not waits or self._rules.joined(suspect):
+            joins = not task.planned.is_of_property and self._rules.joined(suspect)
+            if task.is_urgent or not waits or joins:
                 self._confirming.add(task)
                 task.outlasts_limit = self._is_new(suspect)
                 return task, suspect, Next.CONFIRMATION
@@ -88,10 +91,10 @@ class Suspects:
                 return task, suspect, Next.REPETITION
         return None
 
-    def _is_new(self, suspect: Suspect) -> bool:
+    def _is_new(self, suspect: Suspect[Any]) -> bool:
         return not suspect.is_weak and (suspect.subject, False) not in self._tried_subjects
 
-    def _waiting(self) -> Iterator[tuple[Task, Suspect]]:
+    def _waiting(self) -> Iterator[tuple[Task, Suspect[Any]]]:
         """No suspect overtakes a task that has begun earlier. So any number of jobs confirms the
         same runs."""
         busy = [suspect for task, suspect in self if task.rule]
@@ -103,7 +106,7 @@ class Suspects:
             if suspect and may_begin and not any(self._awaits(suspect, it) for it in busy):
                 yield task, suspect
 
-    def _awaits(self, suspect: Suspect, other: Suspect) -> bool:
+    def _awaits(self, suspect: Suspect[Any], other: Suspect[Any]) -> bool:
         """Whether the result of another suspect may make a confirmation needless."""
         if suspect.group == other.group:
             return not (self._is_parallel and suspect.group in self._tried_groups)

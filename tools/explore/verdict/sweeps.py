@@ -80,7 +80,7 @@ class Sweeps:
             if task.has_begun or task in covered or self._tries[task] >= TRIES_MAX:
                 continue
             by_step[task.step].append(task)
-            target = task.survey.target
+            target = task.target
             is_crash = task.planned.fault == "crash" and target.record and is_change(target.record)
             if is_crash and self._tries[task] < TRIES_MAX - 1:
                 crashes[task.step, task.planned.point.service].append(task)
@@ -98,9 +98,10 @@ class Sweeps:
 def _order_of(tasks: Sequence[Task]) -> Order:
     targets = defaultdict[int, list[Target]](list)
     for task in sorted(tasks, key=_time_of):
-        targets[task.step].append(task.survey.target)
-    first = tasks[0].survey
-    return Order(tasks[0], Sweep(clean=first.clean, target=first.target, targets=dict(targets)))
+        targets[task.step].append(task.target)
+    first = tasks[0]
+    sweep = Sweep(clean=first.survey.clean, target=first.target, targets=dict(targets))
+    return Order(first, sweep, is_shared=True)
 
 
 def _most_likely_first(swept: list[Task], planned: Iterable[Task], run: RunResult) -> list[Task]:
@@ -122,7 +123,7 @@ def _most_likely_first(swept: list[Task], planned: Iterable[Task], run: RunResul
 
 def _first_mention(task: Task, wrong: Sequence[Difference]) -> float:
     """Return the index of the first difference in the kind of object that a task's point has."""
-    record = task.survey.target.record
+    record = task.target.record
     for index, each in enumerate(wrong):
         kind = each.object.partition(" ")[0].partition(".")[0].lower()
         if record and resource_of(record).startswith(kind.removesuffix("y")):
@@ -131,5 +132,5 @@ def _first_mention(task: Task, wrong: Sequence[Difference]) -> float:
 
 
 def _time_of(task: Task) -> float:
-    record = task.survey.target.record
+    record = task.target.record
     return record.time_ms if record else 0.0

@@ -5,12 +5,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from math import inf
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from conclave.tools.explore.model.result import Panic
+from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.run.kinds import FaultRun, RunKind, Survey, Sweep
-from conclave.tools.explore.verdict.confirm import Rule, RunVerdict, Suspect
+from conclave.tools.explore.run.kinds import (
+    Creation,
+    FaultRun,
+    PropertyTest,
+    RunKind,
+    Survey,
+    Sweep,
+    Target,
+)
+from conclave.tools.explore.verdict.rule import Rule, RunVerdict, Suspect
 
 
 class Lead(NamedTuple):
@@ -27,7 +35,7 @@ class Task:
     """The first fields are the plan. Only the schedule writes the others."""
 
     place: int
-    survey: Survey
+    survey: Survey | PropertyTest
     later_forms: list[Survey] = field(default_factory=list)
     """The other forms of its fault. The next one is tried when this one has not failed."""
     step: int = 0
@@ -43,9 +51,9 @@ class Task:
     """How many tasks have begun before it; infinite = it has not begun."""
     earlier: RunVerdict | None = None
     """That of the forms before this one."""
-    rule: Rule[RunVerdict | Suspect] | None = None
+    rule: Rule[RunVerdict | Suspect[Any]] | None = None
     """None = it waits for its confirmation, or is decided."""
-    suspect: Suspect | None = None
+    suspect: Suspect[Any] | None = None
     verdict: RunVerdict | None = None
     discarded: RunVerdict | None = None
     """Its verdict beside other runs. It now runs alone."""
@@ -58,12 +66,23 @@ class Task:
     @property
     def planned(self) -> PlannedRun:
         """Its fault and its point."""
-        return self.survey.target.planned
+        return self.survey.planned
+
+    @property
+    def target(self) -> Target:
+        """Its fault. The task of a property has none."""
+        assert isinstance(self.survey, Survey)
+        return self.survey.target
 
     @property
     def is_rare(self) -> bool:
         """Whether its fault is."""
-        return self.survey.target.fault.is_rare
+        return not self.planned.is_of_property and self.target.fault.is_rare
+
+    @property
+    def is_early(self) -> bool:
+        """Whether it comes before the confirmation of a suspect that is no news."""
+        return self.is_first_pass or self.planned.is_of_property
 
     @property
     def has_begun(self) -> bool:
@@ -88,12 +107,16 @@ class Order:
     """One run."""
 
     task: Task
-    """Of a sweep: its first one."""
+    """Of a sweep or a batch: its first one."""
     kind: RunKind
     alone: bool = False
     """No other run may be active."""
     is_early: bool = False
     """An idle run that begins before the confirmation asks for it."""
+    is_shared: bool = False
+    """A run of a sweep or of a batch."""
+    goes_on: bool = False
+    """A later run of a batch."""
     has_begun: bool = False
 
     @property
@@ -102,8 +125,10 @@ class Order:
         if isinstance(self.kind, Sweep):
             return f"a sweep with {sum(map(len, self.kind.targets.values()))} faults"
         planned = self.task.planned
+        if self.is_shared and isinstance(self.kind, PropertyTest):
+            return f"{planned} and more" + ": a creation" * isinstance(self.kind, Creation)
         text = f"confirming {planned}" if self.task.suspect else str(planned)
-        return text if isinstance(self.kind, FaultRun) else f"{text}: a clean run"
+        return text if isinstance(self.kind, FaultRun | PropertyTest) else f"{text}: a clean run"
 
 
 def open_leads(tasks: Sequence[Task]) -> dict[Task, Lead]:

@@ -20,7 +20,7 @@ from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.finding import TRACE_AFTER, TRACE_BEFORE, Explanation
 from conclave.tools.explore.report.view.text import finding_lines, summary_lines
 from conclave.tools.explore.run.hidden import hidden_run
-from conclave.tools.explore.verdict.confirm import RunCounts
+from conclave.tools.explore.verdict.rule import RunCounts
 from conclave.tools.terminal.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of, target_of
 

@@ -25,7 +25,8 @@ from conclave.tools.explore.run.kinds import (
     Survey,
     Wait,
 )
-from conclave.tools.explore.verdict.confirm import Rules, RunCounts, Suspect
+from conclave.tools.explore.verdict.confirm import Rules
+from conclave.tools.explore.verdict.rule import RunCounts, Suspect
 from tests.tools.explore.recorded import record, run_of, target_of
 
 SURVEY = Survey(clean=run_of([]), target=target_of("lost at app put a"))

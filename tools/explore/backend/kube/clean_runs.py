@@ -10,14 +10,17 @@ from threading import RLock
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, LACKS_RULE, Record
-from conclave.tools.explore.model.records import is_routine
+from conclave.tools.explore.model.records import LOOP_MIN, grouped, is_routine, real_changes
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Scenario
-from conclave.tools.explore.model.waits import CLEAN_S
+from conclave.tools.explore.model.waits import CLEAN_S, LEARN_QUIET_S
 from conclave.tools.explore.model.words import LISTED_MAX
 from conclave.tools.explore.objects.compare import ABSENT, Difference
 from conclave.tools.explore.objects.expected import Expected
+from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.kinds import GroupKind
+from conclave.tools.explore.objects.stored import Stored
+from conclave.tools.explore.properties.cases import Cases, StepObjects
 
 INTO_CONTAINER: Final = re.compile(r"/pods/[^/]+/(exec|attach|portforward)$")
 
@@ -58,6 +61,25 @@ class CleanRuns:
         """The fields that have another value in each job, as in `OwnValues`."""
         self.failing_webhooks = Counter[str]()
         """The ignored failures during the steps of the first run."""
+        self.steps: list[StepObjects] = []
+        self.of_start: Sequence[Stored] = ()
+        """Of the first run: the objects after each step, and those before the first one."""
+
+    def is_masked(self, title: str, field: str) -> bool:
+        """Whether a field is not compared after some step; "" = the whole object."""
+        is_of_job = any((step, title, field) in self.job_fields for step in self.took_s)
+        objects = self.objects
+        varies = objects.varies(title, field) or objects.varies(title, "")
+        return is_of_job or varies or objects.is_ignored(title, field)
+
+    def cases(self) -> Cases:
+        """Return the cases of the properties. No run may be active."""
+        return Cases(self.steps, self.objects.titles, self.is_masked)
+
+    def reports_progress(self, step: int) -> bool:
+        """Whether a custom resource says after a step that its controller has seen it."""
+        snapshots = (each.snapshot for each in self.steps if each.end == step)
+        return any(it.is_observed for each in snapshots for it in Health(each).resources)
 
     def count_masked(self, step: int, differences: Sequence[Difference]) -> int:
         """Return how many differences the learned masks cover."""
@@ -83,6 +105,14 @@ class CleanRuns:
         for step in sorted(self.restless):
             when = scenario.comparison_title(step)
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
+        if "quiet" not in scenario.properties:
+            yield from _notes_on_loops(scenario, first)
+        if "cleanup" not in scenario.properties:
+            for step, sample, child in list(self.cases().leftovers())[:LISTED_MAX]:
+                yield (
+                    f"in a clean run, {child} remains after {scenario.title_of(step)} deletes"
+                    f" {sample}; to make that a finding, select the property 'cleanup'"
+                )
         if not scenario.is_one_shot:
             for entry in self.objects.unused_entries():
                 yield f"ignore: {entry!r} matches no object or field"
@@ -101,6 +131,22 @@ def _notes_on_requests(records: Sequence[Record]) -> Iterator[str]:
             f"{refused.key} fails without a fault, because fake nodes run no containers; the"
             f" search does not test what {refused.service} does after it succeeds"
         )
+
+
+def _notes_on_loops(scenario: Scenario, first: RunResult) -> Iterator[str]:
+    """A step ends after a silence, unless the writes go on."""
+    ends_ms = [*(each.time_ms for each in first.steps), first.ended_ms]
+    changes = (each for each in real_changes(first.records) if each.time_ms < first.ended_ms)
+    loops = dict[str, str]()
+    for (step, key), own in grouped(
+        changes, lambda it: (first.step_at(it.time_ms), it.key)
+    ).items():
+        goes_on = step and own[-1].time_ms > ends_ms[step] - 1e3 * LEARN_QUIET_S / 2
+        if goes_on and scenario.compares_after(step) and len(own) >= LOOP_MIN:
+            when = scenario.title_of(first.action_of(step))
+            loops.setdefault(key, f"{own[-1].service} keeps writing {key} after {when}")
+    for text in list(loops.values())[:LISTED_MAX]:
+        yield f"in a clean run, {text}; to make that a finding, select the property 'quiet'"
 
 
 def _is_unusual_error(write: Record) -> bool:

@@ -25,6 +25,7 @@ from conclave.tools.drill.run.cluster_secrets import read_secrets
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane
+from conclave.tools.explore.backend.kube.user import User
 from conclave.tools.explore.backend.kube.writes import leases_of
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.waits import TTL_MAX_S
@@ -71,6 +72,7 @@ class KubeCluster(RunCluster):
         super().__init__(scenario, client, variables)
         self.clean_runs = clean_runs
         self.own_values = own_values
+        self.user = User(plane.kube.kubeconfig)
         self._plane = plane
         self._kv = KeyValues(client)
         self._store: Store | None = None

@@ -35,6 +35,18 @@ def written_by_step(writes: Iterable[Write], records: Sequence[Record]) -> Count
     return Counter(found.values())
 
 
+def creations(
+    writes: Iterable[Write], records: Sequence[Record]
+) -> tuple[list[Stored], list[Stored]]:
+    """Return the first version of each object that the step has created, and the services."""
+    revisions = {each.revision for each in records if each.verb in KUBERNETES_WRITES}
+    of_user, of_services = list[Stored](), list[Stored]()
+    for revision, before, after in writes:
+        if after and not before and not after.is_of_kubernetes:
+            (of_services if revision in revisions else of_user).append(after)
+    return of_user, of_services
+
+
 def deleted_by_services(
     writes: Iterable[Write], records: Sequence[Record]
 ) -> Iterator[tuple[Stored, Record]]:

@@ -20,6 +20,7 @@ from conclave.tools.explore.report.view.extent import first_pass_text, untried_l
 from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted, labelled
 from conclave.tools.explore.report.view.masks import grouped_mask_lines
 from conclave.tools.explore.report.view.progress import stuck_lines
+from conclave.tools.explore.report.view.properties import property_lines, same_symptom_lines
 from conclave.tools.explore.report.view.text import (
     WORDS,
     advice_notes,
@@ -30,6 +31,7 @@ from conclave.tools.explore.report.view.text import (
     obsolete_texts,
     panic_groups,
     replacement_lines,
+    replica_of,
 )
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import GAP, printable, width
@@ -57,10 +59,17 @@ def withdrawn_lines(suspect: Finding, reason: str, paint: Paint = PLAIN) -> list
 
 def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     """Return a finding with its requests, its evidence, and its commands."""
-    replica = next(each.replica for each in finding.excerpt if each.role == "point")
     lines = _labelled("FOUND", finding.title, paint)
-    lines += _excerpt_lines(finding.excerpt, paint)
-    lines += _failure_lines(finding.detail, finding.log, f"{printable(replica)} | ", paint)
+    if finding.property:
+        for line in finding.detail:
+            is_copied = line.startswith("kubectl ")
+            lines += (
+                [f"  {printable(line)}"] if is_copied else fitted(line, columns_of(paint), "  ")
+            )
+    else:
+        name = f"{printable(replica_of(finding))} | "
+        lines += _excerpt_lines(finding.excerpt, paint)
+        lines += _failure_lines(finding.detail, finding.log, name, paint)
     for text in filter(None, (finding.cause, evidence(finding))):
         lines += fitted(text, columns_of(paint), "  ")
     return lines + command_lines(finding)
@@ -74,6 +83,8 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     for outcome in ("suspect",) if report.findings else WORDS:
         lines += _run_lines(report, outcome, paint)
     lines += remark_lines(report, paint)
+    for line in (*same_symptom_lines(report), *property_lines(report)):
+        lines += fitted(line, columns)
     first_pass = fitted(text, columns) if (text := first_pass_text(report)) else []
     if report.outcome == "inconclusive":
         lines += (*stuck_lines(report.stuck, paint, whole=False), *first_pass)

@@ -17,6 +17,7 @@ from conclave.tools.drill.view.word import clipped, plural
 from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.report.document import (
     SCHEMA,
+    ExcerptLine,
     Finding,
     RunRow,
     SearchOutcome,
@@ -41,6 +42,7 @@ from conclave.tools.explore.report.view.progress import (
     step_texts,
     stuck_clause,
 )
+from conclave.tools.explore.report.view.properties import property_lines
 from conclave.tools.explore.report.view.text import (
     REGRESSION,
     accept_lines,
@@ -66,6 +68,7 @@ RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
     "accepted": (Tone("accepted", "-", "yellow"), "show a known finding"),
     "flaky": (Tone("flaky", "?", "yellow"), "failure not confirmed"),
     "not-reached": (Tone("not reached", "?", "yellow"), "the fault was not injected"),
+    "skipped": (Tone("skipped", "-", ""), "the property was not checked"),
     "passed": (Tone("passed", "✓", "green"), "despite the fault"),
     "left": (Tone("left", "-", ""), "not tested"),
 }
@@ -94,6 +97,7 @@ def html_page(report: SearchReport) -> str:
     parts = [
         ("cause", "Cause", [_failure(report.detail, report.log), hint, _log(report.log)]),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
+        ("properties", "Properties", [_list(list(property_lines(report)))]),
         ("stuck", "Where the operator stops", [_list(sign_texts(report.stuck), "reasons yellow")]),
         ("progress", "Steps of a clean run", [_list(step_texts(report.progress))]),
         ("panics", "Panics and exits", [_lines(panic_lines(report))]),
@@ -152,7 +156,7 @@ def _verdict(report: SearchReport) -> Verdict:
 def _highlights(report: SearchReport) -> Iterator[Highlight]:
     for outcome, (tone, meaning) in RUN_TONES.items():
         count = report.count(outcome)
-        if count or outcome not in ("suspect", "accepted"):
+        if count or outcome not in ("suspect", "accepted", "skipped"):
             yield Highlight(tone.word, str(count), meaning, tone.colour if count else "")
 
 
@@ -196,19 +200,19 @@ def _log(log: Sequence[str]) -> Html:
 
 
 def _finding(finding: Finding) -> list[Html]:
-    point = next(each for each in finding.excerpt if each.role == "point")
-    fault = " ".join(filter(None, (point.replica, point.verb, point.key, point.text)))
     parts = [
         element("h3", clipped(printable(finding.title)), class_="finding"),
-        element("p", "The fault: ", element("code", clipped(printable(fault)))),
+        *(_fault(each) for each in finding.excerpt if each.role == "point"),
         _failure(finding.detail, finding.log),
         note(finding.cause),
         element("p", evidence(finding), " To reproduce:"),
         _pasted([finding.command]),
     ]
-    if finding.regression_command:
+    if finding.regression_command not in ("", finding.command):
         parts += [element("p", REGRESSION), _pasted([finding.regression_command])]
-    traces = _trace("With the fault", finding.trace), _trace("A clean run", finding.clean_trace)
+    traces = [_trace("With the fault", finding.trace), _trace("A clean run", finding.clean_trace)]
+    if finding.property:
+        traces = [_trace("The controller's requests", finding.trace)]
     others = f"The symptom also occurred in {plural(len(finding.also), 'more run')}"
     return [
         *parts,
@@ -216,6 +220,11 @@ def _finding(finding: Finding) -> list[Html]:
         _log(finding.log),
         details(others, _lines(finding.also)),
     ]
+
+
+def _fault(point: ExcerptLine) -> Html:
+    text = " ".join(filter(None, (point.replica, point.verb, point.key, point.text)))
+    return element("p", "The fault: ", element("code", clipped(printable(text))))
 
 
 def _trace(title: str, trace: Trace) -> Html:
@@ -297,6 +306,8 @@ def _runs(rows: Iterable[RunRow]) -> Html:
 def _run_cells(row: RunRow) -> list[object]:
     reason, _, command = row.note.partition("\n")
     remarks = [join([printable(it)]) for it in (clipped(reason), command, origin_text(row)) if it]
+    if row.remark and not row.note:
+        remarks.append(join([printable(f"{row.remark.kind} {row.remark.text}".strip())]))
     if row.finding:
         remarks.append(element("a", f"finding {row.finding}", href=f"#{_anchor(row.finding)}"))
     took = format_measured(row.duration_ms) if row.duration_ms else ""

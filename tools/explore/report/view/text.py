@@ -17,8 +17,7 @@ import msgspec
 from conclave.cluster.host.log_errors import error_excerpt, excerpt_with_errors
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.drill.plan.drill import AcceptEntry
-from conclave.tools.explore.model.records import without_numbers
-from conclave.tools.explore.model.result import Panic
+from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
@@ -32,6 +31,7 @@ from conclave.tools.explore.report.view.extent import (
 from conclave.tools.explore.report.view.fit import TAB
 from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
 from conclave.tools.explore.report.view.progress import step_texts, stuck_clause, stuck_lines
+from conclave.tools.explore.report.view.properties import property_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, row_lines
 
@@ -75,7 +75,7 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     lines += _excerpt_lines(finding.excerpt, paint)
     detail = "\n".join(finding.detail).expandtabs(TAB).splitlines()
     lines += (f"  {printable(line)}" for line in detail)
-    replica = next(each.replica for each in finding.excerpt if each.role == "point")
+    replica = replica_of(finding)
     log = [line.expandtabs(TAB) for line in excerpt_with_errors(finding.log, LOG_LINES)]
     if has_log(finding.detail, finding.log):
         log = [line for line in log if line not in (*detail, GAP, "")]
@@ -85,9 +85,16 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     return [*lines, f"  {evidence(finding)}", *command_lines(finding)]
 
 
+def replica_of(finding: Finding) -> str:
+    """Return the replica whose log a finding has."""
+    return next((each.replica for each in finding.excerpt if each.role == "point"), "")
+
+
 def command_lines(finding: Finding) -> list[str]:
     """Return the commands that repeat a finding. Each has one line, so that it can be copied."""
     lines = [f"  {printable(finding.command)}"]
+    if finding.regression_command == finding.command:
+        return [f"  {REGRESSION}", *lines]
     if finding.regression_command:
         lines += [f"  {REGRESSION}", f"  {printable(finding.regression_command)}"]
     return lines
@@ -98,6 +105,8 @@ def evidence(finding: Finding) -> str:
     if not finding.number:
         return "It failed once. The search repeats it before it counts as a finding."
     with_fault = f"{finding.failed_runs} of {finding.fault_runs or finding.failed_runs}"
+    if finding.property:
+        return f"It failed in {with_fault} runs, without any fault."
     without = f"{finding.failed_clean_runs} of {finding.clean_runs}"
     return f"It failed in {with_fault} runs with the fault, and in {without} without."
 
@@ -132,10 +141,11 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = T
     notes += (*origin_lines(report), *advice_notes(report))
     lines += (f"note: {printable(note)}" for note in notes)
     if report.outcome == "inconclusive":
-        lines += stuck_lines(report.stuck, paint, whole=True)
+        lines += (*stuck_lines(report.stuck, paint, whole=True), *property_lines(report))
         lines += filter(None, [first_pass_text(report)])
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
+    lines += property_lines(report)
     lines += (*untried_lines(report.untried_faults), *filter(None, [first_pass_text(report)]))
     return [*lines, count_line(report)]
 
@@ -152,10 +162,10 @@ def advice_notes(report: SearchReport) -> Iterator[str]:
 def panic_groups(report: SearchReport) -> list[tuple[str, Panic]]:
     """Return a sentence and an example for each different panic or exit of a controller."""
     groups = defaultdict[object, list[tuple[str, Panic]]](list)
-    for row in report.runs:
+    found_by_alive = {each.number for each in report.findings if each.kind == "alive"}
+    for row in (each for each in report.runs if each.finding not in found_by_alive):
         for each in row.panics:
-            cause = log_excerpt(each.log, 0) or each.log[-1:]
-            groups[each.text, without_numbers(" ".join(cause))].append((row.name, each))
+            groups[each.identity].append((row.name, each))
     found = list[tuple[str, Panic]]()
     for rows in groups.values():
         name, panic = rows[0]
@@ -224,6 +234,8 @@ def count_line(report: SearchReport) -> str:
         line += f", {counted(suspects, 'suspect')}"
     if accepted := report.count("accepted"):
         line += f", {accepted} accepted"
+    if skipped := report.count("skipped"):
+        line += f", {skipped} skipped"
     if earlier := sum(row.taken_over for row in report.runs):
         line += f"; {earlier} taken over"
         if changed := sum(row.program_changed for row in report.runs):
@@ -249,6 +261,8 @@ def report_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
 
 
 def _excerpt_lines(excerpt: Sequence[ExcerptLine], paint: Paint) -> Iterator[str]:
+    if not excerpt:
+        return
     sent = [each for each in excerpt if each.role != "never"]
     names_replicas = len({each.replica for each in sent} - {""}) > 1
     cells = list[list[str]]()

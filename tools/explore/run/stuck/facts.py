@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.model.records import is_change
+from conclave.tools.explore.model.records import OLD_ELECTION, is_change
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.stand_in.pod_network.failures import Failure
-
-OLD_ELECTION: Final = "control-plane.alpha.kubernetes.io/leader"
-"""Older controllers renew their leadership in this annotation of a ConfigMap."""
 
 
 class LoggedError(NamedTuple):

@@ -10,9 +10,9 @@ from typing import Final
 
 from conclave.cluster.host.log_errors import error_excerpt, error_messages
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
+from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Sign, StepProgress
 from conclave.tools.explore.model.records import is_routine, without_numbers
-from conclave.tools.explore.model.result import Panic
 from conclave.tools.explore.model.scenario import is_check, is_wait
 from conclave.tools.explore.model.waits import LEARN_QUIET_S, QUIET_TIMES_MAX
 from conclave.tools.explore.objects.health import Health
@@ -51,7 +51,7 @@ class Observer:
         if not self._ends or self._ends[-1].step < action:
             is_checked = any(map(is_check, steps[action:number]))
             self._ends.append(
-                replace(self._facts(action), has_passed=has_passed, is_checked=is_checked)
+                replace(self.facts(action), has_passed=has_passed, is_checked=is_checked)
             )
 
     def resync(self, sleep: Callable[[float], None]) -> None:
@@ -71,7 +71,7 @@ class Observer:
             known, requests = requests, {(it.verb, it.key) for it in new if not is_routine(it)}
             if requests == known:
                 break
-        self._ends.append(replace(self._facts(last.step), is_resync=True))
+        self._ends.append(replace(self.facts(last.step), is_resync=True))
 
     def progress(self) -> list[StepProgress]:
         """Return a line for each step."""
@@ -82,7 +82,7 @@ class Observer:
         """Return the signs that a service is stuck."""
         return signs_of(self._ends, [(it, "".join(error_excerpt(it.log)[:1])) for it in panics])
 
-    def _facts(self, step: int) -> StepEnd:
+    def facts(self, step: int) -> StepEnd:
         """Return the facts since the last call."""
         cluster, began_ms = self._cluster, self._began_ms
         health, records = Health(cluster.store.snapshot()), cluster.records()

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final, get_args
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES
+from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Fix, Sign, SignKind
 from conclave.tools.explore.model.records import resource_of, without_numbers
-from conclave.tools.explore.model.result import Panic
 from conclave.tools.explore.objects.health import Resource
 from conclave.tools.explore.run.stuck.connections import LATE_HINT, connection_signs
 from conclave.tools.explore.run.stuck.facts import LoggedError, StepEnd

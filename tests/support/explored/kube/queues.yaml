@@ -1,0 +1,8 @@
+# BUG selects the planted bugs of queues.py.
+kubernetes: {install: [queue-crd.yaml]}
+properties: all
+services:
+  operator:
+    run: ../../../../.cache/kopf-1.42.2/bin/python queues.py
+steps:
+  - exec: kubectl apply -f queue.yaml

@@ -1,0 +1,68 @@
+"""Writes objects through the API server, as a user does. The requests are not traced."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+from http import HTTPStatus
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+from conclave.tools.kube.client import MERGE, Document, KubeClient
+from conclave.tools.kube.errors import Refused
+from conclave.tools.kube.kubeconfig import load_kubeconfig
+
+AS_USER: Final = "?fieldManager=kubectl-explore"
+"""An object that only `conclave` has written would count as one of the fake nodes."""
+JSON_PATCH: Final = "application/json-patch+json"
+
+
+class User:
+    """A document names an object by its version, kind and metadata. Methods raise `KubeError`."""
+
+    def __init__(self, kubeconfig: Path) -> None:
+        self._kubeconfig = kubeconfig
+        self._resources: dict[tuple[str, str], str] = {}
+
+    def create(self, document: Document) -> None:
+        """Create an object."""
+        self._request("POST", self._collection(document) + AS_USER, document)
+
+    def patch(self, document: Document, patch: Document | list[Document]) -> Document:
+        """Apply a merge patch, or a list as a JSON patch. Returns the stored object."""
+        kind = JSON_PATCH if isinstance(patch, list) else MERGE
+        return self._request("PATCH", self._path(document) + AS_USER, patch, kind)
+
+    def delete(self, document: Document) -> None:
+        """Begin to delete an object. The garbage collector then deletes those that it owns."""
+        self._request("DELETE", self._path(document), {"propagationPolicy": "Background"})
+
+    def _path(self, document: Document) -> str:
+        return f"{self._collection(document)}/{quote(document['metadata']['name'], safe='')}"
+
+    def _collection(self, document: Document) -> str:
+        version, kind = document["apiVersion"], document["kind"]
+        root = f"/apis/{version}" if "/" in version else f"/api/{version}"
+        if (version, kind) not in self._resources:
+            for each in self._request("GET", root)["resources"]:
+                if "/" not in each["name"]:  # a subresource has the kind of its parent
+                    self._resources[version, each["kind"]] = each["name"]
+        if (version, kind) not in self._resources:
+            raise Refused(HTTPStatus.NOT_FOUND, f"{version} does not serve the kind {kind}")
+        namespace = document["metadata"].get("namespace")
+        scope = f"/namespaces/{namespace}" if namespace else ""
+        return f"{root}{scope}/{self._resources[version, kind]}"
+
+    def _request(
+        self,
+        method: str,
+        path: str,
+        content: Document | list[Document] | None = None,
+        kind: str = "application/json",
+    ) -> Document:
+        async def send() -> Document:
+            with closing(KubeClient(load_kubeconfig(self._kubeconfig))) as api:
+                return await api.request(method, path, content, kind)
+
+        return asyncio.run(send())

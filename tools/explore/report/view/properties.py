@@ -1,0 +1,90 @@
+"""Words for the results of the properties."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from conclave.tools.explore.model.properties import PROPERTIES
+from conclave.tools.explore.model.words import counted, first_few
+from conclave.tools.explore.report.document import RunRow, SearchReport
+
+NOUNS: Final = {"updates": "field", "repair": "run", "cleanup": "deletion", "quiet": "step"}
+WORDS: Final[Mapping[str, str]] = {
+    "failed": "failed",
+    "suspect": "not confirmed",
+    "accepted": "accepted",
+    "passed": "passed",
+    "remains": "passed with a note",
+    "restart": "only after a restart",
+    "no-effect": "without a visible effect",
+    "rejected": "rejected",
+    "immutable": "that Kubernetes does not let the controller update",
+    "stuck": "with a stuck controller",
+    "flaky": "flaky",
+}
+"""By remark, or else by outcome, in the order of a line."""
+
+
+def property_lines(report: SearchReport) -> Iterator[str]:
+    """Yield a line for each property that has runs."""
+    for name in PROPERTIES:
+        if rows := [row for row in report.runs if row.fault == name]:
+            text = _of_alive(report, rows[0]) if name == "alive" else _counts(name, rows)
+            if name == "updates" and report.untried_fields:
+                text += f"; no valid value is known for {len(report.untried_fields)} more"
+            yield f"{name}: {text}"
+
+
+def same_symptom_lines(report: SearchReport) -> Iterator[str]:
+    """Yield the other runs of each property's finding. Each may need a fix of its own."""
+    for finding in report.findings:
+        if finding.property and finding.also:
+            names = ", ".join(first_few([_short(it, finding.run) for it in finding.also], 10))
+            yield f"as '{finding.run}', also: {names}"
+
+
+def _of_alive(report: SearchReport, own: RunRow) -> str:
+    """It can fail in any run."""
+    numbers = {each.number for each in report.findings if each.kind == "alive"}
+    if failed := sum(row.finding in numbers for row in report.runs):
+        return f"failed in {counted(failed, 'run')}"
+    if others := sum(bool(row.panics) for row in report.runs):
+        return f"a panic or an exit in {counted(others, 'run')}, but no finding"
+    return WORDS.get(own.outcome, "not started")
+
+
+def _counts(name: str, rows: Sequence[RunRow]) -> str:
+    results = Counter[str](row.remark.kind if row.remark else row.outcome for row in rows)
+    tried = len(rows) - results["left"]
+    extent = counted(len(rows), NOUNS[name])
+    parts = [f"{results[key]} {word}" for key, word in WORDS.items() if results[key]]
+    head = f"{extent} tried" if tried == len(rows) else f"{tried} of {extent} tried"
+    return f"{head} ({', '.join(parts)})" if parts else head
+
+
+def _short(name: str, first: str) -> str:
+    """Leave out the property, and the object if it is the same."""
+    return name.removeprefix(f"{first.rpartition(' ')[0]} ").removeprefix("repair of ")
+
+
+def remark_notes(rows: Sequence[RunRow]) -> Iterator[tuple[str, bool]]:
+    """Yield a note for the runs with the same remark, and whether it is minor."""
+    names = defaultdict[tuple[str, str], list[str]](list)
+    for row in rows:
+        if row.remark and row.remark.kind != "no-effect":
+            names[row.remark.kind, row.remark.text].append(row.name)
+    for (kind, text), (first, *others) in names.items():
+        runs = f"'{first}'" + (f" and {counted(len(others), 'more run')}" if others else "")
+        match kind:
+            case "restart":
+                yield f"{runs}: the child was not back after {text}, but after a restart", False
+            case "remains":
+                yield f"{runs}: these claims or shared objects remain: {text}", False
+            case "immutable":
+                yield f"{runs}: Kubernetes does not let the controller update {text}", False
+            case "stuck":
+                yield f"{runs}: not checked, because the controller is stuck: {text}", False
+            case _:
+                yield f"{runs}: rejected: {text}", True

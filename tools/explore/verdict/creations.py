@@ -1,0 +1,144 @@
+"""Finds out which children a sample has if it is created with a changed field.
+
+One run has changed several fields, one after the other. One more creates the sample with all of
+these changes. If its children are the sum of the single effects, each change has had its whole
+effect. Otherwise the changes are split, until one is created alone.
+
+Changes without any effect are created apart from the others. So no other change can hide theirs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.explore.model.observation import Observation
+from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.objects.children import Children, Place, changed_places
+from conclave.tools.explore.properties.desired import merged, patch_between
+from conclave.tools.explore.properties.updates import has_other_objects, rebased, unexplained
+from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
+from conclave.tools.explore.verdict.rule import ATTEMPTS, Needed, Rule
+
+
+@dataclass(eq=False)
+class Change:
+    """One value of one field."""
+
+    before: Observation
+    """The unchanged sample, just before the field's first change."""
+    after: Observation
+    mark: str
+    """As in its field."""
+    wanted: Children | None = None
+    """The children that it should have had; None = they are unknown."""
+    remark: Remark | None = None
+    """Why no creation could show them."""
+
+    @property
+    def patch(self) -> dict[str, Any]:
+        """It as a merge patch of the unchanged sample."""
+        return patch_between(self.before.desired, self.after.desired)
+
+    @property
+    def effect(self) -> set[Place]:
+        """The places that it has changed."""
+        return changed_places(self.before.children, self.after.children)
+
+    @property
+    def is_special(self) -> bool:
+        """Whether it would spoil the creation of others."""
+        is_troubled = self.after.refusal or self.after.complaint
+        return bool(is_troubled) or has_other_objects(self.before.children, self.after.children)
+
+
+class Creations:
+    """The creations of one sample."""
+
+    def __init__(self, test: PropertyTest, unchanged: Observation) -> None:
+        self._test = test
+        self._unchanged = unchanged
+        self._plain: Observation | None = None
+        """A creation without any change. It shows what differs between the two kinds of runs."""
+        self.secrets = Secrets()
+        """Those of its runs."""
+
+    def explain(self, changes: Sequence[Change]) -> Rule[None]:
+        """Give each change its wanted children, or a remark. Their fields are different."""
+        if self._plain is None:
+            self._plain = yield from self.create([])
+        if remark := remark_of(self._plain):
+            for change in changes:
+                change.remark = Remark("stuck", remark.text)
+            self._plain = None
+            return
+        usual = [each for each in changes if not each.is_special]
+        groups = [[it for it in usual if it.effect], [it for it in usual if not it.effect]]
+        for group in filter(None, [*groups, *([it] for it in changes if it.is_special)]):
+            yield from self._narrow(group, self._plain.children)
+
+    def create(self, changes: Sequence[Change], wait: Wait = Wait.SHORTEST) -> Rule[Observation]:
+        """Ask for a run that creates the sample with some changes."""
+        states = [each.after.children for each in changes] or [self._unchanged.children]
+        titles = set.intersection(*({title for title, _ in each} for each in states))
+        kind = Creation(
+            clean=self._test.clean,
+            planned=self._test.planned,
+            cases=self._test.cases[:1],
+            wait=wait,
+            desired=merged(self._unchanged.desired, *(each.patch for each in changes)),
+            titles=sorted(titles),
+        )
+        for _ in range(ATTEMPTS):
+            run = yield Needed(kind)
+            self.secrets |= run.secrets
+            if run.observations:
+                return run.observations[0][0]
+        return Observation(sign=run.symptom.text if run.symptom else "the run has ended early")
+
+    def _narrow(self, changes: Sequence[Change], plain: Children) -> Rule[None]:
+        created = yield from self.create(changes)
+        remark, of_creation = remark_of(created), changed_places(plain, created.children)
+        if len(changes) == 1:
+            (only,) = changes
+            only.remark = remark
+            if remark is None:
+                only.wanted = rebased(only.before.children, plain, created.children, of_creation)
+            return
+        alone = [rebased(plain, it.before.children, it.after.children, it.effect) for it in changes]
+        places = unexplained(plain, created.children, alone)
+        if not (remark or places):
+            for each in changes:  # an effect that no creation has is a record of the change
+                before, after = each.before.children, each.after.children
+                each.wanted = rebased(before, before, after, each.effect & of_creation)
+            return
+        for part in _parts(changes, () if remark else places, created.children):
+            yield from self._narrow(part, plain)
+
+
+def remark_of(created: Observation) -> Remark | None:
+    """Return why the children of a creation are no measure."""
+    if created.remark:
+        return created.remark
+    if created.refusal:
+        return Remark("rejected", f"also after a creation, {created.refusal}")
+    if created.panic:
+        return Remark("stuck", f"{created.panic.replica} {created.panic.text} after a creation")
+    return Remark("stuck", f"after a creation, {created.sign}") if created.sign else None
+
+
+def _parts(
+    changes: Sequence[Change], places: Collection[Place], created: Children
+) -> Iterator[Sequence[Change]]:
+    """Yield each change that the places point to, and then the others. Or else yield two halves."""
+    text = " ".join(f"{title} {field} {created.get((title, field))}" for title, field in places)
+    text = text.lower().replace("_", "-")
+    named = [it for it in changes if it.mark in text or not it.effect.isdisjoint(places)]
+    if not named:
+        yield from (changes[: len(changes) // 2], changes[len(changes) // 2 :])
+        return
+    yield from ([each] for each in named)
+    if others := [each for each in changes if each not in named]:
+        yield others

@@ -1,0 +1,38 @@
+"""The failures that a search knows already: its findings, and those that its scenario accepts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from conclave.tools.explore.model.result import Identity, Symptom
+from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.verdict.rule import Evidence, RunVerdict
+
+AcceptReason = Callable[[PlannedRun, Symptom], str | None]
+"""Returns why the scenario accepts a failure, if it does."""
+
+
+class Findings:
+    """Numbers the findings of one search."""
+
+    def __init__(self, accept_reason: AcceptReason) -> None:
+        self._accept_reason = accept_reason
+        self._numbers: dict[Identity, int] = {}
+
+    def accepted(self, planned: PlannedRun, symptom: Symptom) -> RunVerdict | None:
+        """Return the verdict of a failure that the scenario accepts."""
+        reason = self._accept_reason(planned, symptom)
+        return RunVerdict("accepted", reason, symptom=symptom) if reason else None
+
+    def known(self, symptom: Symptom) -> RunVerdict | None:
+        """Return the verdict of a failure that has the symptom of a finding."""
+        number = self._numbers.get(symptom.identity)
+        return RunVerdict("failed", symptom.text, number, symptom=symptom) if number else None
+
+    def add(self, identity: Identity, evidence: Evidence) -> RunVerdict:
+        """Return the verdict of a confirmed failure. Another job may have confirmed it too."""
+        symptom = evidence.symptom
+        if number := self._numbers.get(identity):
+            return RunVerdict("failed", symptom.text, number, symptom=symptom)
+        number = self._numbers[identity] = len(self._numbers) + 1
+        return RunVerdict("failed", symptom.text, number, evidence, symptom=symptom)

@@ -1,0 +1,118 @@
+"""A *rule* is a generator: it yields the run that it needs, receives the result, and returns its
+decision. `confirm` has the rules of faults, and `cases` those of properties.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Sequence
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
+
+from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.model.result import Identity, Injection, RunOutcome, RunResult, Symptom
+from conclave.tools.explore.run.kinds import PropertyTest, RunKind, Survey
+
+ATTEMPTS: Final = 2
+"""A run that says nothing about its fault is performed this often."""
+
+
+class Needed(NamedTuple):
+    """The next run that a rule needs."""
+
+    kind: RunKind
+    alone: bool = False
+    """No other run may be active, and the machine should be calm."""
+
+
+Kind = TypeVar("Kind", Survey, PropertyTest)
+Decision = TypeVar("Decision")
+Rule: TypeAlias = Generator[Needed, RunResult, Decision]
+
+
+class RunCounts(NamedTuple):
+    """The runs behind a finding. `report.Finding` describes the fields."""
+
+    failed_runs: int
+    fault_runs: int
+    failed_clean_runs: int
+    clean_runs: int
+
+
+class Evidence(NamedTuple):
+    """The run that explains a suspect or a new finding."""
+
+    run: RunResult
+    injection: Injection
+    symptom: Symptom
+    counts: RunCounts
+    repetitions: Sequence[Symptom] = ()
+    """Of a finding: its symptom in each run."""
+
+
+class Suspect(NamedTuple, Generic[Kind]):
+    """A run that has failed once."""
+
+    kind: Kind
+    evidence: Evidence
+    is_repeated: bool = False
+    """It has failed again with the short wait."""
+
+    @property
+    def subject(self) -> str:
+        """The same for suspects that probably have one cause."""
+        return self.evidence.symptom.subject
+
+    @property
+    def is_weak(self) -> bool:
+        """Whether its symptom is."""
+        return self.evidence.symptom.is_weak
+
+    @property
+    def group(self) -> Identity:
+        """The same for suspects with the same symptom."""
+        return self.evidence.symptom.identity
+
+
+class RunVerdict(NamedTuple):
+    """The outcome of one planned run."""
+
+    outcome: RunOutcome
+    note: str = ""
+    finding: int = 0
+    evidence: Evidence | None = None
+    """None = its finding, if it has one, is known already."""
+    is_tested: bool = True
+    """Whether the fault was injected, and conclave could check the result."""
+    passed: Sequence[RunResult] = ()
+    """The runs that have passed. One has a symptom if its reference run explains that."""
+    hint: str | None = None
+    """How to make an untested run a test."""
+    symptom: Symptom | None = None
+    """Of a run that is failed, a suspect or accepted."""
+    remark: Remark | None = None
+
+
+class TaskRules(Protocol):
+    """What the rules of faults and of properties have in common."""
+
+    def survey(self, kind: Any, /) -> Rule[RunVerdict | Suspect[Any]]: ...
+    def confirm(self, suspect: Suspect[Any]) -> Rule[RunVerdict | Suspect[Any]]: ...
+    def confirmation_s(self, suspect: Suspect[Any]) -> float: ...
+
+
+def untested(run: RunResult, action: str = "the fault") -> RunVerdict:
+    """Return the verdict of a run that has not tested its fault or its property."""
+    if symptom := run.symptom:
+        when = "" if run.injection else f" before {action}"
+        note = f"{symptom.text}{when}: {last_line(symptom)}"
+        return RunVerdict("flaky", note, is_tested=False, hint=symptom.hint)
+    if run.injection and run.injection.missed:
+        return RunVerdict("not-reached", run.injection.missed, is_tested=False)
+    note = f"the fault was not injected in {ATTEMPTS} runs"
+    return RunVerdict("not-reached", note, is_tested=False)
+
+
+def last_line(symptom: Symptom) -> str:
+    """Return the line that says most about a failure."""
+    if symptom.output and symptom.kind != "objects":
+        return symptom.output
+    return symptom.detail[0].splitlines()[0] if symptom.detail else ""

@@ -1,0 +1,118 @@
+"""Completes the observations of `updates` with the differences that `creations` reveal."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from itertools import takewhile
+
+from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.explore.model.observation import UNDO, Observation
+from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.properties.cases import Case
+from conclave.tools.explore.properties.updates import (
+    following_children,
+    past_the_usual_sign,
+    wrong_after,
+)
+from conclave.tools.explore.run.kinds import PropertyTest, Wait
+from conclave.tools.explore.verdict.creations import Change, Creations, remark_of
+from conclave.tools.explore.verdict.rule import Rule
+
+
+class Updates:
+    """What the runs of one search have shown about its samples."""
+
+    def __init__(self) -> None:
+        self._creations: dict[str, Creations] = {}
+        """By the title of a sample."""
+        self._changes: dict[Case, list[Change]] = {}
+        """Of each field that has had a difference."""
+        self._following = set[str]()
+        """As in `past_the_usual_sign`."""
+
+    def secrets_of(self, case: Case) -> Secrets:
+        """Return those that the wanted values of a case may contain."""
+        return self._creations[case.title].secrets if case.title in self._creations else Secrets()
+
+    def without_excuses(self, seen: Sequence[Observation]) -> list[Observation]:
+        """As `past_the_usual_sign`."""
+        return list(past_the_usual_sign(seen, self._following))
+
+    def compare(
+        self,
+        tests: Sequence[PropertyTest],
+        observations: Sequence[Sequence[Observation]],
+        take: Callable[[PropertyTest, Sequence[Observation]], None],
+    ) -> Rule[None]:
+        """Ask for the creations that the fields of one run need.
+
+        Args:
+            take: is called for each field once it is complete. Its test then has the `doubts`.
+        """
+        own = Creations(tests[0], observations[0][0])
+        creations = self._creations.setdefault(tests[0].cases[0].title, own)
+        self._following.update(*map(following_children, observations))
+        fields = [
+            (test, seen, list(_changes_in(test.cases[0], seen)))
+            for test, seen in zip(tests, observations, strict=False)
+        ]
+        for number in range(max(len(changes) for *_, changes in fields) + 1):
+            for test, seen, changes in (each for each in fields if len(each[2]) == number):
+                compared = _compared(seen, changes)
+                if any(each.wrong for each in compared):
+                    self._changes[test.cases[0]] = changes
+                take(replace(test, doubts={it.edit: it.wrong for it in compared[1:]}), compared)
+            if due := [changes[number] for *_, changes in fields if changes[number:]]:
+                yield from creations.explain(due)
+
+    def create_again(self, test: PropertyTest) -> Rule[PropertyTest | Remark]:
+        """Return a test without the doubts whose wanted value a second creation lacks."""
+        case, doubts = test.cases[0], dict(test.doubts)
+        for change in (each for each in self._changes[case] if doubts.get(each.after.edit)):
+            created = yield from self._creations[case.title].create([change], Wait.SHORT)
+            if remark := remark_of(created):
+                return remark
+            edit = change.after.edit
+            doubts[edit] = [each for each in doubts[edit] if _has_value(created, each)]
+        return replace(test, doubts=doubts)
+
+
+def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:
+    """Yield the changes that a creation can be compared with."""
+    assert case.field is not None
+
+    def is_comparable(each: Observation) -> bool:
+        is_stuck = each.sign and not each.refusal
+        return not (each.edit == UNDO or each.remark or each.panic or each.endless or is_stuck)
+
+    return (Change(seen[0], each, case.field.mark) for each in takewhile(is_comparable, seen[1:]))
+
+
+def _compared(seen: Sequence[Observation], changes: Sequence[Change]) -> list[Observation]:
+    """Return a field's observations with their differences. The first that has no measure gets the
+    reason, and a field without any effect gets that remark."""
+    first, known = seen[0], list(takewhile(lambda it: it.wanted is not None, changes))
+    wanted = [first.children, *(each.wanted or {} for each in known)]
+    rest = list(seen[len(wanted) :])
+    if rest and rest[0].edit == UNDO and rest[0].desired == first.desired:
+        wanted.append(first.children)
+        del rest[0]
+    elif changes[len(known) :]:
+        rest[0] = replace(rest[0], remark=changes[len(known)].remark)
+    elif rest and rest[0].sign and not rest[0].remark:
+        rest[0] = replace(rest[0], remark=Remark("stuck", rest[0].sign))
+    wrong = wrong_after([each.children for each in seen[: len(wanted)]], wanted)
+    compared = [
+        first,
+        *(replace(it, wrong=own) for it, own in zip(seen[1:], wrong, strict=False)),
+        *rest,
+    ]
+    if not (compared[-1].remark or any(each.effect for each in changes)):
+        compared[-1] = replace(compared[-1], remark=Remark("no-effect"))
+    return compared
+
+
+def _has_value(created: Observation, difference: Difference) -> bool:
+    return created.children.get((difference.object, difference.field)) == difference.clean
