@@ -109,7 +109,7 @@ def test_exit_in_the_clean_runs_is_a_finding(kube):
     finding = only_finding(search(kube, "exits", properties="alive"))
 
     assert finding.title == "app exits (exit code 1) without a fault"
-    assert "ValueError: cannot handle a queue" in finding.detail
+    assert "ValueError: cannot handle a queue" in finding.log
 
 
 def test_endless_writes_are_a_finding_and_a_leak_is_a_note_without_its_property(kube):

@@ -27,7 +27,7 @@ class Panic(msgspec.Struct, frozen=True):
     def message(self) -> str:
         """The line of its log that says what has gone wrong."""
         lines = error_excerpt(self.log, 1)
-        named = [each for each in lines if is_panic(each)]
+        named = [each for each in lines if is_panic(each) or '"panic": ' in each]
         return max(named, key=len) if named else "".join(lines[-1:])
 
 

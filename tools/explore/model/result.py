@@ -11,7 +11,6 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
-from conclave.cluster.host.log_errors import error_excerpt
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import Observation
@@ -108,8 +107,8 @@ class Symptom(NamedTuple):
 
 def panic_symptom(panic: Panic) -> Symptom:
     """Return a panic or an exit as a failure of the property `alive`."""
-    text, lines = f"{panic.replica} {panic.text}", error_excerpt(panic.log, 1)
-    return Symptom("alive", text, tuple(lines), facts=panic.message, group=panic.identity)
+    text = f"{panic.replica} {panic.text}"
+    return Symptom("alive", text, facts=panic.message, group=panic.identity)
 
 
 class Failed(Exception):

@@ -65,6 +65,11 @@ class Difference(msgspec.Struct, frozen=True, order=True):
     """The same in the first clean run, or `equal to` and the field whose value it had in each."""
 
     @property
+    def place(self) -> tuple[str, str]:
+        """Its object and its field."""
+        return self.object, self.field
+
+    @property
     def identity(self) -> str:
         """The same in each run that has it. The name of an extra object may be random."""
         what = self.object.partition(" ")[0] if self.kind == "extra" else self.object

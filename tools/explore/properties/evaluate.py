@@ -52,9 +52,7 @@ def _result(
     when = hide(seen.when)
     if seen.panic:
         symptom = panic_symptom(hidden_texts(seen.panic, hide))
-        symptom = symptom._replace(
-            text=f"{symptom.text} {when}", detail=(*commands, *symptom.detail)
-        )
+        symptom = symptom._replace(text=f"{symptom.text} {when}", detail=commands)
         return symptom if "alive" in chosen else Remark("stuck", f"{symptom.text}: {symptom.facts}")
     if seen.endless:
         text = hide(f"{seen.endless.service} keeps writing {seen.endless.key}")
@@ -92,10 +90,9 @@ def _excuse(case: Case, seen: Observation) -> Remark | None:
     if seen.refusal and not seen.usual_sign:  # only its own request keeps the controller stuck
         return None
     # An error may be the controller's way to decline a change. It cannot decline a deletion.
-    signs = [
-        it for it in (seen.sign, seen.complaint) if case.name != "cleanup" or NETWORK.search(it)
-    ]
-    return next((Remark("stuck", text) for text in (seen.usual_sign, *signs) if text), None)
+    sign = seen.sign if case.name != "cleanup" or NETWORK.search(seen.sign) else ""
+    complaint = seen.complaint if case.name == "updates" or NETWORK.search(seen.complaint) else ""
+    return Remark("stuck", text) if (text := seen.usual_sign or sign or complaint) else None
 
 
 def _symptom(case: Case, seen: Observation, wrong: Sequence[Difference], hide: Hide) -> Symptom:
@@ -128,6 +125,7 @@ def _state(case: Case, seen: Observation, first: Difference) -> tuple[str, str]:
             return "is not restored", f"{'an edited' if case.edit else 'a deleted'} child"
         case _:
             state = "is not restored" if seen.edit == UNDO else "is not updated"
+            state = {"extra": "is not removed", "missing": "is missing"}.get(first.kind, state)
     return state, f"{first.object} {state}"
 
 

@@ -93,9 +93,10 @@ PARTS: Final[Mapping[str, str]] = {
     "replicas selector template": "minReadySeconds persistentVolumeClaimRetentionPolicy"
     " podManagementPolicy revisionHistoryLimit template",
     "annotations labels name": "annotations labels",
+    "metadata spec status": "metadata spec",
 }
-"""Large types: a pod's spec, a container, a Service's spec, a workload's spec, and metadata. Each
-has the fields that are valid by themselves."""
+"""Large types: a pod's spec, a container, a Service's spec, a workload's spec, metadata, and a
+whole object. Each has the fields that are valid by themselves."""
 BY_NAME: Final[Mapping[str, Sequence[Any]]] = {
     "accessmode": ("ReadWriteOnce", "ReadWriteMany"),
     "accessmodes": ("ReadWriteOnce", "ReadWriteMany"),
@@ -147,6 +148,9 @@ def named_values(names: Sequence[str], parent: Document) -> Sequence[Any] | None
     """Return the values of a field by its path; None = the name has no known meaning."""
     if names[-1] == "type" and _entry(PARTS, parent) == SERVICE_TYPE:
         return BY_NAME["servicetype"]
+    if names[-1] == "type" and (rolling := (parent.get("properties") or {}).get("rollingUpdate")):
+        has_ordinals = "partition" in (rolling.get("properties") or {})
+        return "OnDelete" if has_ordinals else "Recreate", "RollingUpdate"
     path = "".join(names).lower()
     return next((values for end, values in BY_NAME.items() if path.endswith(end)), None)
 

@@ -118,7 +118,7 @@ def past_the_usual_sign(
     """
     followed = set[Place]()
     for each in seen:
-        wrong = [it for it in each.wrong if (it.object, it.field) in followed]
+        wrong = [it for it in each.wrong if it.place in followed]
         if each.usual_sign and (wrong := [it for it in wrong if it.object in following]):
             yield replace(each, usual_sign="", wrong=wrong)
         else:

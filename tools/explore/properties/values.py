@@ -20,6 +20,7 @@ from conclave.tools.kube.client import Document
 NAME_MAX: Final = 40
 """With a suffix, a name is still a valid DNS label."""
 ENUM_MAX: Final = 3
+TEXT: Final = {"type": "string"}
 NUMBERS: Final = {"port$": 18_000, "(user|group|uid|gid)$": 1_200, "seconds$": 40}
 """By a field's name: the number after which its values begin."""
 USUAL_TEXTS: Final = {
@@ -46,7 +47,9 @@ LAST_NUMBER: Final = re.compile(r"([0-9]{1,9})([A-Za-z%]{0,2})$")
 def mark_of(names: Sequence[str]) -> str:
     """Return the text that stands for the field with this path."""
     words = re.findall("[a-z0-9]+", "-".join(it for it in names if it != "spec").lower())
-    return MARK + "-".join(words)[-NAME_MAX:].lstrip("-")
+    while words[1:] and len("-".join(words)) > NAME_MAX:
+        del words[0]
+    return MARK + "-".join(words)[:NAME_MAX]
 
 
 def values_for(
@@ -135,8 +138,8 @@ def _objects(names: Sequence[str], schema: Document, old: Document) -> list[Docu
     """A map gets another key. Any other object has its required fields, or else its name."""
     mark, entry = mark_of(names), schema.get("additionalProperties")
     if not (fields := schema.get("properties")):
-        inner = entry if isinstance(entry, dict) and "type" in entry else {"type": "string"}
-        values = values_for([*names, "value"], inner)
+        inner = entry if isinstance(entry, dict) and "type" in entry else TEXT
+        values = ["one", "two"] if inner == TEXT else values_for([*names, "value"], inner)
         return [{**old, mark: each} for each in values]
     least = required_values(names, schema)
     if known_types.is_container(schema):

@@ -213,7 +213,7 @@ def property_finding(planned: PlannedRun, number: int, evidence: Evidence, comma
         run=str(planned),
         detail=symptom.detail,
         excerpt=(),
-        log=(),
+        log=run.log,
         **evidence.counts._asdict(),
         command=command,
         regression_command=command if number else "",

@@ -438,6 +438,8 @@ class Run:
         replica = (
             result.injection.replica if result.injection else next(iter(self._scenario.owners))
         )
+        if symptom.kind == "alive" and result.panics[0].replica == replica:
+            return replace(result, log=result.panics[0].log)
         others = [each.replica for each in result.exits if each.replica != replica]
         if others and symptom.kind not in ("exits", "not-ready"):  # those have its log
             log = error_excerpt(self._cluster.errors_of(others[0]), LOG_LINES)

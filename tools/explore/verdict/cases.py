@@ -122,8 +122,9 @@ class CaseRules:
         symptom = second.symptom
         if known := self._findings.known(symptom):
             return known
-        # If a slow controller has got further in the second run, this one has to wait as long.
-        wait = test.wait if symptom.text == first.text else Wait.LONG
+        # If the second run has got further than the survey, this one needs its waits.
+        other_wait = Wait.LONG if symptom.kind == "updates" else Wait.SHORT
+        wait = test.wait if symptom.text == first.text else other_wait
         third = yield from self._repeat(replace(test, wait=wait))
         if not (isinstance(third, Suspect) and third.evidence.symptom.repeats(symptom)):
             return RunVerdict("flaky", f"{symptom.text} in {RUNS - 1} of {RUNS} runs")
@@ -147,10 +148,9 @@ class CaseRules:
         result, last = evaluate(case, seen, self._chosen, secrets.hide)
         if isinstance(result, Symptom):
             mismatch = Mismatch(case.after, tuple(last.wrong), last.waited_s)
-            run, action = (
-                replace(run, mismatch=mismatch, secrets=secrets),
-                Injection("", last.time_ms),
-            )
+            log = tuple(map(secrets.hide, last.panic.log if last.panic else ()))
+            run = replace(run, mismatch=mismatch, secrets=secrets, log=log)
+            action = Injection("", last.time_ms)
             evidence = Evidence(run, action, result, RunCounts(1, 1, 0, 0))
             return self._findings.accepted(test.planned, result) or Suspect(test, evidence)
         if case.name == "alive" and test.clean.panics:

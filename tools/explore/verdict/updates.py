@@ -13,6 +13,7 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.updates import (
     following_children,
+    is_metadata,
     past_the_usual_sign,
     wrong_after,
 )
@@ -68,14 +69,23 @@ class Updates:
                 yield from creations.explain(due)
 
     def create_again(self, test: PropertyTest) -> Rule[PropertyTest | Remark]:
-        """Return a test without the doubts whose wanted value a second creation lacks."""
+        """Return a test with only those doubts that a second creation supports."""
         case, doubts = test.cases[0], dict(test.doubts)
-        for change in (each for each in self._changes[case] if doubts.get(each.after.edit)):
+        changes = self._changes[case]
+        for change in changes:
+            edit, undone = change.after.edit, doubts.get(UNDO, ()) if change is changes[-1] else ()
+            if not (doubts[edit] or undone):
+                continue
             created = yield from self._creations[case.title].create([change], Wait.SHORT)
             if remark := remark_of(created):
                 return remark
-            edit = change.after.edit
-            doubts[edit] = [each for each in doubts[edit] if _has_value(created, each)]
+            doubts[edit] = [each for each in doubts[edit] if _has_wanted_value(created, each)]
+            if undone:  # an annotation that the change does not ask for is a record of it
+                doubts[UNDO] = [
+                    it
+                    for it in undone
+                    if not (is_metadata(it.place) and _has_wanted_value(created, it))
+                ]
         return replace(test, doubts=doubts)
 
 
@@ -114,5 +124,5 @@ def _compared(seen: Sequence[Observation], changes: Sequence[Change]) -> list[Ob
     return compared
 
 
-def _has_value(created: Observation, difference: Difference) -> bool:
-    return created.children.get((difference.object, difference.field)) == difference.clean
+def _has_wanted_value(created: Observation, difference: Difference) -> bool:
+    return created.children.get(difference.place) == difference.clean

@@ -60,14 +60,15 @@ def withdrawn_lines(suspect: Finding, reason: str, paint: Paint = PLAIN) -> list
 def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     """Return a finding with its requests, its evidence, and its commands."""
     lines = _labelled("FOUND", finding.title, paint)
+    name = f"{printable(replica_of(finding))} | "
     if finding.property:
         for line in finding.detail:
             is_copied = line.startswith("kubectl ")
             lines += (
                 [f"  {printable(line)}"] if is_copied else fitted(line, columns_of(paint), "  ")
             )
+        lines += _log_lines(error_excerpt(finding.log, 1), name, paint)
     else:
-        name = f"{printable(replica_of(finding))} | "
         lines += _excerpt_lines(finding.excerpt, paint)
         lines += _failure_lines(finding.detail, finding.log, name, paint)
     for text in filter(None, (finding.cause, evidence(finding))):

@@ -86,8 +86,8 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
 
 
 def replica_of(finding: Finding) -> str:
-    """Return the replica whose log a finding has."""
-    return next((each.replica for each in finding.excerpt if each.role == "point"), "")
+    """Return the name before each line of a finding's log."""
+    return next((each.replica for each in finding.excerpt if each.role == "point"), "log")
 
 
 def command_lines(finding: Finding) -> list[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
+from typing import NamedTuple
 
 from conclave.tools.explore.model.observation import UNDO, Observation
 from conclave.tools.explore.model.properties import Remark
@@ -24,6 +25,15 @@ from conclave.tools.kube.client import Document
 from conclave.tools.kube.errors import Refused
 
 
+class _Sent(NamedTuple):
+    """A patch, with the API server's response."""
+
+    command: str
+    is_stored: bool
+    rejection: str = ""
+    """From the schema or from a webhook."""
+
+
 def change_and_undo(run: Reactions, case: Case) -> Iterator[Observation]:
     """Yield the state before the first edit of a field, after each valid one, and after the undo.
 
@@ -37,24 +47,25 @@ def change_and_undo(run: Reactions, case: Case) -> Iterator[Observation]:
         is_needless = edit.is_variant and last is not first and last.children == first.children
         if number not in run.kind.doubts if run.kind.doubts else is_needless:
             continue
-        try:
-            command = _patch(run, case, with_value(first.desired, edit.path, edit.value))
-        except Refused as error:
-            command, rejection = None, error.message
-        if command is None:
-            continue
         is_set = value_at(last.desired, edit.path) is None
         verb = "removed" if edit.value is None else "set" if is_set else "changed"
-        wanted = {(it.object, it.field): it.clean for it in run.kind.doubts.get(number, ())}
-        last = _reaction(run, case, wanted, [*last.commands, command])
-        yield replace(last, edit=number, when=f"after {case.field.name} is {verb}")
+        when = f"after {case.field.name} is {verb}"
+        sent = _patch(run, case, with_value(first.desired, edit.path, edit.value))
+        commands, rejection = [*last.commands, sent.command], sent.rejection or rejection
+        if sent.rejection and (seen := run.glance(run.cluster.clock.now_ms())).panic:
+            yield replace(seen, edit=number, when=when, commands=commands)  # in a webhook
+            return
+        if not sent.is_stored:
+            continue
+        wanted = {each.place: each.clean for each in run.kind.doubts.get(number, ())}
+        last = _reaction(run, case, wanted, commands)
+        yield replace(last, edit=number, when=when)
         if last.panic or last.wrong:
             return
         if last.sign or last.refusal or last.endless:
             break
     if last is first:
-        when = f"after a change of {case.field.name}"
-        yield replace(run.observe(), when=when, remark=Remark("rejected", rejection))
+        yield replace(first, remark=Remark("rejected", rejection))
     else:
         yield from _undo(run, case, first, last.commands)
 
@@ -76,13 +87,12 @@ def _undo(
 ) -> Iterator[Observation]:
     """A repetition waits until each place that was ever in doubt has its first value again."""
     assert case.field is not None
-    try:
-        command = _patch(run, case, first.desired)
-    except Refused:  # some changes are final
+    sent = _patch(run, case, first.desired)
+    if sent.rejection:  # some changes are final
         return
-    places = ((each.object, each.field) for each in chain(*run.kind.doubts.values()))
+    places = (each.place for each in chain(*run.kind.doubts.values()))
     wanted = {place: first.children.get(place) for place in places}
-    seen = _reaction(run, case, wanted, [*commands, *filter(None, [command])])
+    seen = _reaction(run, case, wanted, [*commands, sent.command])
     yield replace(seen, edit=UNDO, when=f"after a change of {case.field.name} is undone")
 
 
@@ -90,17 +100,15 @@ def _desired(run: Reactions, case: Case) -> Document:
     return desired_of(run.find(case.title).document)
 
 
-def _patch(run: Reactions, case: Case, desired: Document) -> str | None:
-    """Return the command of the change; None = it has changed nothing.
-
-    Raises:
-        Refused: the schema or a webhook does not allow it.
-    """
+def _patch(run: Reactions, case: Case, desired: Document) -> _Sent:
     sample = run.find(case.title)
     old = desired_of(sample.document)
     patch = patch_between(old, desired)
-    stored = run.cluster.user.patch(sample.document, patch)
-    return None if desired_of(stored) == old else patch_command(sample, patch)
+    command = patch_command(sample, patch)
+    try:
+        return _Sent(command, desired_of(run.cluster.user.patch(sample.document, patch)) != old)
+    except Refused as error:
+        return _Sent(command, False, error.message)
 
 
 def _reaction(run: Reactions, case: Case, wanted: Wanted, commands: Sequence[str]) -> Observation:

@@ -120,6 +120,8 @@ class Reactions:
         began_ms, revision = clock.now_ms(), self.cluster.revision()
         seen = Activity(self.cluster, self.services, lambda _: None)
         is_at_rest = self._await_rest(seen)
+        if not is_at_rest and (endless := self._endless_write(began_ms, revision)):
+            return replace(self.glance(began_ms), endless=endless)
         compared, wrong = seen.snapshot, unmet(wanted, view(seen.snapshot)) if wanted else []
         while wanted and wrong and not self._is_late(seen, most_s, acknowledged):
             self._look(seen)

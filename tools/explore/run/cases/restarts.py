@@ -30,7 +30,7 @@ def idle_and_restart(run: Reactions, case: Case) -> Iterator[Observation]:
         wrong = [
             each
             for each in replacements(before, after, title_of)
-            if each.object not in of_start and not clean.objects.is_ignored(each.object, each.field)
+            if each.object not in of_start and not clean.objects.is_ignored(*each.place)
         ]
     yield replace(seen, when=f"after {step} and a restart", wrong=wrong)
 

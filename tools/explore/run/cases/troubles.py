@@ -6,6 +6,7 @@ is fake. The children are then wrong without any bug. Only trouble that is new c
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
@@ -17,6 +18,10 @@ from conclave.tools.explore.run.stuck.facts import StepEnd
 from conclave.tools.explore.run.stuck.signs import CONFLICT, STALE_CACHE, signs_of
 
 REFUSALS: Final = ("400", "403", "422")
+BAD_IF_TRUE: Final = re.compile(
+    r"(?<!No)(?:Progress|Reconciling|Degraded|Stalled|Fail|Error|Pending|Blocked|Invalid|Warning)"
+)
+"""Any other condition reports trouble if it is not true."""
 OF_WORK: Final = ("pod", "connection", "error", "condition")
 """The signs that a controller cannot go on. No reaction at all may be the bug itself."""
 
@@ -67,7 +72,9 @@ def _complaints(end: StepEnd) -> Iterator[str]:
             yield f"{error.replica} logs {error.message}"
     for resource in end.health.resources:
         for each in resource.conditions():
-            yield f"{resource.title} has {each.get('type')}={each.get('status')}"
+            name, status = str(each.get("type")), str(each.get("status"))
+            if (status.lower() == "true") == bool(BAD_IF_TRUE.search(name)):
+                yield f"{resource.title} has {name}={status}"
         if resource.phase:
             yield f"{resource.title} is {resource.phase}"
 
