@@ -112,6 +112,18 @@ def test_exit_in_the_clean_runs_is_a_finding(kube):
     assert "ValueError: cannot handle a queue" in finding.log
 
 
+def test_exit_after_a_fault_is_a_finding_of_alive(kube):
+    run = "lost at app create configmaps/default/first"
+    controller = CONTROLLER.replace("queues.py", "parts.py")
+    steps = ["kubectl create -f database.yaml"]
+
+    report = report_of(kube, controller, steps, install="crd.yaml", only=run, properties="alive")
+
+    finding = only_finding(report)
+    assert (finding.kind, finding.run) == ("alive", run)
+    assert finding.title.startswith("app exits (exit code 1) if ")
+
+
 def test_endless_writes_are_a_finding_and_a_leak_is_a_note_without_its_property(kube):
     steps = CREATE, "kubectl delete queue mine"
     report = search(kube, "loops,leaks", steps, only="quiet after step 1", recovery=SHORT)

@@ -155,6 +155,8 @@ CLEAN_S: Final = 30.0
 
 REACTION_QUIET_S: Final = 0.3
 """The survey's quiet time after a change. Controllers react to an event within milliseconds."""
+PENDING_S: Final = 4.0
+"""Replaces it while more is to come. The scheduler backs off for 1 s, and then for 2 s."""
 NO_WRITE_S: Final = 6.0
 """The writes have ended after this time without one. Many loops requeue after 5 s."""
 BATCH_S: Final = 20.0

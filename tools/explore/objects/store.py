@@ -41,6 +41,8 @@ class Store:
         self._writes = deque[Write](maxlen=HISTORY_MAX)
         """Since the beginning of the current step."""
         self._snapshot: Snapshot | None = None
+        self.revision = 0
+        """Of the last change that it has taken, of any key."""
         self._lock = Lock()
 
     def snapshot(self) -> Snapshot:
@@ -86,6 +88,7 @@ class Store:
         """Take a change of etcd; None = a deletion."""
         stored = _object_in(value) if value else None
         with self._lock:
+            self.revision = revision
             before = self._present.pop(key, None)
             if stored is not None:
                 self._present[key] = stored

@@ -105,6 +105,11 @@ class Catalog:
         counts = (len(occurrences(point, requests_of(run), owners)) for run in self._clean_runs)
         return max(counts) >= point.occurrence
 
+    def may_have(self, planned: PlannedRun) -> bool:
+        """As `has`. Nothing is known about the runs of a property that is not chosen."""
+        is_unknown = planned.is_of_property and planned.fault not in self.choice.properties
+        return is_unknown or self.has(planned)
+
     def identity(self, planned: PlannedRun) -> Hashable:
         """Return a value that is the same for both names of a write: by number, and by step."""
         write = self.points.write_at(planned.point)
@@ -118,10 +123,9 @@ class Catalog:
 
     def selector_of(self, planned: PlannedRun) -> Selector | None:
         """Return a selector that includes a fault's run; None = a whole search leaves it out."""
-        is_listed = self.identity(planned) in map(self.identity, self.whole)
-        return (
-            Selector(read_fault(planned.fault), step=self.step_of(planned)) if is_listed else None
-        )
+        if self.identity(planned) not in map(self.identity, self.whole):
+            return None
+        return Selector(read_fault(planned.fault), step=self.step_of(planned))
 
     def record_of(self, planned: PlannedRun) -> Record | None:
         """Return a run's point in the first clean run; None = it has no record there."""

@@ -80,6 +80,17 @@ class Choice:
         chosen = {*(self.faults or self.whole_faults), *self.properties}
         return planned.fault in chosen and _in_shard(planned, *self.shard)
 
+    def wants_faults(self, scenario: Scenario) -> bool:
+        """Whether the search has any fault. An option replaces the scenario's `faults: none`."""
+        if self.has_faults is not None:
+            return self.has_faults
+        selects_point = any(fault is None for fault, _ in self.only)
+        return (
+            bool(self.named_faults)
+            or selects_point
+            or not selects_none(scenario.drill.faults or ())
+        )
+
     def for_scenario(self, scenario: Scenario) -> Choice:
         """Return the choice with the scenario's `faults` and `properties`, and with no fault that
         its server lacks.
@@ -98,10 +109,6 @@ class Choice:
                     hint=f"choose from {', '.join(supported[:-1])} and {supported[-1]}",
                 )
         usual = self.usual or (FAULTS if is_all else named) or DEFAULT_FAULTS
-        is_asked = self.has_faults or self.named_faults or any(it is None for it, _ in self.only)
-        has_none = self.has_faults is False or (
-            selects_none(scenario.drill.faults or ()) and not is_asked
-        )
         of_runs = {fault for fault, _ in self.only}
         properties = [it for it in PROPERTIES if it in of_runs or it in scenario.properties]
         if properties and not scenario.compares_objects:
@@ -111,7 +118,7 @@ class Choice:
             )
         return dataclasses.replace(
             self,
-            has_faults=not has_none,
+            has_faults=self.wants_faults(scenario),
             properties=properties,
             usual=[name for name in usual if name in supported],
             named_usual=[*self.named_usual, *named],
@@ -146,10 +153,8 @@ def with_properties(scenario: Scenario, given: Collection[str], choice: Choice) 
         BadRequest: a name is unknown.
     """
     texts = given or scenario.drill.properties
-    has_none = choice.has_faults is False or (
-        choice.has_faults is None and selects_none(scenario.drill.faults or ())
-    )
-    return scenario.with_keys(properties=read_properties(texts or [ALL] * has_none))
+    usual = () if choice.wants_faults(scenario) else (ALL,)
+    return scenario.with_keys(properties=read_properties(texts or usual))
 
 
 def choose_runs(

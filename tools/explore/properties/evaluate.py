@@ -56,8 +56,8 @@ def _result(
         return symptom if "alive" in chosen else Remark("stuck", f"{symptom.text}: {symptom.facts}")
     if seen.endless:
         text = hide(f"{seen.endless.service} keeps writing {seen.endless.key}")
-        if "quiet" not in chosen or seen.usual_sign:
-            return Remark("stuck", seen.usual_sign or text)
+        if "quiet" not in chosen or seen.usual_sign or seen.sign:
+            return Remark("stuck", seen.usual_sign or seen.sign or text)
         last = hide(f"{seen.endless.verb} {seen.endless.changes or seen.endless.request}")
         detail = (
             *commands,
@@ -148,4 +148,6 @@ def _value_lines(case: Case, seen: Observation, first: Difference) -> list[str]:
 
 def _fact(difference: Difference) -> str:
     """The text that `accept` compares."""
-    return whole_text(difference, []).replace(" in the clean runs", " is wanted")
+    if not difference.field or difference.is_of_history:
+        return difference.summary
+    return whole_text(difference).replace(" in the clean runs", " is wanted")

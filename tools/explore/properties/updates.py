@@ -133,7 +133,8 @@ def _counts(
     is_asked = wanted[index].get(place) != wanted[index - 1].get(place)
     is_kept = values[index] == values[index - 1]
     if is_metadata(place):
-        return is_asked and is_kept
+        is_lost = "metadata.labels" in place[1] and values[index] is None and not is_kept
+        return is_lost or (is_asked and is_kept)
     if is_asked:
         return True
     if is_kept:  # an earlier change has caused it

@@ -83,7 +83,7 @@ class Acceptance:
         for entry, runs in self._runs.items():
             for text in entry.runs:
                 selected = catalog.select(read_selection(text))
-                runs.update(catalog.identity(run) for run in selected if catalog.has(run))
+                runs.update(catalog.identity(run) for run in selected if catalog.may_have(run))
         self._shown = {entry: entry.symptom for entry in entries}
         """The symptom of each entry, without any secret that the search has seen."""
         self._weak_patterns = defaultdict[AcceptEntry, set[str]](set)

@@ -92,8 +92,9 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_decided(self) -> bool:
-        """Whether it shows what the fault does to the program."""
-        return self.outcome in ("passed", "failed", "accepted")
+        """Whether it shows what the fault does to the program, or settles its property."""
+        is_final = self.remark is not None and self.remark.kind != "stuck"
+        return is_final or self.outcome in ("passed", "failed", "accepted")
 
 
 class CoveredRuns(msgspec.Struct, frozen=True):

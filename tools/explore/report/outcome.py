@@ -37,14 +37,13 @@ def require_selections(tally: Tally) -> None:
             )
             known = f"steps with '{selector.fault}' runs: {', '.join(map(str, steps)) or 'none'}"
             raise Inconclusive(f"no run matches '{selector}'", LIST, [known])
-    if catalog.choice.only and (unknown := [it.point for it in tally.rows if not catalog.has(it)]):
-        point = unknown[0]
+    if catalog.choice.only and (unknown := [it for it in tally.rows if not catalog.has(it)]):
+        point = unknown[0].point
         for run, row in tally.rows.items():
             if run.point == point:
                 tally.rows[run] = replace(row, outcome="not-reached")
-        if name := next(
-            (str(it) for it in tally.rows if it.point == point and it.is_of_property), ""
-        ):
+        if unknown[0].is_of_property:
+            name = str(unknown[0])
             similar = get_close_matches(name, list(map(str, catalog.cases)), n=3)
             lines = [f"a similar run: {each}" for each in similar]
             raise Inconclusive(f"the scenario has no run '{name}'", LIST, lines)

@@ -38,6 +38,12 @@ def test_accepted_failure_is_shown_and_not_repeated(scripted, run):
         require_pass(report)
 
 
+def test_entry_of_a_property_that_is_not_checked_is_not_obsolete(scripted):
+    report = scripted(accept=[ENTRY | {"runs": ["cleanup of Queue default/mine"]}])
+
+    assert [each.state for each in report.accepted] == ["untested"]
+
+
 def test_same_symptom_at_another_point_is_a_finding(scripted):
     scripted.symptoms = {LOST_A: fails(), LOST_B: fails()}
 

@@ -144,6 +144,14 @@ def test_count_of_updates_is_not_a_difference(field):
     assert failed(World(controller).search()) == {}
 
 
+def test_label_that_an_update_drops_is_found():
+    def controller(spec, old):
+        has_label = old is None or ("metadata.labels.app" in old and "b" not in spec)
+        return correct(spec, old) | ({"metadata.labels.app": "queue"} if has_label else {})
+
+    assert failed(World(controller).search()) == {"b": f"{CHILD} is not updated after b 0"}
+
+
 def test_random_value_that_a_field_causes_is_not_a_difference():
     numbers = iter(range(1_000))
 

@@ -106,7 +106,8 @@ class CleanRuns:
             when = scenario.comparison_title(step)
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
         if "quiet" not in scenario.properties:
-            yield from _notes_on_loops(scenario, first)
+            for text in list(loops_in(scenario, first).values())[:LISTED_MAX]:
+                yield f"in a clean run, {text}; to make that a finding, select the property 'quiet'"
         if "cleanup" not in scenario.properties:
             for step, sample, child in list(self.cases().leftovers())[:LISTED_MAX]:
                 yield (
@@ -117,6 +118,21 @@ class CleanRuns:
             for entry in self.objects.unused_entries():
                 yield f"ignore: {entry!r} matches no object or field"
         yield from self.objects.ambiguous_entries()
+
+
+def loops_in(scenario: Scenario, first: RunResult) -> dict[str, str]:
+    """Return a clause for each key whose writes outlast a step. Other steps end after a silence."""
+    ends_ms = [*(each.time_ms for each in first.steps), first.ended_ms]
+    changes = (each for each in real_changes(first.records) if each.time_ms < first.ended_ms)
+    loops = dict[str, str]()
+    for (step, key), own in grouped(
+        changes, lambda it: (first.step_at(it.time_ms), it.key)
+    ).items():
+        goes_on = step and own[-1].time_ms > ends_ms[step] - 1e3 * LEARN_QUIET_S / 2
+        if goes_on and scenario.compares_after(step) and len(own) >= LOOP_MIN:
+            when = scenario.title_of(first.action_of(step))
+            loops.setdefault(key, f"{own[-1].service} keeps writing {key} after {when}")
+    return loops
 
 
 def _notes_on_requests(records: Sequence[Record]) -> Iterator[str]:
@@ -131,22 +147,6 @@ def _notes_on_requests(records: Sequence[Record]) -> Iterator[str]:
             f"{refused.key} fails without a fault, because fake nodes run no containers; the"
             f" search does not test what {refused.service} does after it succeeds"
         )
-
-
-def _notes_on_loops(scenario: Scenario, first: RunResult) -> Iterator[str]:
-    """A step ends after a silence, unless the writes go on."""
-    ends_ms = [*(each.time_ms for each in first.steps), first.ended_ms]
-    changes = (each for each in real_changes(first.records) if each.time_ms < first.ended_ms)
-    loops = dict[str, str]()
-    for (step, key), own in grouped(
-        changes, lambda it: (first.step_at(it.time_ms), it.key)
-    ).items():
-        goes_on = step and own[-1].time_ms > ends_ms[step] - 1e3 * LEARN_QUIET_S / 2
-        if goes_on and scenario.compares_after(step) and len(own) >= LOOP_MIN:
-            when = scenario.title_of(first.action_of(step))
-            loops.setdefault(key, f"{own[-1].service} keeps writing {key} after {when}")
-    for text in list(loops.values())[:LISTED_MAX]:
-        yield f"in a clean run, {text}; to make that a finding, select the property 'quiet'"
 
 
 def _is_unusual_error(write: Record) -> bool:

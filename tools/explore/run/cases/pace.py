@@ -12,6 +12,7 @@ from conclave.tools.explore.model.waits import (
     CLEAN_S,
     LEARN_QUIET_S,
     PAUSE_SLOWDOWN,
+    PENDING_S,
     POLLING_QUIET_S,
     REACTION_QUIET_S,
     UNFINISHED_QUIET_S,
@@ -42,7 +43,7 @@ def pace_of(clean: RunResult, *, reports_progress: bool, has_programs: bool) -> 
         return Pace(POLLING_QUIET_S, UNFINISHED_QUIET_S)
     pause_s = min(CLEAN_S / 2, PAUSE_SLOWDOWN * _longest_pause_s(clean))
     quiet_s = REACTION_QUIET_S if reports_progress else max(REACTION_QUIET_S, pause_s)
-    return Pace(quiet_s, max(pause_s, UNFINISHED_QUIET_S if has_programs else LEARN_QUIET_S))
+    return Pace(quiet_s, max(pause_s, UNFINISHED_QUIET_S if has_programs else PENDING_S))
 
 
 def _longest_pause_s(clean: RunResult) -> float:

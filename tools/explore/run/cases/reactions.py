@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from conclave.cluster.model.trace import Record
+from conclave.tools.explore.backend.kube.clean_runs import loops_in
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.panic import Panic, is_panic
@@ -53,6 +54,7 @@ class Reactions:
         self._after = kind.cases[0].after
         self._observer = Observer(cluster)
         self._troubles: Troubles | None = None
+        self._usual_loops = loops_in(cluster.scenario, kind.clean)
         self._log_sizes = dict.fromkeys(cluster.scenario.owners, 0)
         self._pace = pace_of(
             kind.clean,
@@ -116,23 +118,22 @@ class Reactions:
             acknowledged: whether the controller says that it has finished. No long wait is needed
                 then.
         """
-        clock, view = self.cluster.clock, view or self.children
-        began_ms, revision = clock.now_ms(), self.cluster.revision()
-        seen = Activity(self.cluster, self.services, lambda _: None)
+        view, seen = view or self.children, self._follow()
         is_at_rest = self._await_rest(seen)
-        if not is_at_rest and (endless := self._endless_write(began_ms, revision)):
-            return replace(self.glance(began_ms), endless=endless)
         compared, wrong = seen.snapshot, unmet(wanted, view(seen.snapshot)) if wanted else []
-        while wanted and wrong and not self._is_late(seen, most_s, acknowledged):
+        while wanted and wrong and is_at_rest and not self._is_late(seen, most_s, acknowledged):
             self._look(seen)
             if seen.snapshot is not compared:
                 compared, wrong = seen.snapshot, unmet(wanted, view(seen.snapshot))
-                is_at_rest = is_at_rest if wrong else self._await_rest(seen)
-        endless = None if is_at_rest else self._endless_write(began_ms, revision)
-        found = self.glance(began_ms)
-        if not (is_at_rest or endless or found.sign):
-            found = replace(found, sign=f"the objects still change after {seen.waited_s:.0f} s")
-        return replace(found, wrong=wrong, endless=endless)
+                is_at_rest = bool(wrong) or self._await_rest(seen)
+        found = replace(self.glance(1e3 * seen.began_s), wrong=wrong)
+        if is_at_rest:
+            return found
+        if endless := self._endless_write(seen):
+            return replace(found, endless=endless)
+        return replace(
+            found, sign=found.sign or f"objects still change after {seen.waited_s:.0f} s"
+        )
 
     def glance(self, began_ms: float) -> Observation:
         """Return what has happened since the last observation, without a wait."""
@@ -154,7 +155,7 @@ class Reactions:
         Args:
             titles: the objects for which it waits as long as a clean run has needed.
         """
-        seen = Activity(self.cluster, self.services, lambda _: None)
+        seen = self._follow()
         usual_s = self.kind.clean.steps_s + max(self._clean.took_s.values(), default=0.0)
         self._await_rest(seen)
         while titles and seen.waited_s < min(usual_s + self._pace.quiet_s, 2 * CLEAN_S):
@@ -181,6 +182,13 @@ class Reactions:
         """The time for the objects to become right. `recovery` replaces the usual one."""
         return self.services.limits.objects_s(Phase.OVER)
 
+    def _follow(self) -> Activity:
+        """On a busy machine, the run may see its own action late."""
+        revision, store = self.cluster.revision(), self.cluster.store
+        seen = Activity(self.cluster, self.services, lambda _: None)
+        self.services.timeline.wait_until(lambda: store.revision >= revision, LEARN_QUIET_S)
+        return seen
+
     def _look(self, seen: Activity) -> None:
         changed_s = seen.changed_s
         seen.look()
@@ -199,9 +207,10 @@ class Reactions:
                 continue
             if unchanged_s < pace.unfinished_s and self._is_unfinished(seen.snapshot):
                 continue
-            if unchanged_s >= QUIET_TIMES_MAX * max(pace.quiet_s, LEARN_QUIET_S / 2):
-                return True
-            if silent_s >= pace.quiet_s and self.cluster.is_at_rest():
+            # A loop that only renews a time changes nothing that is compared.
+            is_overdue = unchanged_s >= QUIET_TIMES_MAX * max(pace.quiet_s, LEARN_QUIET_S / 2)
+            is_calm = is_overdue or (silent_s >= pace.quiet_s and self.cluster.is_at_rest())
+            if is_calm and not self._endless_write(seen):
                 return True
         return is_restless
 
@@ -223,15 +232,17 @@ class Reactions:
 
     # What has gone wrong.
 
-    def changes_since(self, time_ms: float, revision: int) -> list[Record]:
+    def changes_since(self, time_ms: float, revision: int = 0) -> list[Record]:
         """Return the services' writes that have changed an object since a moment."""
-        return real_changes(
-            (it for it in self.cluster.records() if it.time_ms >= time_ms), revision
-        )
+        records = (each for each in self.cluster.records() if each.time_ms >= time_ms)
+        return real_changes(records, revision)
 
-    def _endless_write(self, began_ms: float, revision: int) -> Record | None:
-        changes = self.changes_since(began_ms, revision)
-        if not changes or changes[-1].time_ms < self.cluster.clock.now_ms() - 1e3 * LEARN_QUIET_S:
+    def _endless_write(self, seen: Activity) -> Record | None:
+        """Return the last write of a loop that is going on, unless the clean runs have it too."""
+        found = self.changes_since(1e3 * seen.began_s)
+        changes = [each for each in found if each.key not in self._usual_loops]
+        silence_ms = 1e3 * self._pace.quiet_s
+        if not changes or changes[-1].time_ms < self.cluster.clock.now_ms() - silence_ms:
             return None
         repeated = sum(each.key == changes[-1].key for each in changes)
         return changes[-1] if repeated >= LOOP_MIN else None
