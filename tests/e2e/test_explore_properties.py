@@ -86,9 +86,9 @@ def test_one_bug_of_each_property_is_found(kube):
     }, summary_of(report)
     assert found["updates"].detail == (
         "kubectl patch queue.example.com mine -n default --type merge"
-        """ -p '{"spec":{"owner":"shop-1"}}'""",
+        """ -p '{"spec":{"owner":"shop-test-1"}}'""",
         "ConfigMap default/mine: data.owner",
-        '  is "shop", but "shop-1" if the Queue is created that way',
+        '  is "shop", but "shop-test-1" if the Queue is created that way',
     )
     assert outcomes_of(report)[SIZE] == "passed"
     assert "invalid literal for int()" in "\n".join(brief.finding_lines(found["alive"]))
@@ -96,12 +96,15 @@ def test_one_bug_of_each_property_is_found(kube):
     assert "alive: failed in 1 run" in summary_of(report)
 
 
-def test_finding_is_repeated_by_its_name_and_accepted(kube):
-    finding = only_finding(search(kube, "keeps-owner", only=OWNER, recovery=SHORT))
+def test_stale_part_of_a_masked_value_is_found_by_the_name_of_its_run_and_accepted(kube):
+    finding = only_finding(search(kube, "stale-url", only=OWNER, recovery=SHORT))
     entries = msgspec.to_builtins(finding.accept)
-    accepted = search(kube, "keeps-owner", only=OWNER, accept=entries, recovery=SHORT)
+    accepted = search(kube, "stale-url", only=OWNER, accept=entries, recovery=SHORT)
 
-    assert finding.title == "ConfigMap default/mine is not updated after spec.owner is removed"
+    assert finding.detail[1:] == (
+        "Secret default/mine: data.url",
+        "  lacks the new text, but has it if the Queue is created that way",
+    )
     assert (accepted.outcome, outcomes_of(accepted)) == ("passed", {OWNER: "accepted"})
 
 

@@ -27,7 +27,7 @@ from conclave.tools.cli.framework.session import STEPS, Session, write, write_er
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
-from conclave.tools.explore.model.properties import NONE
+from conclave.tools.explore.model.properties import ALL, NONE, PROPERTIES
 from conclave.tools.explore.model.scenario import Scenario, Source
 from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.plan.choice import Choice, read_choice, with_properties
@@ -140,7 +140,8 @@ def explore(
         written = with_options(scenario_of(file, program, options, workspace), file, options)
         scenario = with_properties(written, options["properties"], choice)
         if scenario.properties != written.properties:  # a printed command needs them too
-            options = {**options, "properties": [",".join(scenario.properties) or NONE]}
+            names = ALL if scenario.properties == PROPERTIES else ",".join(scenario.properties)
+            options = {**options, "properties": [names or NONE]}
         require_report_files(file, options)
         with naming_variables(scenario.drill):
             backend = backend_for(scenario, workspace)

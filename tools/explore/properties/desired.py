@@ -6,6 +6,7 @@ records there, and undoing a change must not remove these.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from typing import Any, Final, TypeAlias
@@ -16,6 +17,8 @@ FieldPath: TypeAlias = tuple[str | int, ...]
 """Names of fields, and indexes of lists."""
 MARK: Final = "test-"
 """Each name that a search makes up begins with this."""
+MARKED: Final = re.compile(rf"{MARK}(?:[a-z0-9]+-)*?[12]\b")
+"""A made-up text, or the made-up end of a sample's text."""
 MAPS: Final = ("labels", "annotations")
 NOT_CONTENT: Final = frozenset({"apiVersion", "kind", "metadata", "status"})
 OF_CREATOR: Final = ("name", "generateName", "namespace", "finalizers", *MAPS)

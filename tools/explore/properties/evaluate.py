@@ -18,6 +18,7 @@ from conclave.tools.explore.objects.compare import UID, Difference, shown
 from conclave.tools.explore.objects.importance import by_importance
 from conclave.tools.explore.objects.whole import whole_text
 from conclave.tools.explore.properties.cases import Case
+from conclave.tools.explore.properties.masked import is_partial
 from conclave.tools.explore.properties.updates import is_immutable
 
 IMMUTABLE: Final = re.compile(r"is immutable|Forbidden: (?:pod )?updates|may not (?:be )?change")
@@ -142,6 +143,10 @@ def _value_lines(case: Case, seen: Observation, first: Difference) -> list[str]:
         if first.found and first.clean:
             found, wanted = f"there {first.found} times", f"{first.clean} times"
         return [first.object, f"  is {found}, but {wanted} {other}"]
+    if is_partial(first.clean):
+        return [f"{first.object}: {first.field}", f"  lacks the new text, but has it {other}"]
+    if is_partial(first.found):
+        return [f"{first.object}: {first.field}", f"  has the old text, but lacks it {other}"]
     found, wanted = shown([first.found, first.clean])
     return [f"{first.object}: {first.field}", f"  is {found}, but {wanted} {other}"]
 

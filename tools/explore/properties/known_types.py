@@ -83,25 +83,29 @@ WHOLE: Final[Mapping[str, Maker | None]] = {
     "whenDeleted whenScaled": lambda _, n: {("whenScaled", "whenDeleted")[n - 1]: "Delete"},
 }
 """Types that change as a whole, by some of their fields; None = no value is valid by itself."""
+CONTAINER: Final = "image name volumeMounts"
+SERVICE_SPEC: Final = "clusterIP ports selector"
 PARTS: Final[Mapping[str, str]] = {
-    "containers dnsPolicy tolerations": "affinity containers dnsConfig dnsPolicy hostAliases"
-    " imagePullSecrets nodeSelector priorityClassName securityContext serviceAccountName"
-    " terminationGracePeriodSeconds tolerations topologySpreadConstraints volumes",
-    "image name volumeMounts": "env envFrom image imagePullPolicy lifecycle livenessProbe"
-    " readinessProbe resources securityContext",
-    "clusterIP ports selector": "ports publishNotReadyAddresses sessionAffinity type",
-    "replicas selector template": "minReadySeconds persistentVolumeClaimRetentionPolicy"
-    " podManagementPolicy revisionHistoryLimit template",
-    "annotations labels name": "annotations labels",
-    "metadata spec status": "metadata spec",
+    "containers dnsPolicy tolerations": "activeDeadlineSeconds ephemeralContainers hostUsers"
+    " hostname hostnameOverride nodeName os overhead preemptionPolicy priority readinessGates"
+    " resourceClaims restartPolicy schedulingGates serviceAccount setHostnameAsFQDN subdomain",
+    CONTAINER: "name resizePolicy restartPolicy restartPolicyRules terminationMessagePolicy"
+    " volumeDevices",
+    SERVICE_SPEC: "allocateLoadBalancerNodePorts clusterIP clusterIPs externalIPs externalName"
+    " externalTrafficPolicy healthCheckNodePort ipFamilies ipFamilyPolicy loadBalancerClass"
+    " loadBalancerIP loadBalancerSourceRanges selector sessionAffinityConfig trafficDistribution",
+    "replicas selector template": "selector serviceName",
+    "annotations labels namespace": "finalizers generateName name namespace",
+    "metadata spec status": "apiVersion kind status",
 }
 """Large types: a pod's spec, a container, a Service's spec, a workload's spec, metadata, and a
-whole object. Each has the fields that are valid by themselves."""
+whole object. Each has the fields that are not valid by themselves. A CRD may add its own."""
 BY_NAME: Final[Mapping[str, Sequence[Any]]] = {
     "accessmode": ("ReadWriteOnce", "ReadWriteMany"),
     "accessmodes": ("ReadWriteOnce", "ReadWriteMany"),
     "dnspolicy": ("Default", "ClusterFirst"),
     "externaltrafficpolicy": ("Local", "Cluster"),
+    "internaltrafficpolicy": ("Local", "Cluster"),
     "nodeselector": ({"kubernetes.io/os": "linux"}, {"beta.kubernetes.io/os": "linux"}),
     "podmanagementpolicy": ("Parallel", "OrderedReady"),
     "priorityclassname": ("system-cluster-critical", "system-node-critical"),
@@ -118,7 +122,6 @@ BY_NAME: Final[Mapping[str, Sequence[Any]]] = {
     "volumemode": ("Filesystem",),
 }
 """By the end of a field's path, in small letters and without dots."""
-SERVICE_TYPE: Final = "clusterIP ports selector"
 
 
 def is_whole(schema: Document) -> bool:
@@ -132,21 +135,20 @@ def whole_values(schema: Document, name: str) -> list[Any]:
     return [maker(name, number) for number in (1, 2)] if maker else []
 
 
-def safe_fields(schema: Document) -> Collection[str]:
-    """Return the fields of an object that can be changed by themselves."""
-    fields: Collection[str] = schema.get("properties") or {}
-    entry = _entry(PARTS, schema)
-    return fields if entry is None else [it for it in fields if it in PARTS[entry].split()]
+def is_unsafe(name: str, parent: Document) -> bool:
+    """Whether a field of a large type cannot be changed by itself."""
+    entry = _entry(PARTS, parent)
+    return entry is not None and name in PARTS[entry].split()
 
 
 def is_container(schema: Document) -> bool:
     """Whether a schema is that of a container, which needs an image."""
-    return _entry(PARTS, schema) == "image name volumeMounts"
+    return _entry(PARTS, schema) == CONTAINER
 
 
 def named_values(names: Sequence[str], parent: Document) -> Sequence[Any] | None:
     """Return the values of a field by its path; None = the name has no known meaning."""
-    if names[-1] == "type" and _entry(PARTS, parent) == SERVICE_TYPE:
+    if names[-1] == "type" and _entry(PARTS, parent) == SERVICE_SPEC:
         return BY_NAME["servicetype"]
     if names[-1] == "type" and (rolling := (parent.get("properties") or {}).get("rollingUpdate")):
         has_ordinals = "partition" in (rolling.get("properties") or {})

@@ -54,6 +54,10 @@ class _Node(NamedTuple):
     def names(self) -> list[str]:
         return [each for each in self.path if isinstance(each, str)]
 
+    @property
+    def is_unsafe(self) -> bool:
+        return self.parent is not None and known_types.is_unsafe(self.names[-1], self.parent.schema)
+
     def child(self, key: str | int, schema: Document) -> _Node:
         value = self.value[key] if isinstance(key, int) else (self.value or {}).get(key)
         return _Node((*self.path, key), _with_type(schema, value), value, self)
@@ -94,15 +98,15 @@ def _nodes_in(node: _Node) -> Iterator[_Node]:
     """Yield a field, or those within it. Of a list, the sample's first item is changed."""
     if len(node.path) > DEPTH_MAX or PAUSES.match(str(node.path[-1])):
         return
-    if _is_split(node.schema):
+    if _is_split(node.schema) and not node.is_unsafe:
         if len(node.path) > 1 and _is_removable(node):
             yield node
-        for name in known_types.safe_fields(node.schema):
-            yield from _nodes_in(node.child(name, node.schema["properties"][name]))
+        for name, inner in node.schema["properties"].items():
+            yield from _nodes_in(node.child(name, inner))
         return
     yield node
     items = node.schema.get("items") or {}
-    if isinstance(node.value, list) and node.value and _is_split(items):
+    if isinstance(node.value, list) and node.value and _is_split(items) and not node.is_unsafe:
         yield from _nodes_in(node.child(0, items))
 
 
@@ -125,13 +129,13 @@ def _rank(node: _Node) -> tuple[bool, int]:
 
 def _field_of(node: _Node) -> Field:
     edits = list[Edit]()
-    if not _is_split(node.schema):
+    if not (node.is_unsafe or _is_split(node.schema)):
         parent = node.parent.schema if node.parent else {}
         values = values_for(node.names, node.schema, node.value, parent)
         for number, value in enumerate(values):
             edit = _edit_of(node, value)
             edits.append(edit._replace(is_variant=number > 0 and "enum" not in node.schema))
-    if _is_removable(node):
+    if _is_removable(node) and not node.is_unsafe:
         edits.append(Edit(node.path, None))
     name = ""
     for key in node.path:

@@ -27,6 +27,9 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import A_TIME
 
 METADATA: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels|finalizers)\b")
+DIGEST: Final = re.compile(rf"[{{]|{A_TIME}|(?=[A-Za-z]*[0-9])[A-Za-z0-9]{{6}}|[A-Za-z0-9+/]{{32}}")
+"""In a label or an annotation that may depend on the history: a copy, a time, or a hash."""
+AUTOSCALER: Final = re.compile(r"(?i)autoscal|\bhpa|keda|^ScaledObject")
 IMMUTABLE: Final = re.compile(
     r"StatefulSet\S* \S+ spec\.(?:selector|serviceName|podManagementPolicy|volumeClaimTemplates"
     r"|revisionHistoryLimit)\b"
@@ -63,6 +66,12 @@ def wrong_after(found: Sequence[Children], wanted: Sequence[Children]) -> list[l
     ]
 
 
+def is_left_to_autoscaler(difference: Difference, field: str, children: Children) -> bool:
+    """Whether a controller rightly keeps a number of replicas after a change of this field."""
+    names = field, *(title.partition(" ")[0] for title, _ in children)
+    return difference.field == "spec.replicas" and any(map(AUTOSCALER.search, names))
+
+
 def rebased(base: Children, before: Children, after: Children, places: Iterable[Place]) -> Children:
     """Return `base` with the values of `after` at some places. Those at which it differs from
     `before` stay, because the two runs differ there without any change."""
@@ -89,7 +98,7 @@ def unexplained(base: Children, created: Children, changed: Sequence[Children]) 
         values = [it.get(place) for it, own in zip(changed, effects, strict=True) if place in own]
         if not values:
             found.add(place)
-        elif not is_metadata(place):
+        elif not (is_metadata(place) and _is_digest(*values, created.get(place))):
             # Several changes may reach one place, such as the text of a configuration file.
             is_right = place in of_creation if values[1:] else values[0] == created.get(place)
             found.update(() if is_right else [place])
@@ -126,6 +135,10 @@ def past_the_usual_sign(
         followed |= changed_places(seen[0].children, each.children)
 
 
+def _is_digest(*values: str | None) -> bool:
+    return any(DIGEST.search(each) for each in values if each)
+
+
 def _counts(
     place: Place, index: int, found: Sequence[Children], wanted: Sequence[Children]
 ) -> bool:
@@ -133,6 +146,8 @@ def _counts(
     is_asked = wanted[index].get(place) != wanted[index - 1].get(place)
     is_kept = values[index] == values[index - 1]
     if is_metadata(place):
+        if is_asked and not _is_digest(values[index], wanted[index].get(place)):
+            return True
         is_lost = "metadata.labels" in place[1] and values[index] is None and not is_kept
         return is_lost or (is_asked and is_kept)
     if is_asked:

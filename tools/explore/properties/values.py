@@ -123,7 +123,7 @@ def _texts(names: Sequence[str], schema: Document, old: str | int | None) -> Ite
     elif number := LAST_NUMBER.search(text):  # a version, a quantity or a duration
         yield from (f"{text[: number.start()]}{int(number[1]) + n}{number[2]}" for n in (1, 2))
     elif text:
-        yield from (f"{text}-{n}" for n in (1, 2))
+        yield from (f"{text}-{MARK}{n}" for n in (1, 2))
     elif name.endswith(("config", "conf")):  # most formats of such a file have this comment
         yield from (f"# {mark}-{n}" for n in (1, 2))
     for pattern, texts in USUAL_TEXTS.items():

@@ -13,6 +13,7 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.updates import (
     following_children,
+    is_left_to_autoscaler,
     is_metadata,
     past_the_usual_sign,
     wrong_after,
@@ -61,7 +62,7 @@ class Updates:
         ]
         for number in range(max(len(changes) for *_, changes in fields) + 1):
             for test, seen, changes in (each for each in fields if len(each[2]) == number):
-                compared = _compared(seen, changes)
+                compared = _compared(test.cases[0], seen, changes)
                 if any(each.wrong for each in compared):
                     self._changes[test.cases[0]] = changes
                 take(replace(test, doubts={it.edit: it.wrong for it in compared[1:]}), compared)
@@ -100,7 +101,9 @@ def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:
     return (Change(seen[0], each, case.field.mark) for each in takewhile(is_comparable, seen[1:]))
 
 
-def _compared(seen: Sequence[Observation], changes: Sequence[Change]) -> list[Observation]:
+def _compared(
+    case: Case, seen: Sequence[Observation], changes: Sequence[Change]
+) -> list[Observation]:
     """Return a field's observations with their differences. The first that has no measure gets the
     reason, and a field without any effect gets that remark."""
     first, known = seen[0], list(takewhile(lambda it: it.wanted is not None, changes))
@@ -114,11 +117,11 @@ def _compared(seen: Sequence[Observation], changes: Sequence[Change]) -> list[Ob
     elif rest and rest[0].sign and not rest[0].remark:
         rest[0] = replace(rest[0], remark=Remark("stuck", rest[0].sign))
     wrong = wrong_after([each.children for each in seen[: len(wanted)]], wanted)
-    compared = [
-        first,
-        *(replace(it, wrong=own) for it, own in zip(seen[1:], wrong, strict=False)),
-        *rest,
-    ]
+    compared, name = [first], case.field.name if case.field else ""
+    for each, own in zip(seen[1:], wrong, strict=False):
+        counted = [it for it in own if not is_left_to_autoscaler(it, name, each.children)]
+        compared.append(replace(each, wrong=counted))
+    compared += rest
     if not (compared[-1].remark or any(each.effect for each in changes)):
         compared[-1] = replace(compared[-1], remark=Remark("no-effect"))
     return compared

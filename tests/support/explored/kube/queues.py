@@ -7,7 +7,7 @@ BUG selects planted bugs, separated by commas. None of them needs a fault.
     loops           it writes the time into the status, and reacts to that write
     new-password    each process writes a password of its own
     ignores-owner   it updates the settings only if spec.size has changed
-    keeps-owner     it never removes a key from the settings
+    stale-url       it never updates the URL, which has the password and spec.owner
     leaks           the settings have no owner reference
     no-repair       it creates the settings only for a queue without a status
     no-watch        it does not watch its children, so only a restart brings one back
@@ -20,7 +20,7 @@ import os
 import secrets
 import threading
 import time
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from datetime import UTC, datetime
 from http import HTTPStatus
 from queue import SimpleQueue
@@ -63,8 +63,6 @@ def ensure_settings(queue):
         if not ("no-repair" in BUGS and "status" in queue):
             core.create_namespaced_config_map("default", {"metadata": metadata, "data": data})
         return
-    if "keeps-owner" in BUGS:
-        data = found.data | data
     is_current = (
         found.data["size"] == data["size"] if "ignores-owner" in BUGS else found.data == data
     )
@@ -75,12 +73,16 @@ def ensure_settings(queue):
 
 
 def ensure_password(queue):
-    body = {"metadata": metadata_for(queue), "data": {"password": PASSWORD}}
-    found = find(core.read_namespaced_secret, queue["metadata"]["name"])
+    name = queue["metadata"]["name"]
+    found = find(core.read_namespaced_secret, name)
+    password = PASSWORD if found is None or "new-password" in BUGS else found.data["password"]
+    url = f"amqp://{queue['spec'].get('owner')}:{b64decode(password).decode()}@{name}"
+    data = {"password": password, "url": b64encode(url.encode()).decode()}
+    body = {"metadata": metadata_for(queue), "data": data}
     if found is None:
         core.create_namespaced_secret("default", body)
-    elif "new-password" in BUGS and found.data != body["data"]:
-        core.replace_namespaced_secret(found.metadata.name, "default", body)
+    elif found.data != data and "stale-url" not in BUGS:
+        core.replace_namespaced_secret(name, "default", body)
 
 
 def ensure_binding(queue):

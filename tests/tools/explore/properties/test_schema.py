@@ -100,20 +100,25 @@ def test_type_of_kubernetes_changes_as_a_whole():
     assert specs["mounts"] == []
 
 
-def test_pod_spec_has_only_the_fields_that_are_valid_by_themselves():
+def test_field_of_a_pod_spec_that_is_not_valid_by_itself_has_no_edit():
     container = object_of("name", name=TEXT, image=TEXT, volumeMounts=list_of(TEXT))
-    pod = type_with("dnsPolicy tolerations nodeName")
+    pod = type_with("dnsPolicy tolerations nodeName retention")
     pod["properties"]["containers"] = list_of(container)
 
-    specs = specs_after(object_of("pod", pod=pod), {"pod": {"containers": [{"name": "a"}]}})
+    specs = specs_after(pod, {"containers": [{"name": "a"}]})
 
-    assert specs.keys() == {
-        "pod.containers",
-        "pod.containers[0].image",
-        "pod.dnsPolicy",
-        "pod.tolerations",
+    assert {name for name, edits in specs.items() if not edits} == {
+        "nodeName",
+        "containers[0].name",
     }
-    assert specs["pod.containers"][0]["pod"]["containers"][1].keys() == {"name", "image"}
+    assert specs["retention"][0]["retention"] == "test-retention-1"
+    assert specs["containers"][0]["containers"][1].keys() == {"name", "image"}
+
+
+def test_object_with_a_name_and_labels_keeps_all_its_fields():
+    schema = object_of(service=type_with("name labels annotations type"))
+
+    assert all(specs_after(schema, {})[f"service.{name}"] for name in ("name", "type"))
 
 
 def test_sample_shows_the_fields_of_an_open_schema():

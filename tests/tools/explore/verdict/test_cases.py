@@ -57,13 +57,13 @@ class World:
             wanted = {(it.object, it.field): it.clean for it in kind.doubts.get(number, ())}
             yield replace(last, wrong=unmet(wanted, last.children))
 
-    def search(self):
+    def search(self, names=NAMES):
         """Return the verdicts by field."""
-        tasks = [Task(place, case_of(name)) for place, name in enumerate(NAMES)]
+        tasks = [Task(place, case_of(name)) for place, name in enumerate(names)]
         schedule = Schedule(Rules(lambda _: 0), tasks, lambda _: None, is_parallel=False)
         while wanted := schedule.wanted(inf):
             schedule.take(wanted[0], self.perform(schedule.start(wanted[0])))
-        return {name: task.verdict for name, task in zip(NAMES, tasks, strict=True)}
+        return {name: task.verdict for name, task in zip(names, tasks, strict=True)}
 
 
 def case_of(name):
@@ -150,6 +150,23 @@ def test_label_that_an_update_drops_is_found():
         return correct(spec, old) | ({"metadata.labels.app": "queue"} if has_label else {})
 
     assert failed(World(controller).search()) == {"b": f"{CHILD} is not updated after b 0"}
+
+
+@pytest.mark.parametrize(("value", "fails"), [("large", True), ("5d8f7c9b", False)])
+def test_annotation_that_an_update_gets_wrong_is_found_unless_it_is_a_hash(value, fails):
+    def controller(spec, old):
+        text = "none" if "c" not in spec else value if old is None else f"x{value}"
+        return correct(spec, old) | {"metadata.annotations.tier": text}
+
+    assert list(failed(World(controller).search())) == ["c"] * fails
+
+
+@pytest.mark.parametrize(("name", "fails"), [("autoscale", False), ("scale", True)])
+def test_replicas_may_stay_for_an_autoscaler(name, fails):
+    def controller(spec, old):
+        return {"spec.replicas": "2" if name not in spec else (old or {}).get("spec.replicas", "1")}
+
+    assert list(failed(World(controller).search([name]))) == [name] * fails
 
 
 def test_random_value_that_a_field_causes_is_not_a_difference():

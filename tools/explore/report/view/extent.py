@@ -36,7 +36,7 @@ def first_pass_text(report: SearchReport) -> str | None:
     left, all_left = [row for row in first if row.outcome == "left"], report.count("left")
     if not (first and all_left and report.pace_ms):
         return None
-    whole, name = _about(all_left * report.pace_ms), "first pass"
+    whole, name = about(all_left * report.pace_ms), "first pass"
     has_fewer_faults = any(map(report.untried_faults.get, FIRST_PASS_FAULTS))
     if has_fewer_faults or len(report.runs) < sum(each.runs for each in report.covered):
         name += " of the selected runs"
@@ -48,10 +48,11 @@ def first_pass_text(report: SearchReport) -> str | None:
     text = f"{name} incomplete: {len(first) - len(left)} of {counted(len(first), 'run')}"
     if swept := sum(row.swept for row in left):
         text += f", and {swept} more only in sweeps, where faults can hide each other"
-    return f"{text}; its rest would take {_about(len(left) * report.pace_ms)}, and all runs {whole}"
+    return f"{text}; its rest would take {about(len(left) * report.pace_ms)}, and all runs {whole}"
 
 
-def _about(time_ms: float) -> str:
+def about(time_ms: float) -> str:
+    """Return an estimated time."""
     minutes = time_ms / 60e3
     return f"about {minutes:.0f} min" if minutes > 1.5 else f"about {max(1, time_ms / 1e3):.0f} s"
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from statistics import median
 from typing import Final
 
 from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.report.document import RunRow, SearchReport
+from conclave.tools.explore.report.view.extent import about
 
 NOUNS: Final = {"updates": "field", "repair": "run", "cleanup": "deletion", "quiet": "step"}
 WORDS: Final[Mapping[str, str]] = {
@@ -30,11 +32,13 @@ WORDS: Final[Mapping[str, str]] = {
 def property_lines(report: SearchReport) -> Iterator[str]:
     """Yield a line for each property that has runs."""
     for name in PROPERTIES:
-        if rows := [row for row in report.runs if row.fault == name]:
+        if rows := [
+            row for row in report.runs if row.fault == name and row.outcome != "not-reached"
+        ]:
             text = _of_alive(report, rows[0]) if name == "alive" else _counts(name, rows)
             if name == "updates" and report.untried_fields:
                 text += f"; no valid value is known for {len(report.untried_fields)} more"
-            yield f"{name}: {text}"
+            yield f"{name}: {text}{_rest(report, rows)}"
 
 
 def same_symptom_lines(report: SearchReport) -> Iterator[str]:
@@ -62,6 +66,17 @@ def _counts(name: str, rows: Sequence[RunRow]) -> str:
     parts = [f"{results[key]} {word}" for key, word in WORDS.items() if results[key]]
     head = f"{extent} tried" if tried == len(rows) else f"{tried} of {extent} tried"
     return f"{head} ({', '.join(parts)})" if parts else head
+
+
+def _rest(report: SearchReport, rows: Sequence[RunRow]) -> str:
+    """Estimate the time for the runs that are left, with as many jobs as the search has had."""
+    done_ms = [row.duration_ms for row in rows if row.outcome != "left" and not row.taken_over]
+    left = sum(row.outcome == "left" for row in rows)
+    if not (left and any(done_ms)):
+        return ""
+    all_ms = sum(row.duration_ms for row in report.runs if not row.taken_over)
+    pace_ms = median(done_ms) * min(1, report.duration_ms / all_ms)
+    return f"; the rest would take {about(left * pace_ms)}"
 
 
 def _short(name: str, first: str) -> str:

@@ -29,6 +29,7 @@ from conclave.tools.explore.objects.children import Children, Place, flat, only_
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
+from conclave.tools.explore.properties.masked import made_up_parts, secret_values
 from conclave.tools.explore.run.activity import Activity
 from conclave.tools.explore.run.cases.pace import pace_of
 from conclave.tools.explore.run.cases.troubles import Troubles
@@ -98,7 +99,11 @@ class Reactions:
         own = [it.uid for it in snapshot.present if sample and title_of(it) == sample.title]
         with self._clean.lock:
             found = flat(self._clean.objects.objects_of(only_children(snapshot, own)))
-            return {it: value for it, value in found.items() if not self._clean.is_masked(*it)}
+            masked = {place for place in found if self._clean.is_masked(*place)}
+            random = [place for place in masked if not self._clean.objects.is_ignored(*place)]
+        texts = found | dict(secret_values(snapshot, title_of)) if random else found
+        parts = {place: text for place in random if (text := made_up_parts(texts[place]))}
+        return {place: value for place, value in found.items() if place not in masked} | parts
 
     # The waits.
 
