@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import NamedTuple
 
 from conclave.tools.explore.model.properties import PropertyName
@@ -128,9 +129,8 @@ class Cases:
                     continue
                 seen.add(title)
                 yield Case(name="repair", after=state.end, title=title)
-                for edit in [it for it in edits_of(child) if not self._is_masked(title, it.field)][
-                    :1
-                ]:
+                edits = edits_of(child, self._updated(child, state))
+                if edit := next((it for it in edits if not self._is_masked(title, it.field)), None):
                     yield Case(name="repair", after=state.end, title=title, edit=edit)
 
     def of_updates(self) -> Iterator[Case]:
@@ -154,6 +154,15 @@ class Cases:
                 if sample.title not in titles:
                     yield from ((step.action, sample.title, each) for each in own if each in titles)
                     break
+
+    def _updated(self, child: Stored, state: StepObjects) -> Iterator[Stored]:
+        """Yield a child after each later step that changes a sample."""
+        for before, step in pairwise(self._steps[self._steps.index(state) :]):
+            changes = (
+                _desired(it.first, before) != _desired(it.first, step) for it in self.samples
+            )
+            if (current := _current(child, step)) and any(changes):
+                yield current
 
     def _state_of(self, origin: StepObjects) -> StepObjects:
         """Return the last of the steps from this one on that only add objects."""

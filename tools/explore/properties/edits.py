@@ -1,18 +1,21 @@
 """Chooses the edit of a child that its controller must undo.
 
-Each edit hits a field that controllers set themselves. It leaves alone what others may own: the
-number of replicas, labels, annotations, and the values of a Secret.
+A controller may set some fields only once, and leave them to others. So the edit hits a field that
+it has updated in the clean run. Without one, it hits a field that controllers usually own, such as
+an image. It never hits the child's own metadata, or a Secret.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from conclave.tools.explore.objects.fields import fields_of
+from conclave.tools.explore.objects.kinds import SECRET
 from conclave.tools.explore.objects.stored import Stored
-from conclave.tools.explore.properties.desired import FieldPath, value_at, with_value
+from conclave.tools.explore.properties.desired import NOT_CONTENT, FieldPath, value_at, with_value
 from conclave.tools.kube.client import Document
 
 EDITED: Final = "edited"
@@ -36,13 +39,30 @@ class ChildEdit(NamedTuple):
         return [{"op": "replace", "path": "/" + "/".join(keys), "value": self.value}]
 
 
-def edits_of(child: Stored) -> Iterator[ChildEdit]:
-    """Yield the possible edits of a child."""
+def edits_of(child: Stored, later: Iterable[Stored]) -> Iterator[ChildEdit]:
+    """Yield the possible edits of a child, the best first.
+
+    Args:
+        later: its versions after changes of a sample.
+    """
+    if child.kind == SECRET:
+        return
     document, before = child.document, fields_of(child.kind, child.text)
-    for path, value in _new_values(document):
+    content = {key: value for key, value in document.items() if key not in NOT_CONTENT}
+    updates = (update for each in later for update in _updates((), content, each.document))
+    for path, value in chain(updates, _new_values(document)):
         after = fields_of(child.kind, json.dumps(with_value(document, path, value)))
         for field in [each for each in before if before[each] != after.get(each)][:1]:
             yield ChildEdit(field, path, value)
+
+
+def _updates(path: FieldPath, old: Any, new: Document) -> Iterator[tuple[FieldPath, Any]]:
+    """Yield the plain values at and below a path that a later version has replaced."""
+    if isinstance(old, dict | list):
+        for key in old if isinstance(old, dict) else range(len(old)):
+            yield from _updates((*path, key), old[key], new)
+    elif (value := value_at(new, path)) not in (None, old):
+        yield path, value
 
 
 def _new_values(document: Document) -> Iterator[tuple[FieldPath, Any]]:

@@ -101,6 +101,22 @@ def test_repair_leaves_out_claims_jobs_secret_values_and_masked_fields():
     ]
 
 
+def test_repair_edits_a_field_that_the_controller_has_updated():
+    def deployment(replicas):
+        template = {"spec": {"containers": [{"name": "a", "image": "a:1"}]}}
+        spec = {"replicas": replicas, "template": template}
+        return stored("Deployment", "mine", queue("mine"), version="apps/v1", spec=spec)
+
+    created = [queue("mine")], [deployment(1)], [queue("mine"), deployment(1)]
+    scaled = [], [], [queue("mine", 2), deployment(2)]
+
+    _, without_change = cases_of(created).of_repair()
+    _, with_change = cases_of(created, scaled).of_repair()
+
+    assert without_change.edit.value == "a:1-edited"
+    assert (with_change.edit.field, with_change.edit.value) == ("spec.replicas", 2)
+
+
 def test_child_that_outlives_a_deletion_in_the_steps_is_a_leftover():
     mine, leaked = queue("mine"), stored("ConfigMap", "mine")
 
