@@ -150,3 +150,11 @@ def test_slow_update_passes_and_a_repair_by_a_restart_is_a_note(kube):
 
     assert (report.outcome, report.count("passed")) == ("passed", 2), summary_of(report)
     assert remarks_of(report) == {"default/mine": "restart"}
+
+
+def test_deletion_may_wait_for_another_sample(kube):
+    steps = CREATE, "sed s/mine/other/ queue.yaml | kubectl apply -f -"
+
+    report = search(kube, "protects", steps, only="cleanup of Queue default/mine", recovery=SHORT)
+
+    assert (report.outcome, report.count("passed")) == ("passed", 1), summary_of(report)

@@ -63,6 +63,8 @@ class Case:
     own: Sequence[str] = ()
     others: Sequence[str] = ()
     """Of `cleanup`: the titles of the children that must go, and of those that may stay."""
+    peers: Sequence[str] = ()
+    """Of `cleanup`: the titles of the other samples, which may still use this one."""
 
     @property
     def subject(self) -> str:
@@ -113,6 +115,7 @@ class Cases:
                 sample=sample,
                 own=own,
                 others=others,
+                peers=[it.title for it in self._living(state) if it is not sample],
             )
 
     def of_repair(self) -> Iterator[Case]:
@@ -155,6 +158,9 @@ class Cases:
                     yield from ((step.action, sample.title, each) for each in own if each in titles)
                     break
 
+    def _living(self, state: StepObjects) -> list[Sample]:
+        return [each for each in self.samples if _current(each.first, state)]
+
     def _updated(self, child: Stored, state: StepObjects) -> Iterator[Stored]:
         """Yield a child after each later step that changes a sample."""
         for before, step in pairwise(self._steps[self._steps.index(state) :]):
@@ -168,9 +174,8 @@ class Cases:
         """Return the last of the steps from this one on that only add objects."""
         state = origin
         for step in self._steps[self._steps.index(origin) + 1 :]:
-            if not step.of_user or any(
-                _desired(it, step) != _desired(it, state) for it in origin.of_user
-            ):
+            changes = (_desired(it, step) != _desired(it, state) for it in origin.of_user)
+            if not step.of_user or any(changes):
                 break
             state = step
         return state
@@ -181,7 +186,7 @@ class Cases:
         created = (_current(each, state) for step in steps for each in step.of_services)
         title_of = self._titles(state.snapshot)
         children = [it for it in created if it and not self._is_masked(title_of(it), "")]
-        living = [it.first for it in self.samples if _current(it.first, state)]
+        living = [each.first for each in self._living(state)]
         own, others = {sample.first.uid: ""}, dict[str, None]()
         for child in children:  # an owner is older than its children
             owners = _owners(child)
@@ -230,10 +235,8 @@ def _named_by(child: Stored, samples: Sequence[Stored]) -> list[Stored]:
 def _schema_of(stored: Stored, snapshot: Snapshot) -> Document | None:
     """Return the schema of a custom resource; None = its kind is built in."""
     version = stored.document["apiVersion"].rpartition("/")[2]
-    suffix = f".{stored.kind.group}"
-    for definition in (
-        it for it in snapshot.present if it.is_definition and it.name.endswith(suffix)
-    ):
+    of_group = (each for each in snapshot.present if each.name.endswith(f".{stored.kind.group}"))
+    for definition in (each for each in of_group if each.is_definition):
         spec = definition.document["spec"]
         if GroupKind(spec["group"], spec["names"]["kind"]) == stored.kind:
             # The API server stores definitions as v1beta1, which has a schema in two places.

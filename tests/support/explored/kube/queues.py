@@ -12,6 +12,7 @@ BUG selects planted bugs, separated by commas. None of them needs a fault.
     no-repair       it creates the settings only for a queue without a status
     no-watch        it does not watch its children, so only a restart brings one back
     stuck           it reports that it is not ready, and updates nothing
+    protects        not a bug: a finalizer keeps the queue `mine` while there is another one
     slow            not a bug: it waits 3 s before it updates the settings
 """
 
@@ -116,6 +117,16 @@ def reconcile(queue):
         )
 
 
+def protect(queues):
+    for metadata in (each["metadata"] for each in queues if each["metadata"]["name"] == "mine"):
+        finalizers = (
+            [] if "deletionTimestamp" in metadata and not queues[1:] else ["example.com/use"]
+        )
+        if finalizers != metadata.get("finalizers", []):
+            body = {"metadata": {"finalizers": finalizers}}
+            custom.patch_namespaced_custom_object(*KIND, "default", "queues", "mine", body)
+
+
 def follow(function, *arguments):
     """A new watch begins with an event for each object. One for a deleted object may be lost."""
     while True:
@@ -140,8 +151,11 @@ def main():
         while not events.empty():
             events.get()
         try:
-            for queue in custom.list_namespaced_custom_object(*KIND, "default", "queues")["items"]:
+            queues = custom.list_namespaced_custom_object(*KIND, "default", "queues")["items"]
+            for queue in queues:
                 reconcile(queue)
+            if "protects" in BUGS:
+                protect(queues)
         except client.ApiException as error:
             logging.warning("trying again after: %s", error.reason)
             time.sleep(0.5)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.model.result import Failed
 from conclave.tools.explore.model.waits import LEARN_QUIET_S
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.objects.children import Children
@@ -35,7 +37,12 @@ def delete_sample(run: Reactions, case: Case) -> Iterator[Observation]:
             run.observe(), when="at its deletion", remark=Remark("rejected", error.message)
         )
         return
-    seen = run.observe(dict.fromkeys((title, "") for title in (case.title, *case.own)), present)
+    wanted = dict.fromkeys((title, "") for title in (case.title, *case.own))
+    seen = run.observe(wanted, present, most_s=LEARN_QUIET_S if case.peers else None)
+    commands = [delete_command(sample)]
+    if case.peers and seen.wrong and not seen.panic:
+        commands += _delete_peers(run, case)
+        seen = run.observe(wanted, present)
     if terminating := [each for each in seen.wrong if each.object == case.title]:
         when, seen = "after it is deleted", replace(seen, wrong=terminating)
     else:
@@ -48,7 +55,16 @@ def delete_sample(run: Reactions, case: Case) -> Iterator[Observation]:
         if title_of(each) in case.others or (each.kind == CLAIM and is_named_in(sample, each))
     ]
     remark = Remark("remains", ", ".join(first_few(sorted(kept)))) if kept else None
-    yield replace(seen, when=when, commands=[delete_command(sample)], remark=remark)
+    yield replace(seen, when=when, commands=commands, remark=remark)
+
+
+def _delete_peers(run: Reactions, case: Case) -> Iterator[str]:
+    """Yield the command of each deletion. A controller may keep an object while others use it."""
+    for title in reversed(case.peers):
+        with suppress(Failed, Refused):  # it may have gone with the sample
+            peer = run.find(title)
+            run.cluster.user.delete(peer.document)
+            yield delete_command(peer)
 
 
 def damage_child(run: Reactions, case: Case) -> Iterator[Observation]:
@@ -77,8 +93,7 @@ def damage_child(run: Reactions, case: Case) -> Iterator[Observation]:
             seen = replace(later, remark=Remark("restart", f"{seen.waited_s:.0f} s"))
         else:
             seen = replace(seen, wrong=later.wrong, panic=later.panic)
-    if not (edit or seen.wrong) and any(
-        it.uid == child.uid for it in run.cluster.store.snapshot().present
-    ):
+    is_kept = any(each.uid == child.uid for each in run.cluster.store.snapshot().present)
+    if is_kept and not (edit or seen.wrong):
         seen = replace(seen, remark=Remark("rejected", "a finalizer keeps it"))
     yield replace(seen, when=when, commands=[command])
