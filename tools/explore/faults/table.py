@@ -21,7 +21,7 @@ from conclave.tools.explore.faults.pause import Pause
 from conclave.tools.explore.faults.race import Race
 from conclave.tools.explore.faults.reject import Reject
 from conclave.tools.explore.faults.stale import Stale
-from conclave.tools.explore.model.properties import ALL, NONE
+from conclave.tools.explore.model.properties import ALL, NONE, names_in
 from conclave.tools.explore.model.server import Server
 
 FaultName: TypeAlias = Literal[
@@ -52,13 +52,13 @@ def read_faults(texts: Iterable[str]) -> tuple[list[FaultName], bool]:
     Raises:
         BadRequest: a name is unknown.
     """
-    words = [word.strip() for each in texts for word in each.split(",")]
+    words = names_in(texts)
     return [read_fault(word) for word in words if word not in (ALL, NONE)], ALL in words
 
 
 def selects_none(texts: Iterable[str]) -> bool:
     """Whether `none` is the only word in such texts."""
-    return {word.strip() for each in texts for word in each.split(",")} == {NONE}
+    return set(names_in(texts)) == {NONE}
 
 
 def read_fault(word: str) -> FaultName:

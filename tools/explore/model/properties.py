@@ -41,13 +41,18 @@ class Remark(msgspec.Struct, frozen=True):
         return self.kind in ("rejected", "immutable", "stuck")
 
 
+def names_in(texts: Iterable[str]) -> list[str]:
+    """Return the names of properties or faults in texts such as `alive, quiet`."""
+    return [word.strip() for each in texts for word in each.split(",")]
+
+
 def read_properties(texts: Iterable[str]) -> tuple[PropertyName, ...]:
     """Return the properties in texts such as `alive,updates`, `all` or `none`.
 
     Raises:
         BadRequest: a name is unknown.
     """
-    words = {word.strip() for each in texts for word in each.split(",")}
+    words = set(names_in(texts))
     for word in sorted(words - {*PROPERTIES, ALL, NONE}):
         similar = meant(word, PROPERTIES)
         question = f"; did you mean {similar!r}?" if similar else ""

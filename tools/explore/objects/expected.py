@@ -134,9 +134,9 @@ class Expected:
             found = []
             for places in self._equal_secrets[step]:
                 found += _unequal(objects, places)
-        named = {(each.object, each.field) for each in found}
+        named = {each.place for each in found}
         for each, is_damage in self._deviations(step, snapshot):
-            if is_damage and (each.object, each.field) not in named:
+            if is_damage and each.place not in named:
                 found.append(each)
         return found
 
@@ -260,7 +260,7 @@ class Expected:
 
     def _is_relevant(self, difference: Difference) -> bool:
         """A controller may observe a generation that it has no reason to observe in a clean run."""
-        is_ignored = self.is_ignored(difference.object, difference.field)
+        is_ignored = self.is_ignored(*difference.place)
         is_newer = difference.clean is None and difference.found == CURRENT_GENERATION
         return not (is_ignored or is_newer or difference.clean == OLD_GENERATION)
 

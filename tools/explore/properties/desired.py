@@ -84,6 +84,11 @@ def merged(document: Mapping[str, Any], *patches: Mapping[str, Any]) -> Document
     return result
 
 
+def pointer_to(path: FieldPath) -> str:
+    """Return a path as a JSON patch writes it (RFC 6901)."""
+    return "".join("/" + str(key).replace("~", "~0").replace("/", "~1") for key in path)
+
+
 def value_at(document: Any, path: Sequence[str | int]) -> Any:
     """Return the value of a field; None = it is absent."""
     for key in path:

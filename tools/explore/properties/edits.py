@@ -15,7 +15,13 @@ from typing import Any, Final, NamedTuple
 from conclave.tools.explore.objects.fields import fields_of
 from conclave.tools.explore.objects.kinds import SECRET
 from conclave.tools.explore.objects.stored import Stored
-from conclave.tools.explore.properties.desired import NOT_CONTENT, FieldPath, value_at, with_value
+from conclave.tools.explore.properties.desired import (
+    NOT_CONTENT,
+    FieldPath,
+    pointer_to,
+    value_at,
+    with_value,
+)
 from conclave.tools.kube.client import Document
 
 EDITED: Final = "edited"
@@ -35,8 +41,7 @@ class ChildEdit(NamedTuple):
     @property
     def patch(self) -> list[Document]:
         """It as a JSON patch (RFC 6902). A merge patch would replace a whole list."""
-        keys = (str(key).replace("~", "~0").replace("/", "~1") for key in self.path)
-        return [{"op": "replace", "path": "/" + "/".join(keys), "value": self.value}]
+        return [{"op": "replace", "path": pointer_to(self.path), "value": self.value}]
 
 
 def edits_of(child: Stored, later: Iterable[Stored]) -> Iterator[ChildEdit]:

@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from conclave.tools.explore.properties.desired import FieldPath, pointer_to
 from conclave.tools.explore.scaffold.project import Sample
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.fake_nodes.claim import PROVISIONER
@@ -17,8 +18,6 @@ COUNT: Final = re.compile("(?i)(replicas|size|count|instances)$")
 SCAFFOLD_FIELD: Final = "foo"
 """The only field of a new kubebuilder API."""
 CHANGES_MAX: Final = 8
-FieldPath = tuple[str | int, ...]
-"""Names of fields, and indexes of lists."""
 
 
 class Proposal(NamedTuple):
@@ -146,8 +145,7 @@ def _patch(path: FieldPath, value: object) -> str:
     """Return kubectl's options that set a field. A merge patch would replace a list whole."""
     if any(isinstance(key, int) for key in path):
         kind = "json"
-        pointer = "".join("/" + str(key).replace("~", "~0").replace("/", "~1") for key in path)
-        value = [{"op": "add", "path": pointer, "value": value}]
+        value = [{"op": "add", "path": pointer_to(path), "value": value}]
     else:
         kind = "merge"
         for key in reversed(path):
