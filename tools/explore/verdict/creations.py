@@ -67,17 +67,16 @@ class Creations:
 
     def explain(self, changes: Sequence[Change]) -> Rule[None]:
         """Give each change its wanted children, or a remark. Their fields are different."""
-        if self._plain is None:
-            self._plain = yield from self.create([])
-        if remark := remark_of(self._plain):
+        plain = self._plain or (yield from self.create([]))
+        if remark := remark_of(plain):
             for change in changes:
                 change.remark = Remark("stuck", remark.text)
-            self._plain = None
             return
+        self._plain = plain
         usual = [each for each in changes if not each.is_special]
         groups = [[it for it in usual if it.effect], [it for it in usual if not it.effect]]
         for group in filter(None, [*groups, *([it] for it in changes if it.is_special)]):
-            yield from self._narrow(group, self._plain.children)
+            yield from self._narrow(group, plain.children)
 
     def create(self, changes: Sequence[Change], wait: Wait = Wait.SHORTEST) -> Rule[Observation]:
         """Ask for a run that creates the sample with some changes."""
