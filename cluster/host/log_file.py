@@ -48,6 +48,12 @@ def error_lines(path: Path, count: int) -> list[str]:
     return [it[:TAIL_BYTES_MAX] for it in lines]
 
 
+def all_lines(path: Path) -> tuple[list[str], bool]:
+    """The whole lines in the last `SEARCHED_BYTES_MAX`, and whether there are earlier ones."""
+    lines, is_cut = _tail(path, 0, SEARCHED_BYTES_MAX), size_of(path) > SEARCHED_BYTES_MAX
+    return lines[1:] if is_cut else lines, is_cut
+
+
 def lines_before(path: Path, end: int, count: int) -> list[str]:
     """As `failure_lines`, for the text before an offset in bytes."""
     begin = max(0, end - TAIL_BYTES_MAX)

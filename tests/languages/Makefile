@@ -4,12 +4,18 @@ GO_FLAGS := -buildvcs=false -gcflags='all=-N -l -dwarf=false'
 COPY_JARS := org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
 export CGO_ENABLED := 0
 
-.PHONY: all controller-runtime java-operator-sdk jetcd kube-rs
-all: controller-runtime java-operator-sdk jetcd kube-rs
+.PHONY: all clientv3 controller-runtime java-operator-sdk jetcd kube-rs
+all: clientv3 controller-runtime java-operator-sdk jetcd kube-rs
+
+# Its search runs `go test` itself.
+clientv3:
+	! gofmt -d $@ | grep .
+	cd $@ && go vet .
 
 controller-runtime:
 	! gofmt -d $@ | grep .
-	cd $@ && go build $(GO_FLAGS) -o ../$(BUILT)/$@/controller . && go vet $(GO_FLAGS) .
+	cd $@ && go build $(GO_FLAGS) -o ../$(BUILT)/$@/controller . && go vet $(GO_FLAGS) ./...
+	cd $@ && go test $(GO_FLAGS) -c -o ../$(BUILT)/$@/suite.test ./suite
 
 java-operator-sdk jetcd: %: $(BUILT)/%/jars
 	javac -Xlint:all,-classfile,-path -Werror -proc:none -cp '$</*' -d $(BUILT)/$@/classes $@/*.java

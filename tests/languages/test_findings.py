@@ -44,21 +44,29 @@ BUGS = {
 }
 PASSED_RUNS_MIN = {"controller-runtime": 65, "java-operator-sdk": 35, "jetcd": 25, "kube-rs": 35}
 """A little less than a whole search has, because some requests depend on timing."""
+ENVTEST = HERE.parents[1] / ".cache/languages/controller-runtime/suite.test"
+TESTS = {
+    # The directory: the options, and the test's line that shows the bug.
+    "clientv3": (["--test", "go test ./..."], "2 tickets are sold"),
+    "controller-runtime/suite": (["--kube", "--test", str(ENVTEST)], "too many Secrets"),
+}
 
 
 @pytest.fixture
 def explore(tmp_path):
-    """Searches a library's scenario, and returns the report."""
+    """Searches a library's scenario or test, and returns the report."""
     home = ConclaveHome(tmp_path)
     path = f"{Path(sys.executable).parent}:{SEARCH_PATH}"
 
     def run(library, *options, bug="", settings=""):
         scenario = tmp_path / "scenario.yaml"
-        scenario.write_text((HERE / library / scenario.name).read_text() + settings)
+        if "--test" not in options:
+            scenario.write_text((HERE / library / scenario.name).read_text() + settings)
+            options = (str(scenario), *options)
         html = tmp_path / "report.html"
         done = subprocess.run(
-            home.command("explore", str(scenario), "--json", "--html", str(html), *options),
-            env=home.environment | {"PATH": path, "BUG": bug},
+            home.command("explore", "--json", "--html", str(html), *options),
+            env=home.environment | {"PATH": path, "BUG": bug, "CGO_ENABLED": "0"},
             cwd=HERE / library,
             capture_output=True,
             text=True,
@@ -95,3 +103,21 @@ def test_correct_program_passes_a_whole_search(explore, library):
     assert (report["exit_code"], report["findings"]) == (0, []), summary_of(report)
     assert outcomes.keys() <= {"passed", "not-reached"}, summary_of(report)
     assert outcomes["passed"] >= PASSED_RUNS_MIN[library], summary_of(report)
+
+
+@pytest.mark.parametrize("directory", TESTS)
+def test_retry_that_writes_twice_is_found_by_a_test(explore, directory):
+    options, line = TESTS[directory]
+
+    report = explore(directory, *options, bug="blind-retry")
+
+    assert (report["exit_code"], len(report["findings"])) == (11, 1), summary_of(report)
+    assert line in "\n".join(report["findings"][0]["detail"]), summary_of(report)
+
+
+@pytest.mark.parametrize("directory", TESTS)
+def test_error_that_reaches_a_test_is_not_a_finding(explore, directory):
+    report = explore(directory, *TESTS[directory][0])
+
+    lost = {run["outcome"] for run in report["runs"] if run["fault"] == "lost"}
+    assert (report["exit_code"], lost) == (0, {"injected-error"}), summary_of(report)

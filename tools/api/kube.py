@@ -42,7 +42,7 @@ from conclave.tools.api.kv import KeyValues
 from conclave.tools.kube.control_plane import plane
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import server_url
-from conclave.tools.kube.control_plane.part import CONTROLLER_MANAGER, FAKE_NODES_MAX
+from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, FAKE_NODES_MAX
 from conclave.tools.kube.control_plane.preset import preset
 from conclave.tools.kube.control_plane.programs import find_with_preset
 from conclave.tools.kube.rest.access import OBJECTS, Access
@@ -187,12 +187,14 @@ def start_parts(
     trace: bool = False,
     at_once: bool = False,
     probe: bool = True,
+    controllers: bool = True,
 ) -> list[plane.Started]:
     """Start the nodes that are down and the parts of a control plane, as `conclave kube up` does.
 
     Args:
         at_once: pods on fake nodes take no time, unless their annotations say so.
         probe: measure the outages of the API server.
+        controllers: False = start neither the controller manager nor the scheduler.
 
     Raises:
         NotRunning: the cluster does not run.
@@ -206,8 +208,9 @@ def start_parts(
         raise StartFailed(f"bin_folder {os.fspath(bin_folder)!r} is not a directory")
     folder = None if bin_folder is None else Path(bin_folder).resolve()
     try:
+        programs = find_with_preset(folder, plane.running_folders(client))
         wanted = plane.Wanted(
-            programs=find_with_preset(folder, plane.running_folders(client)),
+            programs=programs if controllers else {APISERVER: programs[APISERVER]},
             arguments=flags,
             trace=trace,
             at_once=at_once,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -14,7 +14,8 @@ import click
 import msgspec
 
 from conclave.tools.cli.drill_run import append_job_summary, writing
-from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.drill.run.cluster import cluster_config
+from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.origin import earlier_rows, program_digest, scenario_digest
 from conclave.tools.explore.report.resume import Origin
@@ -52,7 +53,7 @@ def require_report_files(file: str | None, options: Mapping[str, Any]) -> None:
 
 
 def origin_of(
-    scenario: Scenario, engine: str, file: str | None, options: Mapping[str, Any]
+    scenarios: Sequence[Scenario], file: str | None, options: Mapping[str, Any]
 ) -> Origin:
     """Read the reports of `--resume`. The search's own report need not exist yet.
 
@@ -61,9 +62,10 @@ def origin_of(
     """
     own = {os.path.realpath(each) for each in (file, options["report"]) if each}
     paths = [it for it in options["resume"] if it.exists() or os.path.realpath(it) not in own]
-    digest = scenario_digest(scenario)
+    digest = scenario_digest(*scenarios)
+    engine = cluster_config(scenarios[0].drill.cluster or ONE_NODE, "explore").engine
     rows = earlier_rows(paths, digest, engine)
-    return Origin(digest, program_digest(scenario, without=own), rows)
+    return Origin(digest, program_digest(*scenarios, without=own), rows)
 
 
 def save_json(report: SearchReport, given: Path) -> None:

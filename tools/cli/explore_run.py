@@ -6,6 +6,7 @@ import dataclasses
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from math import inf
 from pathlib import Path
 from typing import Any, Final
@@ -26,14 +27,15 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session, write, write_error
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import backend_for
-from conclave.tools.explore.backend.workspace import open_workspace
+from conclave.tools.explore.backend.workspace import Workspace, open_workspace
 from conclave.tools.explore.model.properties import ALL, NONE, PROPERTIES
 from conclave.tools.explore.model.scenario import Scenario, Source
 from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.plan.choice import Choice, read_choice, with_properties
-from conclave.tools.explore.plan.scenario import with_entries
+from conclave.tools.explore.plan.scenario import with_entries, with_texts
 from conclave.tools.explore.report.document import Finding, SearchReport
 from conclave.tools.explore.report.outcome import LIST
+from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.report.view import brief
 from conclave.tools.explore.report.view.extent import first_pass_text, untried_lines
@@ -48,6 +50,7 @@ from conclave.tools.explore.report.view.text import (
     summary_lines,
 )
 from conclave.tools.explore.search import Search
+from conclave.tools.explore.suite import Suite
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
@@ -63,6 +66,12 @@ class Terminal(Listener):
         self._report_path = report_path
         self._session = session
         self._bar = bar
+        self.suite: Suite | None = None
+        """Set if there are several tests."""
+
+    def next_test(self, number: int, count: int, test: str) -> None:
+        """Name the test."""
+        self._say([f"test {number} of {count}: {printable(test)}"])
 
     def running(self, done: int, total: int | None, text: str) -> None:
         """Move the bar."""
@@ -79,7 +88,7 @@ class Terminal(Listener):
     def changed(self, report: SearchReport) -> None:
         """Save the report."""
         if self._report_path is not None:
-            save_json(report, self._report_path)
+            save_json(self.suite.whole(report) if self.suite else report, self._report_path)
 
     def suspected(self, suspect: Finding) -> None:
         """Print the suspect beside the progress, because it is not a result yet."""
@@ -132,23 +141,33 @@ def explore(
     choice = choice_of(options)
     for_s = inf if options["period"] is None else options["period"] / 1e3
     bar = ProgressBar("explore", shown=session.draws, most_s=for_s)
-
-    def command_for(name: str) -> str:
-        return command_line(file, program, options, "--only", name)
-
     with open_workspace() as workspace:
-        written = with_options(scenario_of(file, program, options, workspace), file, options)
-        scenario = with_properties(written, options["properties"], choice)
-        if scenario.properties != written.properties:  # a printed command needs them too
+        written = written_scenarios(file, program, options, workspace)
+        scenarios = {
+            test: with_properties(each, options["properties"], choice)
+            for test, each in written.items()
+        }
+        first, scenario = next(iter(scenarios.items()))
+        if scenario.properties != written[first].properties:  # a printed command needs them too
             names = ALL if scenario.properties == PROPERTIES else ",".join(scenario.properties)
             options = {**options, "properties": [names or NONE]}
         require_report_files(file, options)
+        terminal = Terminal(session, bar, options["report"])
+
+        def search_of(test: str, origin: Origin) -> Search:
+            own = {**options, "test": [test] if test else []}
+            command_for = partial(command_line, file, program, own, "--only")
+            backend = backend_for(scenarios[test], workspace)
+            return Search(backend, choice, command_for, terminal, origin=origin)
+
         with naming_variables(scenario.drill):
-            backend = backend_for(scenario, workspace)
             has_json = session.json or options["report"] or options["resume"]
-            origin = origin_of(scenario, backend.config.engine, file, options) if has_json else None
-            terminal = Terminal(session, bar, options["report"])
-            search = Search(backend, choice, command_for, terminal, origin=origin)
+            origin = origin_of([*scenarios.values()], file, options) if has_json else Origin()
+            search: Search | Suite
+            if len(scenarios) == 1:
+                search = search_of(first, origin)
+            else:
+                search = terminal.suite = Suite(list(scenarios), search_of, origin, terminal)
         try:
             with naming_variables(scenario.drill), bar:
                 report = search.run(for_s=for_s, only_list=options["only_list"])
@@ -163,6 +182,19 @@ def explore(
         raise failure_of(report, session, options)
 
 
+def written_scenarios(
+    file: str | None, program: Sequence[str], options: Mapping[str, Any], workspace: Workspace
+) -> dict[str, Scenario]:
+    """Return the scenario of each `--test`. Without any, the only scenario has the key ""."""
+    if not options["test"]:
+        return {"": with_options(scenario_of(file, program, options, workspace), file, options)}
+    found = dict[str, Scenario]()
+    for test in options["test"]:
+        scenario = scenario_of(file, program, {**options, "test": [test]}, workspace)
+        found[test] = with_options(scenario, file, options)
+    return found
+
+
 def with_options(scenario: Scenario, file: str | None, options: Mapping[str, Any]) -> Scenario:
     """Return a scenario with the options that add to a file, and to a program.
 
@@ -172,7 +204,7 @@ def with_options(scenario: Scenario, file: str | None, options: Mapping[str, Any
     source = SOURCES.get(Path(file).suffix.lower(), "yaml") if file else "options"
     scenario = dataclasses.replace(scenario, source=source)
     scenario = with_entries(scenario.with_jobs(options["jobs"]), options["accept"])
-    return scenario.with_keys(fail_on=(*scenario.drill.fail_on, *options["fail_on"]))
+    return with_texts(scenario, options["fail_on"], options["allow_error"])
 
 
 def choice_of(options: Mapping[str, Any]) -> Choice:
@@ -222,7 +254,7 @@ def publish(
         if options["github"]:
             annotate(session, report, file)
         if report.outcome == "listed":
-            lines = [printable(row.name) for row in report.runs]
+            lines = [printable(row.title) for row in report.runs]
             for line in list_remarks(session, report):
                 session.note(line)
         elif is_verbose(session):

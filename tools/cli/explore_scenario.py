@@ -23,14 +23,21 @@ from conclave.tools.drill.plan.file import load_drill
 from conclave.tools.drill.plan.notation import DURATION
 from conclave.tools.drill.plan.position import naming_lines
 from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
-from conclave.tools.drill.plan.step import Exec, Expect, Step
+from conclave.tools.drill.plan.step import Exec, Expect, Step, Test
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import check_settings
 from conclave.tools.explore.backend.workspace import OF_CLUSTER, Workspace
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.waits import READY_MS
-from conclave.tools.explore.plan.scenario import from_drill, from_one_shot, from_program
+from conclave.tools.explore.plan.scenario import (
+    from_drill,
+    from_drill_with_test,
+    from_one_shot,
+    from_program,
+    from_test,
+)
 from conclave.tools.settings.service_declaration import check_keys
+from conclave.tools.settings.shell_command import shell_command
 from conclave.tools.terminal.shell_words import shell_line, shell_word
 
 OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "ready_timeout", "step_timeout")
@@ -40,13 +47,15 @@ OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "ready_timeout", "s
 def scenario_of(
     file: str | None, program: Sequence[str], options: Mapping[str, Any], workspace: Workspace
 ) -> Scenario:
-    """Return the scenario of a file, or of a program.
+    """Return the scenario of a file, a program or a test. The options have at most one test.
 
     Raises:
         BadDrill, Failure, click.UsageError: there is none, or it cannot work.
     """
-    if (file is None) == (not program):
-        raise click.UsageError("specify either a FILE, or a PROGRAM after --")
+    if (file is not None and program) or (file is None and not (program or options["test"])):
+        raise click.UsageError("specify either a FILE, or a PROGRAM after --, or --test COMMAND")
+    if options["test"] and options["scenario"] is not None:
+        raise click.UsageError("--test and --scenario cannot be used together")
     if options["etcd_path"] and options["engine"] != "etcd":
         raise click.UsageError("--etcd requires --engine etcd")
     given = {"engine": options["engine"], "etcd": options["etcd_path"]}
@@ -55,11 +64,11 @@ def scenario_of(
         return _of_program(program, options, settings)
     _require_scenario_file(file)
     for name in OF_PROGRAM:
-        if options[name] is not None:
+        if options[name] is not None and not (options["test"] and name == "step_timeout"):
             raise click.UsageError(
                 f"--{name.replace('_', '-')} requires a PROGRAM and cannot be used with a FILE"
             )
-    return _of_file(Path(file), workspace.file_variables(), settings, kubernetes=options["kube"])
+    return _of_file(Path(file), workspace.file_variables(), settings, options)
 
 
 def command_line(
@@ -69,7 +78,7 @@ def command_line(
     words = ["conclave", "explore", *([as_argument(file)] if file else [])]
     if options["kube"]:
         words.append("--kube")
-    for key in ("properties", "fail_on", "accept"):
+    for key in ("test", "properties", "fail_on", "allow_error", "accept"):
         words += (word for text in options[key] for word in _option(key.replace("_", "-"), text))
     for key in ("engine", "etcd_path", *OF_PROGRAM):
         if (value := options[key]) is not None:
@@ -84,18 +93,35 @@ def _option(name: str, value: str) -> list[str]:
 
 
 def _of_file(
-    path: Path, variables: Mapping[str, str], settings: Mapping[str, str], *, kubernetes: bool
+    path: Path,
+    variables: Mapping[str, str],
+    settings: Mapping[str, str],
+    options: Mapping[str, Any],
 ) -> Scenario:
+    test = _test_of(options)
     try:
-        drill = load_drill(path, variables, kubernetes=kubernetes)
+        drill = load_drill(path, variables, kubernetes=options["kube"], needs_steps=not test)
     except BadDrill as error:
         if (name := error.data.get("variable")) in OF_CLUSTER:
             error.hint = f"write ${name} without braces: each run has its own cluster"
         raise
     with naming_variables(drill), naming_lines(path, variables):
-        scenario = from_drill(drill, settings)
+        scenario = (
+            from_drill_with_test(drill, test, settings) if test else from_drill(drill, settings)
+        )
         check_settings(scenario)
     return scenario
+
+
+def _test_of(options: Mapping[str, Any]) -> Test | None:
+    if not options["test"]:
+        return None
+    shell_command(options["test"][0])  # raises if the shell cannot read it
+    return Test(command=options["test"][0], **_limit(options))
+
+
+def _limit(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {} if options["step_timeout"] is None else {"timeout_ms": options["step_timeout"]}
 
 
 def _require_scenario_file(file: str) -> None:
@@ -122,21 +148,29 @@ def _require_scenario_file(file: str) -> None:
 def _of_program(
     program: Sequence[str], options: Mapping[str, Any], settings: Mapping[str, str]
 ) -> Scenario:
-    """Return the scenario of a program with `--scenario`, or of one that exits by itself."""
-    if not options["setup"]:  # it may build the program
+    """Return the scenario of a server, of a program that exits by itself, or of a test alone."""
+    if program and not options["setup"]:  # it may build the program
         _require_program(program[0])
-    timeout_ms = options["step_timeout"]
-    limit = {} if timeout_ms is None else {"timeout_ms": timeout_ms}
+    limit = _limit(options)
     setup = [Exec(command=options["setup"])] if options["setup"] else []
     check = Expect(command=options["expect"], **limit) if options["expect"] else None
     plan = ServicePlan(run=shlex.join(program))
     kubernetes = KubernetesPlan() if options["kube"] else None
-    if options["scenario"] is None:
+    steps = dict[str, Step]()
+    if test := _test_of(options):
+        steps["the test"] = test
+    elif options["scenario"] is not None:
+        steps["the scenario"] = Exec(command=options["scenario"], **limit)
+    is_server = bool(program and steps)
+    steps |= {} if check is None else {"the expectation": check}
+    if not is_server:
         if options["ready"] or options["ready_timeout"]:
             option = "--ready" if options["ready"] else "--ready-timeout"
-            raise click.UsageError(f"{option} requires --scenario")
+            raise click.UsageError(f"{option} requires --scenario or --test, and a PROGRAM")
+        if test:
+            return from_test(steps, settings, setup=setup, kubernetes=kubernetes)
         return from_one_shot(
-            plan, settings, setup=setup, check=check, timeout_ms=timeout_ms, kubernetes=kubernetes
+            plan, settings, setup=setup, check=check, kubernetes=kubernetes, **limit
         )
     ready_ms = options["ready_timeout"] or READY_MS
     if options["ready"]:
@@ -144,8 +178,6 @@ def _of_program(
         plan = msgspec.structs.replace(plan, ready=ready)
     elif options["ready_timeout"] and PORT not in plan.run:
         raise click.UsageError("--ready-timeout requires --ready, or {port} in PROGRAM")
-    steps: dict[str, Step] = {"the scenario": Exec(command=options["scenario"], **limit)}
-    steps |= {} if check is None else {"the expectation": check}
     return from_program(
         plan, steps, settings, setup=setup, kubernetes=kubernetes, ready_ms=ready_ms
     )

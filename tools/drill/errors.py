@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
+from collections.abc import Sequence
+from typing import Any, ClassVar
 
 from conclave.cluster.model.errors import ClusterError
 
@@ -22,10 +23,28 @@ class StepFailed(ClusterError):
 
 
 class ExecFailed(ClusterError):
-    """A command of the drill failed."""
+    """A command of the drill failed. The message has the end of its output.
+
+    Args:
+        ending: such as `exit code 1`; "" = the message says no more than that.
+        output: all its lines.
+        is_cut: the first lines were dropped, because there are too many.
+    """
 
     code: ClassVar[str] = "exec-failed"
     exit_code: ClassVar[int] = 11
+
+    def __init__(
+        self,
+        message: str,
+        *,
+        ending: str = "",
+        output: Sequence[str] = (),
+        is_cut: bool = False,
+        **more: Any,
+    ) -> None:
+        super().__init__(message, **more)
+        self.ending, self.output, self.is_cut = ending or message, output, is_cut
 
 
 class ExecKilled(ExecFailed):

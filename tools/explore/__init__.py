@@ -4,6 +4,7 @@ the API server of Kubernetes.
     3 clean runs ──► points ──► one run for each fault at each point ──► confirm ──► findings
 
     scaffold/  writes a first scenario for an operator's project
+    suite      performs one search for each of several tests
     search     performs the clean runs, plans the others, and has the report
     jobs/      performs runs side by side, as far as the machine has room
     report/    the findings and notes of a search, and their views
@@ -15,6 +16,7 @@ the API server of Kubernetes.
     properties/  what a controller must do without any fault, and the cases that test it. Pure
     model/     the scenario, the clock, all time limits, and the result of a run
     objects/   compares the objects of Kubernetes with those of clean runs. Pure
+    output/    tells the injected error from a wrong result in a test's output. Pure
 
 Each part imports only those below it. The proxy holds the request at a point
 (`cluster.traffic.chain.trap`). Services and steps are those of `tools.drill`.

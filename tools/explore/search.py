@@ -27,7 +27,7 @@ from conclave.tools.explore.jobs.pool import Perform, Pool
 from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.records import CHANGES
-from conclave.tools.explore.model.result import Inconclusive, RunResult, Symptom
+from conclave.tools.explore.model.result import Inconclusive, NothingToTest, RunResult, Symptom
 from conclave.tools.explore.model.start import common_starts
 from conclave.tools.explore.model.waits import GRACE_FRACTION, SHORT_WAIT_S, SWEEPS_FROM_S
 from conclave.tools.explore.plan.catalog import Catalog
@@ -60,6 +60,7 @@ TRIAL_RUNS: Final = 3
 BLOCKED_HINT: Final = (
     "add the rule to the manifests; if the denial is intended, add an `expect` for the result"
 )
+RUNS_HINT: Final = "and its runner must neither skip it nor use a cached result"
 OVERRUN: Final = "the time is up, but the search goes on to confirm '{}'"
 LATE_BEGIN: Final = "the time was up before the first fault, but a search performs at least one run"
 Some = TypeVar("Some")
@@ -109,6 +110,7 @@ class Search:
         self._command_for = command_for
         self._origin = origin or Origin()
         self._notes = Notes(backend, choice)
+        self.has_nothing_to_test = False
         self._overruns = set[str]()
         self._tally: Tally | None = None
         """None until the clean runs have passed."""
@@ -171,6 +173,7 @@ class Search:
                 verdicts = {} if only_list else self._try_all(tally, for_s)
             self._end("listed" if only_list else outcome_of(tally, verdicts, self._notes))
         except Inconclusive as error:
+            self.has_nothing_to_test = isinstance(error, NothingToTest)
             # The names of points have no values of variables, and must stay exact.
             detail = tuple(error.detail)
             if error.hint != LIST:
@@ -221,6 +224,7 @@ class Search:
         self._clean = dataclasses.replace(
             first,
             usual_starts=starts,
+            tests=runs[-1].tests,  # the first run may have compiled them
             final_checks=tuple(sorted(lasting)),
             panics=[panic for each in runs for panic in each.panics],
         )
@@ -229,7 +233,9 @@ class Search:
     def _unseen(self, where: str) -> Inconclusive:
         server = self._scenario.server
         hint = self._backend.hint_for(self._clean.log) or server.hint
-        return Inconclusive(f"no request to {server.subject} was seen{where}", hint)
+        if self._scenario.has_test and self._scenario.is_one_shot:
+            hint = self._backend.hint_for(()) or f"{server.test_hint}, {RUNS_HINT}"
+        return NothingToTest(f"no request to {server.subject} was seen{where}", hint)
 
     def _plan(self) -> Tally:
         runs = self._clean_runs()
@@ -253,7 +259,7 @@ class Search:
         require_selections(tally)
         self._notes.take_plan(points, list(tally.rows))
         if not tally.rows and self._choice.shard[1] == 1:
-            raise Inconclusive(
+            raise NothingToTest(
                 "the selected faults do not apply to any point in the scenario", LIST
             )
         return tally
@@ -379,7 +385,7 @@ class Search:
 
     def _needs_sweeps(self, tasks: Sequence[Task], left_s: float) -> bool:
         """Only a comparison of the objects shows the step in which a sweep has failed."""
-        if self._scenario.is_one_shot or not self._scenario.server.has_controllers:
+        if not self._scenario.compares_objects:
             return False
         first_pass_s = self._dispatcher.run_s * sum(each.is_first_pass for each in tasks)
         return first_pass_s > min(SWEEPS_FROM_S, left_s)

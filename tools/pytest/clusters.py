@@ -42,13 +42,15 @@ class PytestCluster(DrillCluster):
 
     def explore(
         self,
-        command: Words,
+        command: Words | None = None,
         scenario: Use | None = None,
         *,
+        test: str | Use | None = None,
         setup: Callable[[Cluster], object] | None = None,
         expect: Use | None = None,
         allow_failure: bool = False,
         fail_on: str | Iterable[str] = (),
+        allow_error: str | Iterable[str] = (),
         accept: Iterable[Mapping[str, object]] = (),
         only: str | Iterable[str] = (),
         faults: str | Iterable[str] = (),
@@ -67,12 +69,16 @@ class PytestCluster(DrillCluster):
             scenario: `scenario(cluster, service)` uses the program, and fails by raising.
                 After the fault, it is called again if it has failed. Without a scenario, the
                 program runs to completion, and its second run must succeed.
+            test: instead of `scenario`: a shell command or such a function, which runs once and
+                decides the run. Without `command`, the test's own requests get the faults, and it
+                must be a shell command.
             setup: `setup(cluster)` is called before the program starts.
             expect: `expect(cluster, service)` is repeated at the end, until it neither raises an
                 exception nor returns False.
             allow_failure: the scenario is called once, and may fail.
             fail_on: texts that show a wrong result, such as "AssertionError". A step that fails
                 with one of them is not retried.
+            allow_error: texts that show the injected error in the output of a failed `test`.
             accept: known findings, as a finding prints them. They only produce a warning.
             only: the names of runs, or selectors, as a finding prints them.
             faults: the names of faults, or "all". Default: as for `conclave explore`.
@@ -93,12 +99,13 @@ class PytestCluster(DrillCluster):
             explore.service_plan(command, service_keys),
             self._engine,
             use=scenario,
+            test=test,
             setup=setup,
             expect=expect,
             allow_failure=allow_failure,
             timeout=timeout,
         )
-        report = explore.search(planned.with_jobs(jobs), choice, fail_on, accept)
+        report = explore.search(planned.with_jobs(jobs), choice, fail_on, allow_error, accept)
         explore.require_pass(report)
         return report
 

@@ -23,13 +23,20 @@ from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.drill.errors import ExecFailed
 from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.plan.step import Exec, Expect, Step
+from conclave.tools.drill.plan.step import Exec, Expect, Step, Test
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
-from conclave.tools.explore.model.scenario import ExpectFunction, Function, Scenario
+from conclave.tools.explore.model.scenario import ExpectFunction, Function, FunctionTest, Scenario
 from conclave.tools.explore.model.waits import READY_MS
 from conclave.tools.explore.plan.choice import Choice, read_choice, with_properties
-from conclave.tools.explore.plan.scenario import PROGRAM, from_one_shot, from_program, with_entries
+from conclave.tools.explore.plan.scenario import (
+    PROGRAM,
+    from_one_shot,
+    from_program,
+    from_test,
+    with_entries,
+    with_texts,
+)
 from conclave.tools.explore.plan.selector import Selector, read_selection
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.view.progress import stuck_lines
@@ -40,6 +47,7 @@ from conclave.tools.settings.service_declaration import plan_of
 Words: TypeAlias = str | Sequence[str | os.PathLike[str]]
 Sources: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 Use: TypeAlias = Callable[[Cluster, ServiceHandle], object]
+Act: TypeAlias = Callable[[ClusterClient], None]
 KubeStep: TypeAlias = str | Callable[..., object]
 KubeSteps: TypeAlias = KubeStep | Iterable[KubeStep]
 
@@ -49,16 +57,23 @@ class SearchFailed(AssertionError):
 
     def __init__(self, report: SearchReport) -> None:
         findings = (line for each in report.findings for line in finding_lines(each))
-        super().__init__("\n".join([*findings, *summary_lines(report, whole=False)]))
+        hint = [report.hint] if report.count("unclear") else []
+        super().__init__("\n".join([*findings, *summary_lines(report, whole=False), *hint]))
         self.report = report
 
 
-def service_plan(command: Words, keys: Mapping[str, Any]) -> ServicePlan:
-    """Return the plan of a service with the keys of `Cluster.service`.
+def service_plan(command: Words | None, keys: Mapping[str, Any]) -> ServicePlan | None:
+    """Return the plan of a service with the keys of `Cluster.service`; None = there is no command.
 
     Raises:
         BadRequest: a key is unknown, or its value cannot be read.
     """
+    if command is None:
+        if keys:
+            raise BadRequest(
+                f"{', '.join(keys)} requires a command", hint="test='cd DIR && A=1 ./test'"
+            )
+        return None
     run = command if isinstance(command, str) else shlex.join(os.fspath(it) for it in command)
     usual = {
         "ready": f"tcp://127.0.0.1:{PORT}" if PORT in run else None,
@@ -70,7 +85,7 @@ def service_plan(command: Words, keys: Mapping[str, Any]) -> ServicePlan:
 
 
 def scenario_of(
-    plan: ServicePlan,
+    plan: ServicePlan | None,
     settings: Mapping[str, str],
     *,
     use: Use | None,
@@ -78,6 +93,7 @@ def scenario_of(
     expect: Use | None,
     allow_failure: bool,
     timeout: Duration | None,
+    test: str | Use | None = None,
 ) -> Scenario:
     """Return the scenario of the arguments of `explore`.
 
@@ -90,9 +106,12 @@ def scenario_of(
     limit: dict[str, Any] = {} if timeout is None else {"timeout_ms": 1e3 * seconds(timeout)}
     first = [] if setup is None else [Function(act=_act(lambda cluster, _: setup(cluster)))]
     check = None if expect is None else ExpectFunction(act=_act(expect, is_check=True), **limit)
+    if use is None and allow_failure:
+        raise BadRequest("allow_failure requires a scenario")
+    if test is not None or plan is None:
+        step = _test_step(test, plan, _act, limit, has_scenario=use is not None)
+        return _of_test(plan, step, check, settings, setup=first)
     if use is None:
-        if allow_failure:
-            raise BadRequest("allow_failure requires a scenario")
         return from_one_shot(plan, settings, setup=first, check=check, **limit)
     action = Function(act=_act(use), allow_failure=allow_failure, **limit)
     steps: dict[str, Step] = {"the scenario": action}
@@ -101,10 +120,11 @@ def scenario_of(
 
 
 def kube_scenario_of(
-    plan: ServicePlan,
+    plan: ServicePlan | None,
     kube: KubeControlPlane[Any],
     *,
     steps: KubeSteps,
+    test: KubeStep | None,
     install: Sources,
     images: Mapping[str, str],
     setup: KubeSteps,
@@ -120,13 +140,16 @@ def kube_scenario_of(
     """
     limit: dict[str, Any] = {} if timeout is None else {"timeout_ms": 1e3 * seconds(timeout)}
 
+    def act_of(given: Callable[..., object], *, is_check: bool = False) -> Act:
+        parameters = inspect.signature(given).parameters.values()
+        taken = sum(each.default is each.empty for each in parameters)
+        return _act(lambda _, service: given(*(kube, service)[:taken]), is_check=is_check)
+
     def step_of(name: str, given: KubeStep, *, is_check: bool = False) -> Step:
         if isinstance(given, str):
             return (Expect if is_check else Exec)(command=given, **limit)
         _require_function(name, given)
-        parameters = inspect.signature(given).parameters.values()
-        taken = sum(each.default is each.empty for each in parameters)
-        act = _act(lambda _, service: given(*(kube, service)[:taken]), is_check=is_check)
+        act = act_of(given, is_check=is_check)
         return (ExpectFunction if is_check else Function)(act=act, **limit)
 
     first = [step_of("setup", each) for each in _listed(setup)]
@@ -135,13 +158,57 @@ def kube_scenario_of(
     kubernetes = KubernetesPlan(
         nodes=len(kube.nodes), install=tuple(map(os.fspath, _listed(install))), images=dict(images)
     )
-    if named:
+    if test is not None or plan is None:
+        step = _test_step(test, plan, act_of, limit, has_scenario=bool(named))
+        found = _of_test(plan, step, check, {}, setup=first, kubernetes=kubernetes)
+    elif named:
         named |= {} if check is None else {"the expectation": check}
         found = from_program(plan, named, {}, setup=first, kubernetes=kubernetes)
     else:
         found = from_one_shot(plan, {}, setup=first, check=check, kubernetes=kubernetes, **limit)
     found = found.with_keys(ignore=tuple(map(str, _listed(ignore))))
     return found if recovery is None else found.with_keys(recovery_ms=1e3 * seconds(recovery))
+
+
+def _test_step(
+    test: KubeStep | None,
+    plan: ServicePlan | None,
+    act_of: Callable[[Any], Act],
+    limit: Mapping[str, Any],
+    *,
+    has_scenario: bool,
+) -> Step:
+    if test is None:
+        raise BadRequest("explore requires a command, a test, or both")
+    if has_scenario:
+        raise BadRequest("test and scenario cannot be used together")
+    if isinstance(test, str):
+        return Test(command=test, **limit)
+    if not callable(test):
+        raise BadRequest(
+            f"test must be one shell command or one function, got {test!r}",
+            hint="for several tests, use pytest.mark.parametrize",
+        )
+    _require_function("test", test)
+    if plan is None:
+        raise BadRequest(
+            "a test without a program must be a command, because only a process gets faults",
+            hint="test='pytest tests/test_shop.py::test_sell'",
+        )
+    return FunctionTest(act=act_of(test), **limit)
+
+
+def _of_test(
+    plan: ServicePlan | None,
+    test: Step,
+    check: Step | None,
+    settings: Mapping[str, str],
+    **keys: Any,
+) -> Scenario:
+    steps = {"the test": test} | ({} if check is None else {"the expectation": check})
+    return (
+        from_program(plan, steps, settings, **keys) if plan else from_test(steps, settings, **keys)
+    )
 
 
 def choice_of(only: str | Iterable[str], faults: str | Iterable[str]) -> Choice:
@@ -157,13 +224,14 @@ def search(
     scenario: Scenario,
     choice: Choice,
     fail_on: str | Iterable[str],
+    allow_error: str | Iterable[str],
     accept: Iterable[Mapping[str, object]],
     kube: KubeControlPlane[Any] | None = None,
     properties: str | Iterable[str] = (),
 ) -> SearchReport:
     """Perform a search, on the control plane of a test if there is one."""
     scenario = with_properties(scenario, _listed(properties), choice)
-    scenario = scenario.with_keys(fail_on=tuple(map(str, _listed(fail_on))))
+    scenario = with_texts(scenario, map(str, _listed(fail_on)), map(str, _listed(allow_error)))
     entries = [accept] if isinstance(accept, Mapping) else _listed(accept)
     scenario = replace(with_entries(scenario, entries), source="pytest")
     with open_workspace() as workspace:
@@ -205,7 +273,7 @@ def _repeats(name: str) -> str:
     return f"{label}explore(…, only={name!r})"
 
 
-def _act(function: Use, *, is_check: bool = False) -> Callable[[ClusterClient], None]:
+def _act(function: Use, *, is_check: bool = False) -> Act:
     """Return a step that calls a function with the cluster and the service of a run."""
 
     def act(client: ClusterClient) -> None:

@@ -33,15 +33,17 @@ class PytestKube(KubeControlPlane[Some]):
 
     def explore(
         self,
-        command: Words,
+        command: Words | None = None,
         scenario: KubeSteps = (),
         *,
+        test: KubeStep | None = None,
         install: Sources = (),
         images: Mapping[str, str] | None = None,
         setup: KubeSteps = (),
         expect: KubeStep | None = None,
         ignore: str | Iterable[str] = (),
         fail_on: str | Iterable[str] = (),
+        allow_error: str | Iterable[str] = (),
         accept: Iterable[Mapping[str, object]] = (),
         only: str | Iterable[str] = (),
         faults: str | Iterable[str] = (),
@@ -63,6 +65,9 @@ class PytestKube(KubeControlPlane[Some]):
             command: a shell command, or a list of words.
             scenario: one step or several. Without any, the program exits by itself, and its second
                 run has to succeed.
+            test: instead of `scenario`: a shell command or such a function, which runs once and
+                decides the run. Without `command`, the test's own requests get the faults, and it
+                must be a shell command.
             install: manifests to apply before `setup`, as in a scenario's file.
             images: local programs that stand in for images, such as `{"*/etcd:*": "etcd"}`.
             setup: steps that run once, before the first run.
@@ -71,6 +76,7 @@ class PytestKube(KubeControlPlane[Some]):
             ignore: objects and fields that are not compared, such as `Secret db data.password`.
             fail_on: texts that show a wrong result, such as "AssertionError". A step that fails
                 with one of them is not retried.
+            allow_error: texts that show the injected error in the output of a failed `test`.
             accept: known findings, as a finding prints them. They only produce a warning.
             only: the names of runs, or selectors, as a finding prints them.
             faults: the names of faults, or "all" or "none". Default: as for `conclave explore`.
@@ -96,13 +102,16 @@ class PytestKube(KubeControlPlane[Some]):
             steps=scenario,
             install=install,
             images=images or {},
+            test=test,
             setup=setup,
             expect=expect,
             ignore=ignore,
             timeout=timeout,
             recovery=recovery,
         )
-        report = explore.search(planned.with_jobs(jobs), choice, fail_on, accept, self, properties)
+        report = explore.search(
+            planned.with_jobs(jobs), choice, fail_on, allow_error, accept, self, properties
+        )
         explore.require_pass(report)
         return report
 

@@ -83,6 +83,7 @@ EXAMPLES = {
     "heal": ["heal", "heal: {nodes: n2}"],
     "compact": ["compact"],
     "exec": ["exec: ./check-orders.sh", "exec: {command: python check.py, timeout: 5s}"],
+    "test": ["test: go test ./e2e", "test: {command: pytest -k orders, timeout: 2m}"],
     "expect": ["expect: grep -q done state.txt", "expect: {command: ./check.sh, timeout: 30s}"],
     "sleep": ["sleep: 1500ms"],
     "wait": ["wait: new leader", "wait: {until: ready, timeout: 10s}", "wait: {converged: true}"],

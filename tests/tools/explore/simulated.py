@@ -2,7 +2,7 @@
 
 The `run` of a service and the command of a step are words with `;` between them:
 
-    services    sleep S, compute S, exit CODE, ready, lead, resign
+    services    sleep S, compute S, exit CODE, say TEXT, ready, lead, resign
                 range KEY, watch KEY, unwatch KEY, put KEY [VALUE]
                 lease KEY TTL           keeps the lease alive; `mark` does not
                 copy KEY OTHER          a controller that compares both keys, and never ends
@@ -12,6 +12,7 @@ The `run` of a service and the command of a step are words with `;` between them
                 count KEY               writes the next number each second, and never ends
                 first …, again …        only in the replica's first process, or in later ones
                 third …                 only in its third process
+                failed …                only after a request has failed
                 app-2 …                 only in that replica
     steps       sleep S, fail TEXT, has KEY, lacks KEY, set KEY VALUE, create KEY
                 needs-app TEXT          fails while no service runs; so does `needs-webhook`
@@ -93,6 +94,10 @@ class SimulatedClock(Clock):
         turn.release()
 
 
+def failure(line):
+    return ExecFailed(f"exit code 1: {line}", ending="exit code 1", output=[line])
+
+
 class Ended(Exception):
     """A process or a step was killed, or has exited."""
 
@@ -105,6 +110,7 @@ class Replica:
     starts: int = 0
     leads: bool = False
     cpu_s: float = 0.0
+    output: list = field(default_factory=list)
     ended: Event = field(default_factory=Event)
 
 
@@ -138,7 +144,8 @@ class ScriptedCluster(RunCluster):
             if is_late():
                 killed.set()
                 raise ExecKilled("killed")
-        return work.result()
+        work.result()
+        return []
 
     def rows(self):
         rows = {it.name: {"state": it.state, "exit": it.exit} for it in self._replicas.values()}
@@ -175,6 +182,9 @@ class ScriptedCluster(RunCluster):
 
     def log_of(self, replica, end=None):
         return []
+
+    def output_of(self, replica):
+        return self._replicas[replica].output, False
 
     def errors_of(self, replica):
         return []
@@ -239,7 +249,7 @@ class ScriptedCluster(RunCluster):
                 case ["needs-app" | "needs-webhook" as verb, *text]:
                     if all(each.state != "running" for each in self._replicas.values()):
                         self._refusals += verb == "needs-webhook"
-                        raise ExecFailed(f"exit code 1: {' '.join(text)}")
+                        raise failure(" ".join(text))
                 case ["set", key, value]:
                     self._write(key, value)
                 case ["create", key] if self._read(key) is None:
@@ -251,7 +261,7 @@ class ScriptedCluster(RunCluster):
                 case ["ask", *rest] if self._ask(next(iter(self._replicas.values())), rest):
                     pass
                 case _:
-                    raise ExecFailed(f"exit code 1: {words.strip().removeprefix('fail ')}")
+                    raise failure(words.strip().removeprefix("fail "))
 
     def _ask(self, replica, words):
         with suppress(Ended):
@@ -291,6 +301,11 @@ class ScriptedCluster(RunCluster):
             case ["exit", code]:
                 self._end(replica, "exited", int(code))
                 raise Ended
+            case ["say", *text]:
+                replica.output.append(" ".join(text))
+            case ["failed", *rest]:
+                has_failed = any(each.outcome == "error" for each in self._records)
+                return not has_failed or self._act(replica, ended, rest)
             case ["ready"]:
                 replica.state = "running"
                 self._emit("service.ready", replica.name)
@@ -388,7 +403,8 @@ class ScriptedCluster(RunCluster):
         def record(time_ms, outcome):
             took_ms, revision = self.clock.now_ms() - time_ms, self._revision
             times = {"time_ms": time_ms, "took_ms": took_ms, "revision": revision}
-            self._records.append(Record(outcome=outcome, **times, **fields))
+            injected = self._trap if outcome == "error" else ""
+            self._records.append(Record(outcome=outcome, injected=injected, **times, **fields))
             return outcome == "ok"
 
         sent_ms = self.clock.now_ms()

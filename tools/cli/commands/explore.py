@@ -213,10 +213,18 @@ def _completed(incomplete: str, names: Iterable[str]) -> list[CompletionItem]:
     help="Write a JUnit XML report to this file.",
 )
 @click.option(
+    "--test",
+    metavar="COMMAND",
+    multiple=True,
+    help="Test to run once in each run. Its exit code is the verdict. Alone, its own requests get "
+    "the faults. With PROGRAM, or instead of the steps of FILE, the services get them. Repeat the "
+    "option to search several tests, one at a time.",
+)
+@click.option(
     "--scenario",
     metavar="COMMAND",
-    help="Command to run as a test against PROGRAM, which listens on $PORT. The run fails if the "
-    "command exits non-zero.",
+    help="Command that uses PROGRAM, which listens on $PORT. It is retried after the fault, and "
+    "the run fails only if no retry succeeds. For a test, use --test.",
 )
 @click.option(
     "--setup", metavar="COMMAND", help="Command to run before PROGRAM starts, in each run."
@@ -230,25 +238,32 @@ def _completed(incomplete: str, names: Iterable[str]) -> list[CompletionItem]:
 @click.option(
     "--ready",
     metavar="CHECK",
-    help="With --scenario: URL or command that succeeds once PROGRAM is ready.  "
+    help="With --scenario or --test: URL or command that succeeds once PROGRAM is ready.  "
     "[default: wait until PROGRAM listens on {port}]",
 )
 @click.option(
     "--ready-timeout",
     type=duration,
-    help="With --scenario: time for PROGRAM to become ready.  [default: 30s]",
+    help="With --scenario or --test: time for PROGRAM to become ready.  [default: 30s]",
 )
 @click.option(
     "--step-timeout",
     type=duration,
-    help="Timeout for each of --scenario, --expect, and a PROGRAM that runs to completion.",
+    help="Timeout for each of --test, --scenario, --expect, and a PROGRAM that runs to completion.",
 )
 @click.option(
     "--fail-on",
     metavar="TEXT",
     multiple=True,
-    help="Fail the run, instead of retrying the step, if the end of a failed step's output has "
-    "this text. Also matches 'exit code 3'. Repeatable.",
+    help="Fail the run, without a retry, if a step, a test or PROGRAM's first run fails with this "
+    "text in its output. Also matches 'exit code 3'. Repeatable.",
+)
+@click.option(
+    "--allow-error",
+    metavar="TEXT",
+    multiple=True,
+    help="Count a failed test with this text in its output as the injected error, and not as a "
+    "bug. --fail-on takes precedence. Repeatable.",
 )
 @click.pass_context
 def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> None:
@@ -262,15 +277,18 @@ def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> 
     --properties finds the bugs that need no fault, such as a field whose change is ignored.
     `conclave kube scenario` writes FILE from an operator's manifests.
 
-    Without a file, PROGRAM is a server that --scenario tests. Without --scenario, PROGRAM runs to
-    completion, like a migration. It is run again after the fault, and that run must succeed.
+    To search with a test that you already have, use --test 'go test ./store -run TestSell'. A
+    failure that shows only the injected error is counted apart, and is not a finding.
+
+    With --test or --scenario, PROGRAM is a server. Otherwise it runs to completion, like a
+    migration. It is run again after the fault, and only that second run must succeed.
 
     The output has each finding, and counts the rest. -v prints the whole report, with the entries
     of 'accept' for its findings.
 
     The exit code is 11 after a finding: a failure that reproduces with its fault but not without,
     or a property that does not hold. It is 12 if the search is inconclusive, for example because
-    the scenario fails without a fault.
+    the scenario fails without a fault, or because a test's failure is unclear.
     """
     # CONCLAVE_CLUSTER and the settings files name the cluster of other commands, and are ignored.
     for each in (ctx, ctx.find_root()):

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from conclave.cluster.model.trace import CUT, Record
 from conclave.tools.drill.explain.finding import Recorded
 from conclave.tools.drill.judge.excerpt import NUMBER
+from conclave.tools.drill.plan.step import SHELL_STEPS
 from conclave.tools.drill.report.document import RowKind, TraceRow
 from conclave.tools.terminal.view.table import ESCAPE
 from conclave.tools.terminal.view.trace_view import Repeated, folded, request_text, summary
@@ -149,7 +150,7 @@ def _faults(service: Recorded) -> Iterator[Entry]:
             marks = [(step.at_ms, f"fault {place}: {step.label}")]
             marks += [] if step.ended_ms is None else [(step.ended_ms, f"fault {place} ends")]
         else:
-            marks = [(step.at_ms, step.text)] if step.verb in ("exec", "expect", "compact") else []
+            marks = [(step.at_ms, step.text)] if step.verb in (*SHELL_STEPS, "compact") else []
         for at_ms, text in marks:
             yield mark(at_ms, "fault", text)._replace(injection=step.number)
 

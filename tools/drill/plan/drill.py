@@ -132,6 +132,14 @@ class KubernetesPlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     images: dict[str, str] = {}
     """Patterns for images, each with a local program that runs in their pods, such as
     `{"*/etcd:*": etcd}`. The services reach these pods, and no other machine."""
+    controllers: bool | None = None
+    """`false` starts only the API server, without a controller manager, a scheduler or nodes.
+    Default: `true`, except in the search of an envtest suite."""
+
+    @property
+    def fake_nodes(self) -> int:
+        """The number of nodes to start."""
+        return 0 if self.controllers is False else self.nodes
 
 
 class AcceptEntry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -192,6 +200,10 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     fail_on: tuple[str, ...] = ()
     """Texts that show a wrong result. A step that fails with one of them in its output fails the
     run, and is not retried. Only `conclave explore` uses this key."""
+    allow_error: tuple[str, ...] = ()
+    """Texts that show the injected error. A `test` that fails after the fault with one of them in
+    its output is not a finding, unless `fail_on` matches too. Only `conclave explore` uses this
+    key."""
     accept: tuple[AcceptEntry, ...] = ()
     """Findings that do not fail a search. Only `conclave explore` uses this key."""
     jobs: str = ""

@@ -74,18 +74,25 @@ def load_drill(
     read: Callable[[Path], str] = read_text,
     *,
     kubernetes: bool = False,
+    needs_steps: bool = True,
 ) -> Drill:
     """Read the drill in a file.
 
     Args:
         read: returns the text of the file.
-        kubernetes: as for `read_drill`.
+        kubernetes, needs_steps: as for `read_drill`.
 
     Raises:
         BadDrill: the file cannot be read, or is no drill.
     """
     text = text_of(path, "conclave drill ls", read)
-    parse = partial(read_drill, file=path.name, variables=variables, kubernetes=kubernetes)
+    parse = partial(
+        read_drill,
+        file=path.name,
+        variables=variables,
+        kubernetes=kubernetes,
+        needs_steps=needs_steps,
+    )
     return read_file(text, path, FileKind.DRILL, parse)
 
 
@@ -132,12 +139,18 @@ def text_of(path: Path, hint: str, read: Callable[[Path], str] = read_text) -> s
 
 
 def read_drill(
-    text: str, file: str, variables: Mapping[str, str], *, kubernetes: bool = False
+    text: str,
+    file: str,
+    variables: Mapping[str, str],
+    *,
+    kubernetes: bool = False,
+    needs_steps: bool = True,
 ) -> Drill:
     """Read a drill. Without the key `name`, it gets the name of the file.
 
     Args:
         kubernetes: the drill gets a control plane, even if its text asks for none.
+        needs_steps: False = the caller adds the steps.
 
     Raises:
         BadDrill: with file, line, key and the values that are allowed there.
@@ -168,7 +181,7 @@ def read_drill(
         raise items.get("name", source).wrong(
             f"invalid name {values['name']!r}: it must not contain '/' or start with '.'"
         )
-    if not values.get("steps"):
+    if not values.setdefault("steps", ()) and needs_steps:
         raise items.get("steps", source).wrong(
             "the drill has no steps: 'steps' is missing or empty", hint=EXAMPLES[FileKind.DRILL]
         )

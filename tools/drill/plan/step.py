@@ -205,6 +205,18 @@ class Expect(Shell, frozen=True, kw_only=True):
     """The step fails if the command has not succeeded within this time."""
 
 
+class Test(Shell, frozen=True, kw_only=True):
+    """Run a test once. It gets the same variables as `exec`, and must exit with code 0.
+
+    `conclave explore` never retries it, and tells the injected error from a wrong result.
+    """
+
+    __test__ = False  # pytest would collect the class
+
+    timeout_ms: float = 600_000.0
+    """The command is killed after this time, and the step fails."""
+
+
 class Sleep(Step, frozen=True, kw_only=True):
     """Wait while the load continues."""
 
@@ -275,7 +287,7 @@ STEP_TYPES: Mapping[str, type[Step]] = {
     kind.__name__.lower(): kind
     for kind in (
         *(Start, Stop, Restart, Kill, Pause, Resume, Transfer, Add, Promote, Remove, Replace),
-        *(Defrag, Partition, Link, Slow, Failpoint, Heal, Compact, Exec, Expect, Sleep, Wait),
+        *(Defrag, Partition, Link, Slow, Failpoint, Heal, Compact, Exec, Expect, Test, Sleep, Wait),
     )
 }
 """Steps that hold no other steps, by their names in a drill file."""

@@ -65,7 +65,7 @@ from conclave.tools.drill.plan.step import (
     step_name,
 )
 from conclave.tools.drill.plan.variable import as_written
-from conclave.tools.kube.control_plane.part import FAKE_NODES, FAKE_NODES_PATTERN, PARTS
+from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN, PARTS
 from conclave.tools.settings.shell_command import shell_command
 
 FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
@@ -177,6 +177,8 @@ def _kube_names(drill: Drill) -> frozenset[str]:
     if drill.kubernetes is None:
         return frozenset()
     nodes = [f"fake-{number + 1}" for number in range(drill.kubernetes.nodes)]
+    if drill.kubernetes.controllers is False:
+        return frozenset({APISERVER.name})
     return frozenset({*PARTS, *nodes, *([FAKE_NODES] if nodes else [])})
 
 

@@ -1,4 +1,4 @@
-"""Runs a command of the user in a drill, and keeps the end of its output."""
+"""Runs a command of the user in a drill, and keeps its output."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from contextlib import ExitStack, suppress
 from itertools import repeat
 from typing import Final
 
-from conclave.cluster.host.log_file import plain_lines
+from conclave.cluster.host.log_file import SEARCHED_BYTES_MAX, plain_lines
 from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Shell
@@ -25,12 +25,12 @@ POLL_S: Final = 0.1
 CHUNK_BYTES: Final = 1 << 20
 """The most that a pipe holds."""
 OUTPUT_BYTES: Final = 2_000
-"""Only the end of the output is kept, and the panics and exceptions in its last `CHUNK_BYTES`."""
+"""A message has the end of the output, and the panics and exceptions in its last `CHUNK_BYTES`."""
 
 
 def execute_step(
     step: Shell, environment: Mapping[str, str], timeout_s: float, stopped: Callable[[], bool]
-) -> str:
+) -> list[str]:
     """Run the command of a step once, as `execute` does."""
     command = shell_command(for_shell(step.command))
     return execute(command, {**environment, **variables_in(step)}, timeout_s, stopped)
@@ -47,18 +47,18 @@ def execute(
     environment: Mapping[str, str],
     timeout_s: float,
     stopped: Callable[[], bool],
-) -> str:
+) -> list[str]:
     """Run a command to its end. All that it has started in its process group ends with it.
 
     The group also ends if this process is killed.
 
-    Returns the last line of its output.
+    Returns the lines in the last `SEARCHED_BYTES_MAX` of its output.
 
     Raises:
         ExecFailed: it could not be started, or its exit code was not 0.
         ExecKilled: it took too long, or `stopped` returned True.
     """
-    began_s, output = time.monotonic(), b""
+    began_s, output = time.monotonic(), bytearray()
     with ExitStack() as exits:
         with held_signals():
             lifeline = _open_lifeline(exits)
@@ -69,17 +69,29 @@ def execute(
         assert process.stdout is not None
         pipe = process.stdout.fileno()
         while process.poll() is None and time.monotonic() < began_s + timeout_s and not stopped():
-            output = _read(process, pipe, output, POLL_S)
-        output = _read(process, pipe, output, 0)  # one read returns all that is left in the pipe
+            _read(process, pipe, output, POLL_S)
+        _read(process, pipe, output, 0)  # one read returns all that is left in the pipe
         code = process.poll()
-    text = _excerpt(output)
-    end = f": {text}" if text else ""
+    lines = plain_lines(output.decode(errors="replace"))
+    if is_cut := len(output) == SEARCHED_BYTES_MAX:
+        del lines[0]  # it may begin within a secret
+    if code == 0:
+        return lines
     if code is None:
         waited_s = min(timeout_s, round(time.monotonic() - began_s, 1))
-        raise ExecKilled(f"killed after {waited_s:g} s{end}")
-    if code:
-        raise ExecFailed(f"exit code {code}{end}" if code > 0 else f"killed by signal {-code}{end}")
-    return text.rpartition("\n")[2]
+        ending = f"killed after {waited_s:g} s"
+    else:
+        ending = f"exit code {code}" if code > 0 else f"killed by signal {-code}"
+    text = _excerpt(bytes(output[-CHUNK_BYTES:]))
+    failure = ExecKilled if code is None else ExecFailed
+    raise failure(
+        f"{ending}: {text}" if text else ending, ending=ending, output=lines, is_cut=is_cut
+    )
+
+
+def last_line(output: Sequence[str]) -> str:
+    """Return the end of the last line that is not blank."""
+    return "\n".join(output).strip().rpartition("\n")[2][-OUTPUT_BYTES:]
 
 
 def _excerpt(output: bytes) -> str:
@@ -128,11 +140,12 @@ def _end(process: subprocess.Popen[bytes]) -> None:
         process.stdout.close()
 
 
-def _read(process: subprocess.Popen[bytes], pipe: int, output: bytes, wait_s: float) -> bytes:
-    """Return the output with what the command has written since."""
+def _read(process: subprocess.Popen[bytes], pipe: int, output: bytearray, wait_s: float) -> None:
+    """Add what the command has written since."""
     ready = readable(pipe, timeout_s=wait_s)
     more = os.read(pipe, CHUNK_BYTES) if ready else b""
     if ready and not more:  # it has closed its output
         with suppress(subprocess.TimeoutExpired):
             process.wait(wait_s)
-    return (output + more)[-CHUNK_BYTES:]
+    output += more
+    del output[:-SEARCHED_BYTES_MAX]

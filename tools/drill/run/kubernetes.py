@@ -114,12 +114,13 @@ def _start(plan: KubernetesPlan, client: ClusterClient) -> None:
 
     parts = start_parts(
         client,
-        fake_nodes=plan.nodes,
+        fake_nodes=plan.fake_nodes,
+        controllers=plan.controllers is not False,
         node_timeout_ms=None,
         bin_folder=bin_directory(plan),
         flags=[str(each) for each in plan.flags],
     )
-    KubeControlPlane(Nodes(client), parts, plan.nodes)  # waits until pods can run
+    KubeControlPlane(Nodes(client), parts, plan.fake_nodes)  # waits until pods can run
 
 
 def bin_directory(plan: KubernetesPlan) -> str | None:

@@ -40,6 +40,7 @@ from conclave.tools.drill.plan.step import (
     Compact,
     Every,
     Exec,
+    Expect,
     Parallel,
     Repeat,
     Shell,
@@ -48,7 +49,7 @@ from conclave.tools.drill.plan.step import (
     Wait,
     step_name,
 )
-from conclave.tools.drill.run.execute import execute_step, repeat_pauses
+from conclave.tools.drill.run.execute import execute_step, last_line, repeat_pauses
 from conclave.tools.drill.run.injections import DoneStep, done_step, text_of
 from conclave.tools.drill.run.selectors import candidates, has_choices, resolve_choices
 from conclave.tools.drill.run.services import exec_variables
@@ -347,20 +348,20 @@ class Performer:
         self.done_steps.append(done_step(step, answer, at_ms, self.now_ms()))
 
     def _output_of(self, step: Shell) -> str:
-        """Run the command of `exec` once, and that of `expect` until it succeeds."""
+        """Run the command of `exec` or `test` once, and that of `expect` until it succeeds."""
         end_s, pauses_s = time.monotonic() + step.timeout_ms / 1e3, repeat_pauses()
         left_s, environment = step.timeout_ms / 1e3, exec_variables(self._cluster.status())
         failure: ExecFailed | None = None
         while True:
             try:
-                return execute_step(step, environment, left_s, self._stopped.is_set)
+                return last_line(execute_step(step, environment, left_s, self._stopped.is_set))
             except ExecKilled as error:
                 failure = failure or error  # an earlier attempt says more
             except ExecFailed as error:
                 if isinstance(step, Exec) and step.allow_failure:
                     return f"{error.message.splitlines()[-1]} (allowed to fail)"
                 failure = error
-            if isinstance(step, Exec):
+            if not isinstance(step, Expect):
                 raise failure
             self._sleep(1e3 * min(next(pauses_s), end_s - time.monotonic()))
             if (left_s := round(end_s - time.monotonic(), 1)) <= 0:

@@ -30,8 +30,8 @@ IsLate = Callable[[], bool]
 
 def attempt_step(
     step: Step, client: ClusterClient, variables: Mapping[str, str], is_late: IsLate
-) -> None:
-    """Run a step once. Code of the user is given up when `is_late` returns True.
+) -> list[str]:
+    """Run a step once, and return its output. It is given up when `is_late` returns True.
 
     Raises:
         ExecKilled: it was given up.
@@ -39,7 +39,9 @@ def attempt_step(
     """
     match step:
         case Shell():
-            execute_step(step, {**exec_variables(client.status()), **variables}, inf, is_late)
+            return execute_step(
+                step, {**exec_variables(client.status()), **variables}, inf, is_late
+            )
         case Function():
             _call_in_thread(lambda: step.act(client), is_late)
         case Start() | Stop() | Restart():
@@ -54,6 +56,7 @@ def attempt_step(
                 performer.perform([step], Random(0))  # noqa: S311
             except StepFailed as error:
                 raise ExecFailed(error.message.removeprefix(f"{text_of(step)}: ")) from error
+    return []
 
 
 def _call_in_thread(act: Callable[[], object], is_late: IsLate) -> None:
@@ -67,7 +70,8 @@ def _call_in_thread(act: Callable[[], object], is_late: IsLate) -> None:
     if isinstance(error, ExecFailed):
         raise error
     if error is not None:
-        raise ExecFailed(error_text(error))
+        output = "".join(traceback.format_exception(error)).splitlines()
+        raise ExecFailed(error_text(error), ending="it raised an exception", output=output)
 
 
 def error_text(error: BaseException) -> str:

@@ -19,6 +19,7 @@ from conclave.tools.drill.plan.validate import validate_new_cluster
 from conclave.tools.drill.plan.variable import refilled
 from conclave.tools.drill.run.cluster import cluster_config
 from conclave.tools.explore.backend.cluster import RunCluster
+from conclave.tools.explore.backend.runners import runner_variables
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.result import Mismatch, RunResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
@@ -44,12 +45,12 @@ class Backend(ABC):
         self, scenario: Scenario, workspace: Workspace, variables: Mapping[str, str]
     ) -> None:
         self.scenario = scenario
-        self.variables = variables
+        self.variables = {**runner_variables(scenario), **variables}
         self.config = cluster_config(scenario.drill.cluster or ONE_NODE, "explore")
         # The validation rejects Python functions in `setup`. A file's `setup` is validated already.
         validate_new_cluster(structs.replace(scenario.drill, setup=()), self.config)
         self._workspace = workspace
-        self._services = list(_service_settings(scenario, variables))
+        self._services = list(_service_settings(scenario, self.variables))
 
     # Jobs.
 

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.contents import advance
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
-from conclave.cluster.host.log_file import error_lines, failure_lines, lines_before
+from conclave.cluster.host.log_file import all_lines, error_lines, failure_lines, lines_before
 from conclave.cluster.host.trace_file import TraceReader, settled
 from conclave.cluster.management.params import MILLISECONDS_MAX
 from conclave.cluster.model.document import Event, PromisesDocument, ServiceDocument, service_rows
@@ -73,13 +73,13 @@ class RunCluster:
         for step in self.scenario.drill.setup:
             perform(step)
 
-    def attempt(self, step: Step, is_late: IsLate) -> None:
+    def attempt(self, step: Step, is_late: IsLate) -> list[str]:
         """Run a step once, as `attempt_step` does."""
         variables = dict(self._variables)
         if isinstance(step, Shell) and self.scenario.titles:  # without a file, it has one service
             program = next(iter(self.scenario.owners))
             variables["PORT"] = str(self.rows()[program]["port"])
-        attempt_step(step, self._client, variables, is_late)
+        return attempt_step(step, self._client, variables, is_late)
 
     # Services.
 
@@ -131,6 +131,10 @@ class RunCluster:
         """Return the lines of a log before an offset, or its end with its panics and exceptions."""
         path = Path(self._client.logs([replica])[replica])
         return failure_lines(path, LOG_LINES) if end is None else lines_before(path, end, LOG_LINES)
+
+    def output_of(self, replica: str) -> tuple[list[str], bool]:
+        """Return `all_lines` of a log."""
+        return all_lines(Path(self._client.logs([replica])[replica]))
 
     def errors_of(self, replica: str) -> list[str]:
         """As `log_of`, with earlier errors. Entries of `accept` contain the text of `log_of`."""

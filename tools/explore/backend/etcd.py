@@ -10,6 +10,7 @@ from typing import Final
 from conclave.tools.drill.run.cluster import own_cluster
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.cluster import RunCluster
+from conclave.tools.explore.backend.runners import uses_envtest
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.scenario import Scenario, text_of
 
@@ -42,6 +43,6 @@ class EtcdBackend(Backend):
         drill = self.scenario.drill
         steps = filter(None, map(text_of, drill.steps))
         texts = [*steps, *(plan.run for plan in drill.services.values()), *output]
-        if drill.ignore or any(map(OF_KUBERNETES.search, texts)):
+        if drill.ignore or any(map(OF_KUBERNETES.search, texts)) or uses_envtest(self.scenario):
             return KUBE_HINT
         return None

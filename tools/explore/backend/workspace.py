@@ -52,6 +52,10 @@ class Workspace:
         """Let each later run begin with the files that `TMPDIR` has now."""
         _copy(self._temporary, self._saved)
 
+    def discard_saved(self) -> None:
+        """Let the next search begin with an empty `TMPDIR`."""
+        remove_tree(self._saved)
+
     def renew(self) -> None:
         """Remove what the last run has left."""
         remove_tree(self._temporary)

@@ -39,6 +39,7 @@ class Conflict(Fault):
     only_on = API_SERVER
     only_at = ("update", "patch")
     is_default = False
+    needs_steps = True
     blocks = True
     shows_response = True
 

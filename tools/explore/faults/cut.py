@@ -15,6 +15,7 @@ from conclave.cluster.model.trace import EVENT, WATCH, Record
 from conclave.tools.explore.faults.fault import Fault, Recover, Wording
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.server import API_SERVER, Server
+from conclave.tools.explore.output.spellings import DISCONNECTED, SERVER_ERROR
 
 
 class Cut(Fault):
@@ -27,6 +28,8 @@ class Cut(Fault):
     only_at = (WATCH, EVENT)
     is_default = False
     drops_event = True
+    errors = (DISCONNECTED, SERVER_ERROR)
+    holds_call = True
 
     @classmethod
     def forms(

@@ -17,6 +17,7 @@ class Delay(Fault):
     )
     trap = "delay"
     never_at = (STEP,)
+    holds_call = True
 
     @classmethod
     def is_planned(cls, site: Site) -> bool:

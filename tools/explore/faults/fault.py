@@ -7,6 +7,7 @@ of one run. The run calls it like this:
 
 from __future__ import annotations
 
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import ClassVar, NamedTuple, Protocol, TypeAlias
@@ -95,6 +96,14 @@ class Fault(ABC):
     is_default: ClassVar[bool] = True
     """False = the user has to select it, so that an existing search keeps its result."""
     needs_lease: ClassVar[bool] = False
+    needs_steps: ClassVar[bool] = False
+    """It acts between the user's actions, and those of a test are all in one step."""
+
+    errors: ClassVar[Sequence[re.Pattern[str]]] = ()
+    """How a client writes the errors that it causes."""
+    takes_time: ClassVar[bool] = True
+    holds_call: ClassVar[bool] = False
+    """The program sees nothing of the call until the fault's end."""
 
     blocks: ClassVar[bool] = False
     """The next step waits for its end. A step may race with other faults."""
@@ -113,6 +122,17 @@ class Fault(ABC):
     """The server decides the effect of the held write, so a finding shows its response."""
 
     # The plan and the report.
+
+    @classmethod
+    def obstacle(cls, scenario: Scenario) -> str | None:
+        """Return why a scenario cannot have it, as the end of a sentence."""
+        if cls.only_on not in (None, scenario.server):
+            return f"is not supported on {scenario.server.name}"
+        if scenario.has_test and cls.needs_steps:
+            return "is not supported with a test, because it acts between steps"
+        if scenario.has_test and scenario.is_one_shot and (cls.kills or cls.needs_lease):
+            return "needs a service, because it would stop the test itself"
+        return None
 
     @classmethod
     def fits(cls, point: Point) -> bool:

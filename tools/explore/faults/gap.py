@@ -6,6 +6,7 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT, FROM_NOW, WATCH
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
 from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.output.spellings import COMPACTED, SERVER_ERROR
 
 
 class Gap(Fault):
@@ -17,6 +18,7 @@ class Gap(Fault):
     trap = "gap"
     only_at = (WATCH, EVENT)
     drops_event = True
+    errors = (COMPACTED, SERVER_ERROR)
 
     @classmethod
     def is_planned(cls, site: Site) -> bool:

@@ -33,6 +33,7 @@ class Late(Fault):
     trap = "late"
     only_at = CHANGES
     is_default = False
+    needs_steps = True
     is_rare = True
     outlives_program = True
 

@@ -9,6 +9,7 @@ from conclave.cluster.model.point import Point
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import WRITES
 from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.output.spellings import HTTP_ERROR, SERVER_ERROR
 
 
 class Lost(Fault):
@@ -19,6 +20,8 @@ class Lost(Fault):
     )
     trap = "lost"
     only_at = WRITES
+    errors = (SERVER_ERROR, HTTP_ERROR)
+    takes_time = False
 
     @classmethod
     def is_planned(cls, site: Site) -> bool:

@@ -26,6 +26,7 @@ class Pause(Fault):
     only_on = ETCD
     needs_lease = True
     blocks = True
+    holds_call = True
 
     @classmethod
     def is_planned(cls, site: Site) -> bool:

@@ -34,6 +34,7 @@ class Race(Fault):
     only_on = API_SERVER
     only_at = (*KUBERNETES_WRITES, EVENT)
     is_default = False
+    needs_steps = True
     blocks = True
     has_own_findings = True
     shows_response = True

@@ -7,6 +7,7 @@ from conclave.cluster.model.trace import EVENT
 from conclave.tools.explore.faults.fault import Fault, Recover, Wording
 from conclave.tools.explore.model.records import STEP
 from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.output.spellings import HTTP_ERROR, SERVER_ERROR
 
 
 class Reject(Fault):
@@ -16,6 +17,7 @@ class Reject(Fault):
         " retry with a backoff."
     )
     never_at = (EVENT, STEP)
+    errors = (SERVER_ERROR, HTTP_ERROR)
 
     @classmethod
     def wording(cls, point: Point, server: Server) -> Wording:

@@ -34,6 +34,7 @@ class Stale(Fault):
     )
     only_on = API_SERVER
     is_default = False
+    needs_steps = True
     blocks = True
     has_own_findings = True
 

@@ -22,7 +22,7 @@ from conclave.tools.explore.faults.race import Race
 from conclave.tools.explore.faults.reject import Reject
 from conclave.tools.explore.faults.stale import Stale
 from conclave.tools.explore.model.properties import ALL, NONE, names_in
-from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.model.scenario import Scenario
 
 FaultName: TypeAlias = Literal[
     "crash", "lost", "reject", "delay", "gap", "pause", "down",
@@ -36,9 +36,9 @@ RARE_FAULTS: Final = tuple(name for name, fault in FAULTS.items() if fault.is_ra
 DEFAULT_FAULTS: Final = tuple(name for name, fault in FAULTS.items() if fault.is_default)
 
 
-def faults_on(server: Server) -> list[FaultName]:
-    """Return the faults that a server supports."""
-    return [name for name, fault in FAULTS.items() if fault.only_on in (None, server)]
+def faults_for(scenario: Scenario) -> list[FaultName]:
+    """Return the faults that a scenario can have."""
+    return [name for name, fault in FAULTS.items() if not fault.obstacle(scenario)]
 
 
 def faults_at(point: Point) -> list[FaultName]:

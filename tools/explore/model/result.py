@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -20,6 +19,7 @@ from conclave.tools.explore.model.records import count_requests, without_numbers
 from conclave.tools.explore.model.start import Start
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.kinds import GroupKind
+from conclave.tools.explore.output.lines import form_of
 from conclave.tools.terminal.view.trace_marks import Mark
 
 SymptomKind: TypeAlias = Literal[
@@ -34,6 +34,8 @@ SymptomKind: TypeAlias = Literal[
     "deletes",
     "finalizer",
     "unknown",
+    "injected-error",
+    "unclear",
     "alive",
     "quiet",
     "updates",
@@ -43,13 +45,15 @@ SymptomKind: TypeAlias = Literal[
 """`no-watch`: a controller has stopped watching. `objects`: those of Kubernetes differ from the
 clean runs. `deletes`: a controller with a stale list has deleted an object that they keep.
 `finalizer`: it has removed another client's finalizer.
-`unknown`: conclave could not perform or check the run. That is never a finding. The last five are
+`unknown`: conclave could not perform or check the run. `injected-error`: a test shows only that.
+`unclear`: a test may show either that or a bug. These three are never findings. The last five are
 the properties that do not hold."""
 
 
 RunOutcome: TypeAlias = Literal[
-    "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted", "skipped"
-]
+    "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted", "skipped",
+    "injected-error", "unclear",
+]  # fmt: skip
 Identity: TypeAlias = tuple[str | None, str, str]
 
 
@@ -77,6 +81,8 @@ class Symptom(NamedTuple):
     """The objects differ only in a status or a message, which timing often explains."""
     group: str = ""
     """Failures with the same group are one finding, whatever their texts; "" = it has none."""
+    generated: tuple[str, ...] = ()
+    """Names that only this run has, such as a test's namespace. They tell no failures apart."""
 
     @property
     def subject(self) -> str:
@@ -92,7 +98,10 @@ class Symptom(NamedTuple):
         if self.group:
             return None, self.group, ""
         title = self.kind if self.kind == "objects" else self.text
-        return self.fault, title, without_numbers(self.output)
+        output = self.output
+        for name in self.generated:
+            output = output.replace(name, "0")
+        return self.fault, title, without_numbers(output)
 
     def repeats(self, other: Symptom) -> bool:
         """Whether another run of the same name has failed in this way."""
@@ -118,6 +127,13 @@ class Failed(Exception):
         super().__init__(text)
         self.symptom = Symptom(kind, text, detail, **fields)
 
+    @classmethod
+    def of(cls, symptom: Symptom) -> Failed:
+        """Return the exception of a symptom."""
+        failure = cls(symptom.kind, symptom.text)
+        failure.symptom = symptom
+        return failure
+
 
 class Inconclusive(Exception):
     """The search shows nothing about the program."""
@@ -125,6 +141,10 @@ class Inconclusive(Exception):
     def __init__(self, reason: str, hint: str, detail: Sequence[str] = ()) -> None:
         super().__init__(reason)
         self.reason, self.hint, self.detail = reason, hint, detail
+
+
+class NothingToTest(Inconclusive):
+    """The clean runs have passed, but have no point for the faults. Another test may have some."""
 
 
 @dataclass(slots=True)
@@ -189,11 +209,21 @@ class Retry(msgspec.Struct, frozen=True):
     step: int
     output: str
     """The error and the end of the output."""
+    failure: tuple[str, ...] = ()
+    """The lines for which a `test` step would not have passed; () = it shows only an error."""
 
     @property
     def identity(self) -> tuple[int, str]:
         """The same for equal failures. A short number may be a wrong result, so it stays."""
-        return self.step, re.sub(r"\d+(?:[.:]\d+)+|\d+ ?ms\b|[0-9a-f]{4,}", "0", self.output)
+        return self.step, form_of(self.output)
+
+
+class PassedTest(NamedTuple):
+    """A test in a clean run."""
+
+    lines: frozenset[str]
+    """As `output.messages` compares them."""
+    took_s: float
 
 
 class FailedRetry(NamedTuple):
@@ -254,6 +284,8 @@ class RunResult:
     retries: list[Retry] = field(default_factory=list)
     """The first failure of each step that was retried, and later ones with another output."""
     failed_retries: list[FailedRetry] = field(default_factory=list)
+    tests: dict[int, PassedTest] = field(default_factory=dict)
+    """Of a clean run, by step."""
     gave_up_early: bool = False
     """A step was given up before its timeout (`Wait.SHORTEST`)."""
     final_checks: tuple[int, ...] = ()
@@ -316,6 +348,8 @@ class RunResult:
 
     def step_seconds(self, number: int) -> float:
         """Return how long a step took."""
+        if number in self.tests:
+            return self.tests[number].took_s
         times = [*(each.time_ms for each in self.steps), self.ended_ms]
         is_known = 0 < number < len(times)
         return max(0.0, times[number] - times[number - 1]) / 1e3 if is_known else 0.0

@@ -27,6 +27,7 @@ from conclave.tools.drill.plan.step import (
     Shell,
     Sleep,
     Step,
+    Test,
     Wait,
     step_name,
 )
@@ -54,12 +55,23 @@ class ExpectFunction(Function, frozen=True, kw_only=True):
     timeout_ms: float = EXPECT_MS
 
 
+class FunctionTest(Function, frozen=True, kw_only=True):
+    """A test in Python."""
+
+
 class OneShot(Step, frozen=True, kw_only=True):
     """Start a service that exits by itself, and wait for its exit. The step is not repeated."""
 
     service: str
     timeout_ms: float = STEP_MS
     is_second: bool = False
+
+
+class OneShotTest(OneShot, frozen=True, kw_only=True):
+    """A test without other services. It runs as a service, so that its requests get the faults."""
+
+    command: str
+    timeout_ms: float = Test(command="").timeout_ms
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,10 +90,12 @@ class Scenario:
     @property
     def unused(self) -> tuple[str, ...]:
         """All keys that have no effect in this search."""
+        has_action = any(map(is_action, self.drill.steps))
         is_unused = {
             "ignore": self.drill.ignore and not self.compares_objects,
             "recovery": self.recovery_s is not None and self.is_one_shot,
-            "fail_on": self.drill.fail_on and not any(map(is_action, self.drill.steps)),
+            "fail_on": self.drill.fail_on and not (self.is_one_shot or has_action),
+            "allow_error": self.drill.allow_error and not self.has_test,
         }
         return *self.dropped, *(key for key, unused in is_unused.items() if unused)
 
@@ -103,12 +117,22 @@ class Scenario:
     @property
     def is_one_shot(self) -> bool:
         """Whether its program exits by itself."""
-        return isinstance(self.drill.steps[0], OneShot)
+        return any(isinstance(step, OneShot) for step in self.drill.steps)
+
+    @property
+    def has_test(self) -> bool:
+        """Whether a test decides its runs."""
+        return any(map(is_test, self.drill.steps))
+
+    @property
+    def has_controller(self) -> bool:
+        """Whether its services are controllers of Kubernetes."""
+        return self.server.has_controllers and not self.is_one_shot
 
     @property
     def compares_objects(self) -> bool:
-        """Whether its program is a controller of Kubernetes."""
-        return self.server.has_controllers and not self.is_one_shot
+        """Whether the objects of Kubernetes decide its runs."""
+        return self.has_controller and not self.has_test
 
     @property
     def properties(self) -> tuple[PropertyName, ...]:
@@ -172,6 +196,11 @@ def is_check(step: Step) -> bool:
     return isinstance(step, Expect | ExpectFunction | Command)
 
 
+def is_test(step: Step) -> bool:
+    """Whether a step runs once, and its failure is the result of the run."""
+    return isinstance(step, Test | FunctionTest | OneShotTest)
+
+
 def is_wait(step: Step) -> bool:
     """Whether a step only waits, for a time or for a result."""
     return isinstance(step, Expect | ExpectFunction | Sleep | Wait)
@@ -181,7 +210,7 @@ def is_action(step: Step) -> bool:
     """Whether a step runs code of the user that may change something."""
     if isinstance(step, Parallel):
         return any(is_action(each) for branch in step.branches for each in branch)
-    return isinstance(step, Exec | Function) and not is_check(step)
+    return isinstance(step, Exec | Test | Function) and not is_check(step)
 
 
 def text_of(step: Step) -> str | None:
@@ -189,6 +218,8 @@ def text_of(step: Step) -> str | None:
     match step:
         case Shell():
             return f"{step_name(step)}: {as_written(step.command)}"
+        case OneShotTest():
+            return f"test: {as_written(step.command)}"
         case Function() | OneShot():
             return None
         case _:

@@ -27,7 +27,8 @@ class Server:
     subject: str
     """Its name as the subject of a sentence."""
     hint: str
-    """How a program has to find it."""
+    test_hint: str
+    """How a program and a test have to find it."""
     repeat_hint: str
     """How to write a step that can be repeated."""
     compacts: bool
@@ -47,6 +48,7 @@ ETCD: Final = Server(
     subject="etcd",
     hint="the program must connect to $ETCDCTL_ENDPOINTS, and the scenario must wait for its"
     f" requests; {SLOW_HINT}",
+    test_hint="the test must connect to $ETCDCTL_ENDPOINTS instead of starting its own etcd",
     repeat_hint="let it succeed if its work is already done",
     compacts=True,
     has_controllers=False,
@@ -60,6 +62,7 @@ API_SERVER: Final = Server(
     name="Kubernetes",
     subject="the API server",
     hint=f"the program must read $KUBECONFIG, as it does outside a cluster; {SLOW_HINT}",
+    test_hint="the test must read $KUBECONFIG instead of using its own or a fake API server",
     repeat_hint="let it skip finished work, as 'kubectl apply' and 'delete --ignore-not-found' do",
     compacts=False,
     has_controllers=True,

@@ -18,6 +18,8 @@ CONTROLLER_LONG_WAIT_S: Final = 70.0
 """kopf repeats a failed handler after 60 s."""
 STEP_SLOWDOWN: Final = 3.0
 """Besides the short wait, a step may take this many times as long as in a clean run."""
+BACKOFF_S: Final = 2.0
+"""A correct client may pause this long after a fault. A test that gives up sooner shows no bug."""
 IDLE_MARGIN_S: Final = 0.5
 """An idle run that serves several runs lasts this much longer than the first of them needs."""
 
@@ -25,6 +27,8 @@ IDLE_MARGIN_S: Final = 0.5
 
 SWEEPS_FROM_S: Final = 120.0
 """A first pass begins with sweeps if one job would need longer for it, or lacks the time."""
+TEST_SEARCH_MIN_S: Final = 60.0
+"""Each of several tests gets this much of a time limit, so that clean runs do not use it up."""
 GRACE_FRACTION: Final = 0.05
 """Runs that have begun may outlast a time limit by this fraction of it."""
 

@@ -11,7 +11,7 @@ from types import MappingProxyType
 from msgspec.structs import replace
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.faults.table import FAULTS, FaultName, faults_on, read_fault
+from conclave.tools.explore.faults.table import FAULTS, FaultName, faults_for, read_fault
 from conclave.tools.explore.model.records import allows_stale
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Scenario
@@ -61,10 +61,10 @@ class Catalog:
             self.first_pass = first_pass(records, self.clean)
 
     def untried_faults(self) -> dict[FaultName, int]:
-        """Return the server's faults that a whole search lacks, each with the number of runs that
+        """Return the possible faults that a whole search lacks, each with the number of runs that
         it would have."""
         counts, tried = Counter(it.fault for it in self._possible), {it.fault for it in self.whole}
-        return {name: counts[name] for name in faults_on(self.scenario.server) if name not in tried}
+        return {name: counts[name] for name in faults_for(self.scenario) if name not in tried}
 
     def chosen(self) -> list[PlannedRun]:
         """Return the runs that the user wants, in their order."""

@@ -18,7 +18,7 @@ from conclave.tools.explore.faults.table import (
     FAULTS,
     FaultName,
     faults_at,
-    faults_on,
+    faults_for,
     read_faults,
     selects_none,
 )
@@ -93,24 +93,28 @@ class Choice:
 
     def for_scenario(self, scenario: Scenario) -> Choice:
         """Return the choice with the scenario's `faults` and `properties`, and with no fault that
-        its server lacks.
+        it cannot have.
 
         Raises:
             BadRequest: the user has named such a fault, or a property of a program that is not a
                 controller.
         """
-        server = scenario.server
         named, is_all = read_faults(scenario.drill.faults or ())
-        supported = faults_on(server)
+        supported = faults_for(scenario)
         for name in (*self.named_faults, *named):
-            if name not in supported:
+            if obstacle := FAULTS[name].obstacle(scenario):
                 raise BadRequest(
-                    f"the fault '{name}' is not supported on {server.name}",
+                    f"the fault '{name}' {obstacle}",
                     hint=f"choose from {', '.join(supported[:-1])} and {supported[-1]}",
                 )
         usual = self.usual or (FAULTS if is_all else named) or DEFAULT_FAULTS
         of_runs = {fault for fault, _ in self.only}
         properties = [it for it in PROPERTIES if it in of_runs or it in scenario.properties]
+        if properties and scenario.has_test:
+            raise BadRequest(
+                "a search with a test compares no objects, so it cannot check properties",
+                hint="add --properties none, and select a fault",
+            )
         if properties and not scenario.compares_objects:
             raise BadRequest(
                 "properties need a controller that runs on Kubernetes, and steps for it",
@@ -161,7 +165,7 @@ def choose_runs(
     scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], choice: Choice
 ) -> list[PlannedRun]:
     """Return the runs in their order. `catalog` resolves the selectors."""
-    supported = faults_on(scenario.server)
+    supported = faults_for(scenario)
     found = dict[PlannedRun, Record | None]()
     for point, record, step in _places(scenario, clean, points):
         site = Site(point, record, step, scenario, clean, choice.all_named)

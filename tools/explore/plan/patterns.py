@@ -21,7 +21,8 @@ NUMBERED_MAX: Final = 4
 """More keys that differ only in numbers count as equal."""
 SIBLINGS_MAX: Final = 16
 """More keys that differ only in one segment count as equal."""
-LEADING_WORDS: Final = re.compile(r"(?:[A-Za-z]+[-_.:=])*")
+SEPARATOR: Final = re.compile(r"[-_.:=]")
+LEADING_WORDS: Final = re.compile(rf"(?:[A-Za-z]+{SEPARATOR.pattern})*")
 
 
 class KeyIndex:
@@ -44,7 +45,8 @@ def patterns_of(keys: Sequence[Collection[str]], hide: Callable[[str], str]) -> 
     """Return the pattern of each key of the first run. `keys` has those of each run."""
     segments = [{part for key in own for part in key.split("/")} for own in keys]
     common = set.intersection(*segments)
-    patterns = {key: "/".join(_segments(key, common, hide)) for key in sorted(keys[0])}
+    stems = set.intersection(*(_stems(own) for own in segments))
+    patterns = {key: "/".join(_segments(key, common, stems, hide)) for key in sorted(keys[0])}
     for widen, most in ((_any_number, NUMBERED_MAX), (_any_sibling, SIBLINGS_MAX)):
         groups = defaultdict[str, set[str]](set)
         for pattern in patterns.values():
@@ -104,7 +106,9 @@ def _narrowed(wide: str, patterns: Collection[str]) -> str:
     return "/".join(own[0] if len(set(own)) == 1 else either for either, *own in columns)
 
 
-def _segments(key: str, common: Collection[str], hide: Callable[[str], str]) -> Iterator[str]:
+def _segments(
+    key: str, common: Collection[str], stems: Collection[str], hide: Callable[[str], str]
+) -> Iterator[str]:
     shown = hide(key).split("/")
     for segment, word in zip(key.split("/"), escaped(key).split("/"), strict=True):
         if segment not in shown:
@@ -112,7 +116,21 @@ def _segments(key: str, common: Collection[str], hide: Callable[[str], str]) -> 
         elif segment in common:
             yield word
         else:
-            yield _stem(word) + ANY
+            yield _shared_stem(word, stems) + ANY
+
+
+def _stems(segments: Iterable[str]) -> set[str]:
+    """Return the beginnings of these segments, up to each separator."""
+    words = map(escaped, segments)
+    return {word[: found.end()] for word in words for found in SEPARATOR.finditer(word)}
+
+
+def _shared_stem(word: str, stems: Collection[str]) -> str:
+    """A generated part may have only letters, as in `test-xkqzt-db`, so all runs need the stem."""
+    stem = _stem(word)
+    while stem and stem not in stems:
+        stem = stem[:-1]
+    return stem
 
 
 def _stem(word: str) -> str:

@@ -28,6 +28,7 @@ from conclave.tools.drill.plan.step import (
     Start,
     Step,
     Stop,
+    Test,
     Wait,
     step_name,
 )
@@ -35,7 +36,15 @@ from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.plan.variable import for_shell
 from conclave.tools.explore.faults.table import read_faults
 from conclave.tools.explore.model.properties import read_properties
-from conclave.tools.explore.model.scenario import ONE_NODE, Function, OneShot, Scenario
+from conclave.tools.explore.model.scenario import (
+    ONE_NODE,
+    Function,
+    OneShot,
+    OneShotTest,
+    Scenario,
+    given_timeout_ms,
+    is_test,
+)
 from conclave.tools.explore.model.waits import READY_MS
 from conclave.tools.explore.plan.selector import read_selection
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES
@@ -43,6 +52,8 @@ from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES
 STEPS_MAX: Final = 1_000
 PROGRAM: Final = "app"
 """The name of the service in a scenario without a file."""
+TEST: Final = "test"
+"""The name of the service as which a test runs alone."""
 OF_DRILLS: Final = ("workload", "steady", "budget", "abort", "seed", "hold_fresh_ms")
 UNUSED_CHECKS: Final = ("probe", "probes", "writes", "fresh")
 """Their requests come at random times, so no two runs would agree."""
@@ -58,9 +69,11 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
     """
     drill = _without_control_plane(drill)
     if not drill.services:
+        drill = _with_tests_as_services(drill)
+    if not drill.services:
         raise BadDrill(
             f"{drill.name} has no services, so there are no requests to explore",
-            hint='add services: {app: {run: "./app"}}, or see conclave explore --help',
+            hint='add services: {app: {run: "./app"}}, a test step, or see conclave explore --help',
             data={"key": ""},
         )
     for name, plan in drill.services.items():
@@ -119,11 +132,8 @@ def from_program(
     """
     if plan.ready is None and PORT in plan.run:
         plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=ready_ms))
-    drill = Drill(
-        name=name, services={name: plan}, steps=tuple(steps.values()), kubernetes=kubernetes
-    )
-    checked = from_drill(drill, settings).with_keys(setup=tuple(setup))
-    return dataclasses.replace(checked, titles=dict(enumerate(steps, 1)))
+    drill = Drill(name=name, services={name: plan}, steps=(), kubernetes=kubernetes)
+    return _titled(drill, steps, settings, setup)
 
 
 def from_one_shot(
@@ -160,6 +170,28 @@ def from_one_shot(
     return dataclasses.replace(found, dropped=tuple(dropped))
 
 
+def from_drill_with_test(drill: Drill, test: Test, settings: Mapping[str, str]) -> Scenario:
+    """As `from_drill`, with a test instead of the drill's steps."""
+    found = from_drill(replace(drill, steps=(test,), repeat=1, properties=()), settings)
+    replaced = (key for key in ("steps", "properties") if getattr(drill, key))
+    return dataclasses.replace(found, dropped=(*replaced, *found.dropped))
+
+
+def from_test(
+    steps: Mapping[str, Step],
+    settings: Mapping[str, str],
+    *,
+    setup: Iterable[Step] = (),
+    kubernetes: KubernetesPlan | None = None,
+) -> Scenario:
+    """Return the scenario of a test that is the program. `steps` is as for `from_program`.
+
+    Raises:
+        BadDrill: a command cannot work.
+    """
+    return _titled(Drill(name=TEST, steps=(), kubernetes=kubernetes), steps, settings, setup)
+
+
 def with_entries(scenario: Scenario, entries: Iterable[object]) -> Scenario:
     """Return a scenario with more entries of `accept`, each a mapping or its JSON.
 
@@ -167,6 +199,43 @@ def with_entries(scenario: Scenario, entries: Iterable[object]) -> Scenario:
         BadRequest: one is invalid.
     """
     return scenario.with_keys(accept=(*scenario.drill.accept, *map(_read_entry, entries)))
+
+
+def with_texts(scenario: Scenario, fail_on: Iterable[str], allow_error: Iterable[str]) -> Scenario:
+    """Return a scenario with more texts for both keys.
+
+    Raises:
+        BadRequest: an empty text would allow each failure.
+    """
+    allowed = (*scenario.drill.allow_error, *allow_error)
+    if not all(map(str.strip, allowed)):
+        raise BadRequest(
+            "an allowed error must not be empty, because it would match any failure",
+            hint="give --allow-error, or allow_error, a part of the test's output",
+        )
+    return scenario.with_keys(fail_on=(*scenario.drill.fail_on, *fail_on), allow_error=allowed)
+
+
+def _titled(
+    drill: Drill, steps: Mapping[str, Step], settings: Mapping[str, str], setup: Iterable[Step]
+) -> Scenario:
+    checked = from_drill(replace(drill, steps=tuple(steps.values())), settings)
+    titles = dict(enumerate(steps, 1))
+    return dataclasses.replace(checked.with_keys(setup=tuple(setup)), titles=titles)
+
+
+def _with_tests_as_services(drill: Drill) -> Drill:
+    """Only the requests of a service pass the proxy."""
+    services, steps = dict[str, ServicePlan](), list[Step]()
+    for step in drill.steps:
+        if not isinstance(step, Test):
+            steps.append(step)
+            continue
+        name = f"{TEST}{len(services) + 1}" if services else TEST
+        services[name] = ServicePlan(run=step.command, restart="never")
+        own = OneShotTest(service=name, command=step.command)
+        steps.append(replace(own, timeout_ms=given_timeout_ms(step) or own.timeout_ms))
+    return replace(drill, services=services, steps=tuple(steps))
 
 
 def _check_service(name: str, plan: ServicePlan) -> None:
@@ -206,11 +275,17 @@ def _unrolled(steps: Iterable[Step], path: str, selectors: frozenset[str]) -> It
             case Repeat():
                 yield from _repeated(_flat(step.steps, f"{key}.steps", selectors), step.times, key)
             case Parallel():
-                branches = (
+                branches = tuple(
                     _flat(branch, f"{key}.parallel[{index}]", selectors)
                     for index, branch in enumerate(step.branches)
                 )
-                yield Parallel(branches=tuple(branches))
+                if any(is_test(each) for branch in branches for each in branch):
+                    raise BadDrill(
+                        "a scenario cannot have a test within 'parallel'",
+                        hint="make the test a step of its own",
+                        data={"key": key},
+                    )
+                yield Parallel(branches=branches)
             case Shell() | Sleep() | Wait() | Function() | OneShot():
                 yield step
             case Start() | Stop() | Restart() if _names_services(step.nodes, selectors):
@@ -219,8 +294,8 @@ def _unrolled(steps: Iterable[Step], path: str, selectors: frozenset[str]) -> It
                 text = describe_step(step) if isinstance(step, Command) else type(step).__name__
                 raise BadDrill(
                     f"a scenario cannot have the step '{text.lower()}': explore injects the faults",
-                    hint="use exec, expect, wait, sleep, repeat and parallel, and start, stop or"
-                    " restart with the name of a service",
+                    hint="use exec, expect, test, wait, sleep, repeat and parallel, and start,"
+                    " stop or restart with the name of a service",
                     data={"key": key},
                 )
 
@@ -240,12 +315,11 @@ def _without_control_plane(drill: Drill) -> Drill:
         words = {part_of(plan): shlex.split(plan.run) for plan in parts.values()}
         server = words.get(APISERVER.name, [])
         server_flags = server[server.index("--") + 1 :] if "--" in server else []
-        kubernetes = KubernetesPlan(
+        kubernetes = replace(
+            usual,
             nodes=int(_option(words.get(FAKE_NODES, []), "--nodes") or usual.nodes),
             flags=(*usual.flags, *server_flags),
             bin=_option(server, "--bin") or usual.bin,
-            install=usual.install,
-            images=usual.images,
         )
     except ValueError as error:
         raise BadDrill(

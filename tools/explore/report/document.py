@@ -48,10 +48,16 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     `not-reached`: the fault was not injected at its point. `left`: it was not run.
     `suspect`: it has failed, and the search has ended before the confirmation.
     `accepted`: it has failed as an entry of `accept` says.
-    `skipped`: its `remark` says why it could not check its property."""
+    `skipped`: its `remark` says why it could not check its property.
+    `injected-error`: a test has failed, and shows only the injected error.
+    `unclear`: a test has failed, and may show either that or a bug."""
     note: str = ""
-    """Why it has this outcome; may be empty if it has passed. If it is flaky or a suspect, a
-    second line has the command that repeats it."""
+    """Why it has this outcome; may be empty if it has passed. If it is flaky, unclear or a
+    suspect, a second line has the command that repeats it."""
+    output: tuple[str, ...] = ()
+    """If it is `injected-error` or `unclear`: the test's own lines."""
+    test: str = ""
+    """Its test, if the search has several. A name is unique only within one test."""
     finding: int = 0
     """The number of its finding; 0 = none."""
     duration_ms: float = 0.0
@@ -86,6 +92,11 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """It was taken over from a search with another `program_digest`."""
 
     @property
+    def title(self) -> str:
+        """Its name in a report."""
+        return f"{self.name} ({self.test})" if self.test else self.name
+
+    @property
     def planned(self) -> PlannedRun:
         """Its fault and its point."""
         return PlannedRun(self.fault, self.point)
@@ -94,7 +105,7 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     def is_decided(self) -> bool:
         """Whether it shows what the fault does to the program, or settles its property."""
         is_final = self.remark is not None and self.remark.kind != "stuck"
-        return is_final or self.outcome in ("passed", "failed", "accepted")
+        return is_final or self.outcome in ("passed", "failed", "accepted", "injected-error")
 
 
 class CoveredRuns(msgspec.Struct, frozen=True):
@@ -197,6 +208,17 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     have the command, the child's field, and both values. It has no `excerpt` or `clean_trace`."""
 
 
+class SearchedTest(msgspec.Struct, frozen=True):
+    """The search of one of several tests."""
+
+    test: str
+    """Its command."""
+    outcome: SearchOutcome | Literal["left", "skipped"]
+    """`left`: it has not begun. `skipped`: it has no point for the selected faults."""
+    reason: str = ""
+    """Why it is skipped or inconclusive."""
+
+
 class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a search."""
 
@@ -229,6 +251,8 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """All requests and events of the clean runs that are not points, counted by reason."""
     runs: tuple[RunRow, ...] = ()
     findings: tuple[Finding, ...] = ()
+    tests: tuple[SearchedTest, ...] = ()
+    """Only if there are several. The counts of the report are then the sums of their searches."""
     masks: tuple[Mask, ...] = ()
     """On Kubernetes: what is not compared, because it differs between the clean runs."""
     notes: tuple[str, ...] = ()

@@ -78,6 +78,7 @@ class Explanation:
             f"{self._scenario.title_of(step)} was retried after: {error.splitlines()[-1]}"
             for step, error in sorted(first_errors.items())
             if not symptom.text.startswith(f"{self._scenario.title_of(step)} ")
+            and not self._scenario.is_one_shot  # the log has the output of its first run
         )
         leases = dict.fromkeys([*self._run.leases.revoked, *self._run.leases.notes])
         mismatch = self._run.mismatch if symptom.kind == "objects" else None

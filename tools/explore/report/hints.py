@@ -10,7 +10,10 @@ from conclave.tools.explore.model.result import RunResult, Symptom
 
 CLEAN_HINT: Final = "make the scenario pass without a fault"
 SETUP_HINT: Final = "make 'setup' succeed; it runs before any service has started"
-TWICE_HINT: Final = "the program runs twice, even without a fault, so it must be idempotent"
+TEST_HINT: Final = "make the test pass without a fault"
+TWICE_HINT: Final = (
+    "the program runs twice, even without a fault, so it must be idempotent; for a test, use --test"
+)
 READY_HINT: Final = (
     "check the service's 'ready'; for a slow start, raise its timeout: 'ready: {…, timeout: 2m}'"
     " in a file, --ready-timeout, or ready_timeout in pytest"
@@ -30,6 +33,8 @@ def clean_run_hint(backend: Backend, symptom: Symptom, run: RunResult) -> str:
         return SETUP_HINT
     if symptom.kind == "unknown":  # a missing 'ready' check does not explain it
         return CLEAN_HINT
+    if scenario.is_one_shot and scenario.has_test:
+        return TEST_HINT if run.records else f"{TEST_HINT}; {scenario.server.test_hint}"
     if scenario.is_one_shot:
         return TWICE_HINT if len(run.steps) > 1 else CLEAN_HINT
     if symptom.kind == "exits" and not run.records:

@@ -14,7 +14,11 @@ from conclave.cluster.model.trace import DROPPED, Record
 from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.faults.table import FAULTS
-from conclave.tools.explore.model.records import missing_rules, unreadable_connections
+from conclave.tools.explore.model.records import (
+    missing_rules,
+    unreadable_connections,
+    without_numbers,
+)
 from conclave.tools.explore.model.result import FailedRetry, Retry, RunResult
 from conclave.tools.explore.model.waits import SETTLE_S
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
@@ -36,6 +40,7 @@ LACKS: Final = {
     "cleanup": ", because no step creates a custom resource",
     "repair": ", because no step makes the controller create an object",
 }
+AS_TEST: Final = "if the command is a test, run it with --test (test in a file or in pytest)"
 RETRIES_MAX: Final = 20
 OUTPUT_LINES: Final = 8
 """The JSON report has all retries, with more of their output."""
@@ -56,7 +61,7 @@ NOT_IMITATED: Final = re.compile(
 
 
 class Note(NamedTuple):
-    """One sentence of a report."""
+    """One sentence of a report. Lines of a program's output may follow it."""
 
     text: str
     is_minor: bool = False
@@ -76,6 +81,8 @@ class Notes:
         """An example of undecoded traffic for each replica and verb."""
         self._retries = defaultdict[object, list[tuple[str, Retry]]](list)
         """Equal failures of a step that then passed, each with its run."""
+        self._failures = defaultdict[object, list[tuple[str, Retry]]](list)
+        """The same for failures that look like those of a test."""
         self._unrepeatable: dict[int, FailedRetry] = {}
         self._disturbed: list[tuple[PlannedRun, str]] = []
         self._slow = set[str]()
@@ -142,7 +149,16 @@ class Notes:
         """Take the results of earlier searches that this one has kept."""
         for row in rows:
             for retry in row.retries:
-                self._retries[retry.identity].append((row.name, retry))
+                self._take_retry(row.name, retry)
+
+    def _take_retry(self, name: str, retry: Retry, *, has_passed: bool = True) -> None:
+        """A failure gets a note of its own, unless the usual one ends with the same line."""
+        is_shown = has_passed and not (self._scenario.is_one_shot or _is_outage(retry))
+        if retry.failure and not (is_shown and _ends_with_failure(retry)):
+            lines = without_numbers("\n".join(retry.failure))
+            self._failures[retry.step, lines].append((name, retry))
+        elif has_passed:
+            self._retries[retry.identity].append((name, retry))
 
     def take_passed(self, planned: PlannedRun, run: RunResult) -> None:
         """Take the run that has let a fault pass."""
@@ -157,8 +173,8 @@ class Notes:
         for deviation in run.deviations:
             self._deviations[deviation].append(str(planned))
         failed = {each.step for each in run.failed_retries}
-        for retry in (each for each in run.retries if each.step not in failed):
-            self._retries[retry.identity].append((str(planned), retry))
+        for retry in run.retries:
+            self._take_retry(str(planned), retry, has_passed=retry.step not in failed)
         for name, length_ms in run.two_leaders_ms.items():
             self._two_leaders[name].append((length_ms, str(planned)))
 
@@ -204,6 +220,9 @@ class Notes:
             return
         self._taken.add(target)
         planned = target.planned
+        if run.symptom and run.symptom.kind == "unknown":
+            for retry in run.retries:
+                self._take_retry(str(planned), retry, has_passed=False)
         for name in {self._scenario.owners[each.replica] for each in run.exits}:
             if self._scenario.drill.services[name].restart is None:
                 self._exits[name].append(str(planned))
@@ -214,6 +233,7 @@ class Notes:
         """Return all notes so far."""
         of_backend = self._backend.notes(clean) if requests_of(clean) else ()
         texts = (
+            *self._of_failures(),
             *self._of_plan(clean),
             *dict.fromkeys(self._added),
             *self._of_restarts(),
@@ -240,6 +260,20 @@ class Notes:
         for name in dict.fromkeys(self._scenario.owners.values()):
             if seen and name not in seen:  # without any request, the search is inconclusive
                 yield f"no requests from {name} were seen"
+        if seen and clean.tests and not any(clean.step_at(it.time_ms) for it in requests_of(clean)):
+            yield "the test causes no request, so only the start gets faults; check that it runs"
+
+    def _of_failures(self) -> Iterator[str]:
+        texts = list[str]()
+        for rows in self._failures.values():
+            _, retry = rows[0]
+            title, runs = self._scenario.title_of(retry.step), _some([name for name, _ in rows])
+            texts.append(
+                "\n".join([f"{title} failed, and was repeated, in {runs}:", *retry.failure])
+            )
+        yield from first_few(texts)
+        if texts:
+            yield f"only the repetition counts, unless --fail-on TEXT matches; {AS_TEST}"
 
     def _of_slow_starts(self, clean: RunResult) -> Iterator[str]:
         for replica, start in sorted(clean.usual_starts.items()):
@@ -286,12 +320,13 @@ class Notes:
     def _of_retries(self) -> Iterator[str]:
         """Rare outputs come first: most failures only report the injected error."""
         groups = sorted(self._retries.values(), key=len)
-        texts = [self._retry_text(rows) for rows in groups if not _is_outage(rows[0][1])]
+        texts = [self._retry_text(rows) for rows in groups if not self._is_minor(rows[0][1])]
         yield from first_few(texts, RETRIES_MAX)
         if texts:
             yield (
                 "if such an output shows a wrong result, make it a failure with --fail-on TEXT"
-                " (fail_on in a file or in pytest), where TEXT is a part of that output"
+                " (fail_on in a file or in pytest), where TEXT is a part of that output;"
+                f" {AS_TEST}"
             )
 
     def _of_outages(self) -> Iterator[str]:
@@ -300,7 +335,7 @@ class Notes:
             _, retry = rows[0]
             if _lacks_webhook(retry):
                 refused.update(name for name, _ in rows)
-            elif _is_outage(retry):
+            elif self._is_minor(retry):
                 texts.append(self._retry_text(rows))
         if refused:
             yield (
@@ -308,6 +343,10 @@ class Notes:
                 " back; such a run tests no missed change"
             )
         yield from first_few(texts, RETRIES_MAX)
+
+    def _is_minor(self, retry: Retry) -> bool:
+        """A program's first run is here only if it shows the injected error, or nothing."""
+        return _is_outage(retry) or (self._scenario.is_one_shot and "\n" in retry.output)
 
     def _retry_text(self, rows: Sequence[tuple[str, Retry]]) -> str:
         _, retry = rows[0]
@@ -362,6 +401,12 @@ def _is_outage(retry: Retry) -> bool:
     """Whether the fault explains a step's failure. A wrong result may follow an earlier error."""
     lines = [each for each in retry.output.splitlines() if not AFTER_ERROR.match(each)]
     return _lacks_webhook(retry) or any(map(UNAVAILABLE.search, lines[-1:]))
+
+
+def _ends_with_failure(retry: Retry) -> bool:
+    last = retry.output.rpartition("\n")[2]
+    is_function = AFTER_ERROR.match(last) and " at " in last  # its output is only its exception
+    return bool(is_function) or last.endswith(retry.failure[-1])
 
 
 def _lacks_webhook(retry: Retry) -> bool:

@@ -10,7 +10,7 @@ import json
 import os
 import re
 import shutil
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from hashlib import pbkdf2_hmac, sha256
 from pathlib import Path
@@ -37,8 +37,12 @@ WRITE_HINT: Final = "conclave explore … --report FILE writes a report"
 ANEW_HINT: Final = "start a new search without --resume"
 
 
-def scenario_digest(scenario: Scenario) -> str:
+def scenario_digest(*scenarios: Scenario) -> str:
     """Return a digest of the keys that decide the result of a run. A report names its engine."""
+    return sha256("".join(sorted(map(_deciding_keys, scenarios))).encode()).hexdigest()[:DIGITS]
+
+
+def _deciding_keys(scenario: Scenario) -> str:
     cluster = scenario.drill.cluster or ONE_NODE
     settings = {key: it for key, it in cluster.settings.items() if key not in ("engine", "etcd")}
     bare = scenario.with_keys(
@@ -50,34 +54,35 @@ def scenario_digest(scenario: Scenario) -> str:
         accept=(),
         cluster=replace(cluster, settings=settings),
     )
-    return sha256(ascii(_written(bare.drill)).encode()).hexdigest()[:DIGITS]
+    return ascii(_written(bare.drill))
 
 
-def program_digest(scenario: Scenario, *, without: Collection[str]) -> str:
+def program_digest(*scenarios: Scenario, without: Collection[str]) -> str:
     """Return a digest of the program's files, and of the values of the scenario's variables.
 
     Args:
         without: the real paths of files that do not count.
     """
     contents = list[bytes]()
-    for path in {*map(os.path.realpath, _program_files(scenario))}.difference(without):
+    for path in {*map(os.path.realpath, _program_files(scenarios))}.difference(without):
         if os.path.isfile(path):
             with suppress(OSError), open(path, "rb") as file:
                 contents.append(sha256(file.read(BYTES_MAX)).digest())
-    variables = sorted(variables_in(scenario.drill).items())
+    variables = sorted(variables_in([each.drill for each in scenarios]).items())
     values = [(name, it) for name, it in variables if name not in ("TMPDIR", "KUBECONFIG", "PWD")]
     digest = pbkdf2_hmac("sha256", ascii(values).encode(), b"".join(sorted(contents)), ROUNDS)
     return digest.hex()[:DIGITS]
 
 
-def _program_files(scenario: Scenario) -> Iterator[str]:
+def _program_files(scenarios: Sequence[Scenario]) -> Iterator[str]:
     """Yield the repository's source files, and the programs that commands name."""
     here = Path.cwd()
     checkouts = [it for it in (here, *here.parents) if os.path.exists(it / ".git")]
     for directory in {here, *checkouts[:1]}:
         yield from filter(SOURCES.search, nearest_entries(str(directory)))
-    services = scenario.drill.services.values()
-    words = re.findall(r"[\w./+-]+", " ".join(command_texts(scenario)))
+    services = [plan for each in scenarios for plan in each.drill.services.values()]
+    texts = (text for each in scenarios for text in command_texts(each))
+    words = re.findall(r"[\w./+-]+", " ".join(texts))
     for base in {"", *(plan.directory for plan in services)}:
         paths = (os.path.join(base, word) for word in words)
         yield from (it for it in paths if SOURCES.search(it) or os.access(it, os.X_OK))
@@ -115,8 +120,8 @@ def earlier_rows(paths: Iterable[Path], digest: str, engine: str) -> list[RunRow
             raise _refusal(path, difference, ANEW_HINT)
         for row in (*report.runs, *report.other_runs):
             is_kept = row.outcome != "left" or row.swept
-            if is_kept and row.performed >= newest.get(row.name, row).performed:
-                newest[row.name] = row
+            if is_kept and row.performed >= newest.get(row.title, row).performed:
+                newest[row.title] = row
     return list(newest.values())
 
 

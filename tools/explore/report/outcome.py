@@ -9,8 +9,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from conclave.tools.explore.model.result import Inconclusive
-from conclave.tools.explore.model.words import first_few
+from conclave.tools.explore.model.result import Inconclusive, NothingToTest
+from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.report.document import RunRow, SearchOutcome
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.tally import Tally
@@ -20,6 +20,10 @@ from conclave.tools.explore.verdict.rule import RunVerdict
 LIST: Final = "conclave explore --list"
 """A hint. The command line completes it with the scenario."""
 UNSTICK: Final = "give the controller what it lacks, in 'setup' or with 'images'"
+DECIDE: Final = (
+    "decide by a part of the test's output: --fail-on TEXT for a bug, or else --allow-error TEXT"
+    " (fail_on and allow_error in a file or in pytest)"
+)
 INDEPENDENT: Final = "make the runs independent: keep files in $TMPDIR, or reset them in 'always'"
 
 
@@ -36,7 +40,7 @@ def require_selections(tally: Tally) -> None:
                 {catalog.step_of(it) for it in catalog.whole if it.fault == selector.fault}
             )
             known = f"steps with '{selector.fault}' runs: {', '.join(map(str, steps)) or 'none'}"
-            raise Inconclusive(f"no run matches '{selector}'", LIST, [known])
+            raise NothingToTest(f"no run matches '{selector}'", LIST, [known])
     if catalog.choice.only and (unknown := [it for it in tally.rows if not catalog.has(it)]):
         point = unknown[0].point
         for run, row in tally.rows.items():
@@ -49,7 +53,7 @@ def require_selections(tally: Tally) -> None:
             raise Inconclusive(f"the scenario has no run '{name}'", LIST, lines)
         similar = get_close_matches(str(point), [str(it.point) for it in catalog.points.seen], n=3)
         lines = [f"a similar point: {each}" for each in similar]
-        raise Inconclusive(f"the clean runs have no point '{point}'", LIST, lines)
+        raise NothingToTest(f"the clean runs have no point '{point}'", LIST, lines)
 
 
 def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -> SearchOutcome:
@@ -78,7 +82,8 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
     for selector in catalog.choice.selectors:  # one tested run is enough
         selections.append(list(map(str, catalog.select(selector))))
     selections += ([row.name] for row in earlier.failed)
-    kept_verdicts = {row.name: RunVerdict(row.outcome) for row in kept}
+    unclear = [row for row in tally.rows.values() if row.outcome == "unclear"]
+    kept_verdicts = {row.name: RunVerdict(row.outcome) for row in (*kept, *unclear)}
     suspects = [row for row in tally.rows.values() if row.outcome == "suspect"]
     if suspects and not any(each.finding for each in verdicts.values()):
         command = suspects[0].note.rpartition("\n")[2]
@@ -106,10 +111,13 @@ def search_outcome(
         selections: groups of runs that the user wants to see tested, such as those of a selector.
 
     Raises:
-        Inconclusive: no run of the search, or of a group, has tested its fault.
+        Inconclusive: a run is unclear, or no run of the search or of a group has tested its fault.
     """
     if any(each.finding for each in verdicts.values()):
         return "found"
+    if unclear := [each for each in verdicts.values() if each.outcome == "unclear"]:
+        reason = f"a test fails in {counted(len(unclear), 'run')}, and that may or may not be a bug"
+        raise Inconclusive(reason, DECIDE)
     for names in (verdicts, *selections):
         performed = [each for each in names if each in verdicts]
         if performed and not any(verdicts[each].is_tested for each in performed):

@@ -5,7 +5,8 @@ It performs its runs in this order, and takes over the results of all others:
 1. Runs that have failed, even if the time is up. So no finding is lost. If such a point has gone,
    all runs with its fault during its step take its place.
 2. Runs without a result.
-3. Runs that were flaky or not reached, and accepted runs of another program, the oldest first.
+3. Runs that were flaky, unclear or not reached, and accepted runs of another program, the oldest
+   first.
 4. With a time limit: runs whose result is old or from another program, the oldest first.
 """
 

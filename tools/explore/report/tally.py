@@ -28,6 +28,9 @@ from conclave.tools.explore.verdict.task import Task
 class Listener:
     """Follows a search. This class ignores all."""
 
+    def next_test(self, number: int, count: int, test: str) -> None:
+        """The search of one of several tests begins."""
+
     def running(self, done: int, total: int | None, text: str) -> None:
         """A run begins. `done` and `total` count planned runs; None = not known yet."""
 
@@ -192,7 +195,7 @@ class Tally:
 
     def _set_row(self, task: Task, verdict: RunVerdict, **more: Any) -> None:
         planned, note = task.planned, verdict.note
-        if verdict.outcome in ("flaky", "suspect"):
+        if verdict.outcome in ("flaky", "suspect", "unclear"):
             note += f"\n{self._command_for(str(planned))}"
         self.rows[planned] = RunRow(
             name=str(planned),
@@ -205,6 +208,7 @@ class Tally:
             symptom=self._text_of(verdict.symptom) if verdict.symptom else "",
             subject=verdict.symptom.subject if verdict.symptom else "",
             remark=verdict.remark,
+            output=verdict.output,
             first_pass=self.rows[planned].first_pass,
             short_symptom=self._short_text_of(verdict.symptom) if verdict.symptom else "",
             panics=tuple(task.panics),
@@ -221,6 +225,8 @@ def _why_not(verdict: RunVerdict) -> str:
         return f"the scenario accepts it: {verdict.note}"
     if verdict.remark and verdict.remark.skips:
         return verdict.note
+    if verdict.outcome in ("injected-error", "unclear"):
+        return verdict.note or "with more time, the test shows only the injected error"
     if verdict.outcome == "passed":
         return verdict.note or "it passed when it was repeated"
     return "the failure did not repeat, or occurs without the fault too"

@@ -35,6 +35,7 @@ from conclave.tools.explore.model.scenario import (
     ExpectFunction,
     OneShot,
     is_action,
+    is_test,
     is_wait,
     text_of,
 )
@@ -99,10 +100,9 @@ class Run:
         self._starts = starts = Starts(kind, services)
         self._leases = Leases(kind, services)
         self._leaders = Leaders(services)
-        self._steps = Steps(kind, services, starts, self._await_recovery)
+        self._steps = Steps(kind, services, starts, self._await_recovery, self._injection)
         self._objects: Comparison | None = None
-        # For a program that exits by itself, its second run decides instead.
-        if isinstance(cluster, KubeCluster) and not self._scenario.is_one_shot:
+        if isinstance(cluster, KubeCluster) and self._scenario.compares_objects:
             self._objects = Comparison(
                 kind, cluster, services, starts, self._steps, self._await_recovery
             )
@@ -182,7 +182,7 @@ class Run:
             if isinstance(self._kind, RetryTest) and number == self._kind.step:
                 return False
             self._end_step(number)
-        return self._has_fault_if_due(LINGER_S)
+        return self._has_fault_if_due(NOTICE_S if self._ends_with_test else LINGER_S)
 
     def _perform_step(self, number: int) -> bool:
         """Return False if the step is left out."""
@@ -194,7 +194,13 @@ class Run:
         self._before_step(step, number)
         self._steps.perform(step, number)
         self._own.steps_s += self._clock.now_s() - begin.time_ms / 1e3
+        if self._ends_with_test and number == len(self._scenario.drill.steps):
+            self._own.ended_ms = self._clock.now_ms()  # nothing would check a later fault
         return True
+
+    @property
+    def _ends_with_test(self) -> bool:
+        return is_test(self._scenario.drill.steps[-1])
 
     def _before_step(self, step: Step, number: int) -> None:
         if self._injector is None:
@@ -255,6 +261,9 @@ class Run:
                 self._steps.perform(steps[-1], len(steps))
 
     # Waits for the fault.
+
+    def _injection(self) -> Injection | None:
+        return self._injector.injection if self._injector else None
 
     @property
     def _spans_steps(self) -> bool:
@@ -367,6 +376,8 @@ class Run:
         injection = None
         if self._injector:
             injection = self._injector.finish(self._own, self._steps.retries)
+            if injection and self._ends_with_test and 0 < self._own.ended_ms < injection.time_ms:
+                self._injector.miss("the request came only after the test had ended")
             if symptom and self._injector.fault.has_own_findings:
                 symptom = symptom._replace(fault=self._injector.fault.name)
         if injection and symptom:  # the idle run has to last as long
@@ -390,6 +401,7 @@ class Run:
             exits=exits,
             panics=panics,
             observations=self._tester.observations if self._tester else [],
+            tests=self._steps.tests,
             retries=self._steps.retries,
             failed_retries=self._steps.failed_retries,
             gave_up_early=self._steps.gave_up_early,
@@ -425,7 +437,8 @@ class Run:
     def _panics(self, exits: Sequence[OwnExit]) -> list[Panic]:
         """Return at most one for each controller, and none that the first clean run has too."""
         is_listed = self._injector is None or self._injector.fault.lists_panics
-        if self._objects is None or not (is_listed or "alive" in self._scenario.properties):
+        is_wanted = is_listed or "alive" in self._scenario.properties
+        if not (self._scenario.has_controller and is_wanted):
             return []
         is_of_alive = isinstance(self._kind, PropertyTest) and self._kind.planned.fault == "alive"
         return self._services.panics(exits, () if is_of_alive else self._kind.clean.panics)
@@ -435,6 +448,8 @@ class Run:
         symptom = result.symptom
         if symptom is None:
             return result
+        if result.injection and self._scenario.has_test and self._scenario.is_one_shot:
+            return result  # the symptom has the lines that matter
         replica = (
             result.injection.replica if result.injection else next(iter(self._scenario.owners))
         )

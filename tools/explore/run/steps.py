@@ -1,4 +1,4 @@
-"""Performs the steps of a run, and does what `rules.step` says when one fails."""
+"""Performs the steps of a run, and does what `rules.step` or `rules.failed_test` says."""
 
 from __future__ import annotations
 
@@ -12,12 +12,40 @@ from conclave.cluster.model.document import exit_reason
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
 from conclave.tools.drill.plan.step import Parallel, Sleep, Step
 from conclave.tools.drill.run.execute import repeat_pauses
-from conclave.tools.explore.model.result import Failed, FailedRetry, Retry, SymptomKind
-from conclave.tools.explore.model.scenario import Function, OneShot, is_action, is_check, text_of
+from conclave.tools.explore.model.result import (
+    Failed,
+    FailedRetry,
+    Injection,
+    PassedTest,
+    Retry,
+    SymptomKind,
+)
+from conclave.tools.explore.model.scenario import (
+    Function,
+    OneShot,
+    is_action,
+    is_check,
+    is_test,
+    text_of,
+)
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import NOTICE_S, SERVICE_POLL_MS
+from conclave.tools.explore.output.messages import forms_of
 from conclave.tools.explore.run.kinds import FaultRun, RetryTest, RunKind
-from conclave.tools.explore.run.rules.step import Attempt, Next, decide, failed_retry, untested
+from conclave.tools.explore.run.rules.failed_test import (
+    FailedTest,
+    Faulted,
+    hidden_failure,
+    symptom_of,
+)
+from conclave.tools.explore.run.rules.step import (
+    Attempt,
+    Next,
+    decide,
+    failed_retry,
+    shown_output,
+    untested,
+)
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 
@@ -31,10 +59,16 @@ class Steps:
 
     Args:
         await_recovery: waits for the end of the fault, and for the services.
+        injection: returns the run's fault, once it is injected.
     """
 
     def __init__(
-        self, kind: RunKind, services: Services, starts: Starts, await_recovery: Callable[[], None]
+        self,
+        kind: RunKind,
+        services: Services,
+        starts: Starts,
+        await_recovery: Callable[[], None],
+        injection: Callable[[], Injection | None],
     ) -> None:
         self._kind = kind
         self._cluster = services.cluster
@@ -44,6 +78,9 @@ class Steps:
         self._limits = services.limits
         self._starts = starts
         self._await_recovery = await_recovery
+        self._injection = injection
+        self._settle = services.settle
+        self.tests: dict[int, PassedTest] = {}
         self.retries: list[Retry] = []
         self.failed_retries: list[FailedRetry] = []
         self.gave_up_early = False
@@ -54,6 +91,8 @@ class Steps:
             self._sleep(step.for_ms / 1e3)
         elif isinstance(step, Parallel):
             self._perform_branches(step.branches, number)
+        elif is_test(step) and number:
+            self._perform_test(step, number)
         else:
             self._perform_with_retries(step, number)
             if isinstance(self._kind, RetryTest) and number == self._kind.step and is_action(step):
@@ -86,6 +125,31 @@ class Steps:
         for work in works:
             work.result()
 
+    def _perform_test(self, step: Step, number: int) -> None:
+        began_s, limits = self._clock.now_s(), self._limits
+        shortest_s = limits.shortest_attempt_s(step, number)
+        try:
+            output = self._run(step, began_s, limits.test_s(step, number), shortest_s)
+        except ExecFailed as error:
+            passed = self._kind.clean.tests.get(number)
+            usual = passed.lines if passed else frozenset[str]()
+            test = FailedTest(number, error, 1e3 * began_s, self._clock.now_ms(), usual)
+            self._phase_after(step)
+            self._await_recovery()  # a service that does not come back is the worse failure
+            self._settle()
+            raise Failed.of(symptom_of(self._scenario, test, self._fault_in(test))) from error
+        if isinstance(self._kind, FaultRun):
+            usual_s = self._kind.clean.step_seconds(number)
+            self._timeline.note_recovery(self._timeline.waited_s(began_s) - usual_s)
+        else:
+            self.tests[number] = PassedTest(forms_of(output), self._clock.now_s() - began_s)
+
+    def _fault_in(self, test: FailedTest) -> Faulted | None:
+        kind, injection = self._kind, self._injection()
+        if not (isinstance(kind, FaultRun) and injection and injection.time_ms < test.ended_ms):
+            return None
+        return Faulted(kind.target, injection, self._cluster.records(), kind.clean.records)
+
     def _perform_with_retries(self, step: Step, number: int) -> None:
         timeline, pauses_s = self._timeline, repeat_pauses()
         since_s, last_error = self._clock.now_s(), None
@@ -109,6 +173,8 @@ class Steps:
                 is_killed=isinstance(error, ExecKilled),
                 is_late=self._starts.is_late(since_s, limit_s),
             )
+            if is_first and not is_check(step):
+                attempt = self._with_failure(attempt, step, number, error, began_s)
             if is_action(step) and not is_first:
                 attempt = attempt._replace(retry=self._failed_retry(number, error, began_s))
             if not self._is_retried(step, number, attempt, last_error or error, limit_s):
@@ -119,6 +185,16 @@ class Steps:
         if last_error is not None or timeline.phase is Phase.OVER:
             timeline.note_recovery(timeline.waited_s(since_s))
 
+    def _with_failure(
+        self, attempt: Attempt, step: Step, number: int, error: ExecFailed, began_s: float
+    ) -> Attempt:
+        """The step may be a test, whose failure a retry would hide."""
+        test = FailedTest(number, error, 1e3 * began_s, self._clock.now_ms())
+        fault = self._fault_in(test)
+        if fault is None or attempt.is_killed or getattr(step, "is_second", False):
+            return attempt
+        return attempt._replace(failure=hidden_failure(self._scenario, test, fault))
+
     def _is_retried(
         self, step: Step, number: int, attempt: Attempt, earlier: ExecFailed, limit_s: float
     ) -> bool:
@@ -126,14 +202,17 @@ class Steps:
         known = self._kind.unrepeatable if isinstance(self._kind, FaultRun) else ()
         unrepeatable = [each for each in known if each.step == number]
         decision = decide(self._scenario, step, attempt, unrepeatable)
+        retry = Retry(number, attempt.output, attempt.failure)
         if decision is Next.GO_ON:
+            if isinstance(step, OneShot) and not self._is_killed_by_fault():
+                self._note_retry(retry)
             return False
         if decision is Next.HANGS:
             raise self._failure("hangs", step, number, attempt.output)
         if decision is Next.FAILS:
-            raise self._failure("fails", step, number, attempt.output)
+            raise self._failure("fails", step, number, shown_output(self._scenario, attempt))
         if not is_check(step):
-            self._note_retry(Retry(number, attempt.output))
+            self._note_retry(retry)
         if decision is Next.RETRY:
             return True
         if decision is Next.UNTESTED:
@@ -144,6 +223,9 @@ class Steps:
             return False
         output = earlier.message if attempt.is_killed else attempt.output
         raise self._failure("fails", step, number, output, limit_s)
+
+    def _is_killed_by_fault(self) -> bool:
+        return isinstance(self._kind, FaultRun) and self._kind.target.fault.kills
 
     def _phase_after(self, step: Step) -> Phase:
         """A step may fail because its request is held, a moment before the run knows of that."""
@@ -175,6 +257,14 @@ class Steps:
         self, step: Step, since_s: float, limit_s: float, shortest_s: float = inf
     ) -> ExecFailed | None:
         """Run a step once, and return its failure."""
+        try:
+            self._run(step, since_s, limit_s, shortest_s)
+        except ExecFailed as error:
+            return error
+        return None
+
+    def _run(self, step: Step, since_s: float, limit_s: float, shortest_s: float) -> list[str]:
+        """Run a step once, and return its output."""
 
         def is_late() -> bool:
             if self._timeline.ended.is_set() or self._starts.is_late(since_s, limit_s):
@@ -185,24 +275,26 @@ class Steps:
             return False
 
         self._timeline.sleep(0)  # the search may have ended the run
-        try:
-            if isinstance(step, OneShot):
-                self._run_to_completion(step.service, is_late)
-            else:
-                self._cluster.attempt(step, is_late)
-        except ExecFailed as error:
-            return error
-        return None
+        if isinstance(step, OneShot):
+            return self._run_to_completion(step.service, is_late)
+        return self._cluster.attempt(step, is_late)
 
-    def _run_to_completion(self, service: str, is_late: Callable[[], bool]) -> None:
+    def _run_to_completion(self, service: str, is_late: Callable[[], bool]) -> list[str]:
         cluster = self._cluster
+
+        def failure(kind: type[ExecFailed], ending: str) -> ExecFailed:
+            output, is_cut = cluster.output_of(service)
+            message = "\n".join([ending, *cluster.log_of(service)])
+            return kind(message, ending=ending, output=output, is_cut=is_cut)
+
         cluster.start(service)
         while not cluster.reaches(service, "down", SERVICE_POLL_MS):
             if is_late():
-                raise ExecKilled("\n".join(["it did not exit", *cluster.log_of(service)]))
+                raise failure(ExecKilled, "it did not exit")
         ended = cluster.rows()[service]["exit"]
         if ended is not None and ended["code"] != 0:
-            raise ExecFailed("\n".join([exit_reason(ended), *cluster.log_of(service)]))
+            raise failure(ExecFailed, exit_reason(ended))
+        return cluster.output_of(service)[0]
 
     def _failed_retry(self, number: int, error: ExecFailed, began_s: float) -> FailedRetry:
         records = (each for each in self._cluster.records() if each.time_ms >= 1e3 * began_s)

@@ -105,7 +105,7 @@ def blocking_rules(scenario: Scenario, clean: Iterable[Record]) -> list[str]:
 
     All runs of such an operator would match and pass. Only a check can show that it does its work.
     """
-    if any(map(is_check, scenario.drill.steps)):
+    if scenario.has_test or any(map(is_check, scenario.drill.steps)):
         return []
     writes = [it for it in clean if it.verb in KUBERNETES_WRITES and not is_event_object(it)]
     done = {(each.group, each.key, each.verb) for each in writes if each.outcome == "ok"}

@@ -116,6 +116,8 @@ class Rules:
             return untested(run)
         if symptom is None:
             return RunVerdict("passed", passed=[run])
+        if apart := _counted_apart(symptom):
+            return apart
         if (yield from self._finds_unrepeatable(kind, run)):
             return (yield from self.survey(kind))
         if not run.gave_up_early and (accepted := self._findings.accepted(kind.planned, symptom)):
@@ -314,6 +316,15 @@ class Rules:
             failed_clean_runs=_count_equal(symptom, self._without_fault),
             clean_runs=len(self._without_fault),
         )
+
+
+def _counted_apart(symptom: Symptom) -> RunVerdict | None:
+    """Return the verdict of a test that has neither passed nor shown a bug."""
+    if symptom.kind == "injected-error":
+        return RunVerdict("injected-error", output=symptom.detail)
+    if symptom.kind == "unclear":
+        return RunVerdict("unclear", symptom.text, output=symptom.detail)
+    return None
 
 
 def _has_moved(first: RunResult, second: RunResult) -> bool:

@@ -89,6 +89,8 @@ class RunVerdict(NamedTuple):
     symptom: Symptom | None = None
     """Of a run that is failed, a suspect or accepted."""
     remark: Remark | None = None
+    output: tuple[str, ...] = ()
+    """The lines of a test that shows the injected error, or is unclear."""
 
 
 class TaskRules(Protocol):

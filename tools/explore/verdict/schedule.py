@@ -7,7 +7,8 @@ The *survey* performs each planned run once. Those of properties come first, mos
 `batches`, and `sweeps` may change the order of the others. `suspects` says which suspect is
 confirmed next.
 
-A run that was flaky or not reached beside other runs begins again, alone. So jobs lose no finding.
+A run that was flaky, unclear or not reached beside other runs begins again, alone. So jobs lose no
+finding.
 """
 
 from __future__ import annotations
@@ -289,14 +290,14 @@ class Schedule:
             return
         self._suspects.take(task, decision)
         task.suspect = None
-        is_unclear = decision.outcome in ("flaky", "not-reached")
+        is_unclear = decision.outcome in ("flaky", "not-reached", "unclear")
         if self._is_parallel and is_unclear and task.discarded is None:
             task.discarded = decision
             self._on_change([task])
             self._begin_survey(task)
             return
         decision = _of_both_forms(task.earlier, decision)
-        if task.later_forms and decision.outcome in ("passed", "accepted"):
+        if task.later_forms and decision.outcome in ("passed", "accepted", "injected-error"):
             task.earlier, task.survey = decision, task.later_forms.pop(0)
             self._begin_survey(task)
             return
@@ -309,6 +310,6 @@ def _of_both_forms(earlier: RunVerdict | None, later: RunVerdict) -> RunVerdict:
     """The worse verdict counts."""
     if earlier is None or later.outcome != "passed":
         return later
-    if earlier.outcome == "accepted":
+    if earlier.outcome != "passed":
         return earlier
     return later._replace(note=later.note or earlier.note, passed=(*earlier.passed, *later.passed))

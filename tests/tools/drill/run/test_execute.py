@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from conclave.tools.drill.errors import ExecFailed
-from conclave.tools.drill.run.execute import execute
+from conclave.tools.drill.run.execute import execute, last_line
 from tests.support.process_end import wait_ended
 
 LONG_S = 600.0
@@ -17,7 +17,7 @@ def run(program, timeout_s=LONG_S, stopped=lambda: False):
 
 
 def test_exit_code_0_passes_with_the_last_line_of_the_output():
-    assert run("print('first\\nwell')") == "well"
+    assert last_line(run("print('first\\nwell\\n')")) == "well"
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from msgspec import structs
+
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.api.kube import KubeControlPlane
@@ -20,6 +22,7 @@ from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
+from conclave.tools.explore.backend.runners import uses_envtest
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.result import Mismatch, RunResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Function, Scenario
@@ -30,6 +33,10 @@ from conclave.tools.kube.stand_in.namespaces import refusal
 
 ALONE_TICK_MS: Final = 50
 """A single node has no follower that needs frequent heartbeats."""
+ONLY_API_SERVER: Final = (
+    "the test uses envtest, so only the API server runs; for a whole control plane, write"
+    " 'kubernetes: {controllers: true}' in a file"
+)
 
 
 class KubeBackend(Backend):
@@ -53,6 +60,11 @@ class KubeBackend(Backend):
         super().__init__(scenario, workspace, workspace.kubernetes_variables)
         if kube is None:
             require_programs(plan, None)
+        self._install_notes = list[str]()
+        if plan.controllers is None and kube is None and uses_envtest(scenario):
+            # Such a suite plays the controllers itself, for example by writing a Job's status.
+            plan = structs.replace(plan, controllers=False)
+            self._install_notes.append(ONLY_API_SERVER)
         self._plan = plan
         self._images = images_of(scenario.drill)
         self._lent = kube
@@ -63,7 +75,6 @@ class KubeBackend(Backend):
             self._clean_runs: CleanRuns = CleanRuns(scenario)
         else:
             self._manifests, self._clean_runs = first._manifests, first._clean_runs
-        self._install_notes = list[str]()
         self._stand_in_notes = dict[str, None]()
         self._own_values: OwnValues = {}
         self._own_config = self._new_config()
@@ -121,6 +132,7 @@ class KubeBackend(Backend):
     def close(self) -> None:
         """End the control plane, or give a lent one back as it was after `setup`."""
         self._exits.close()
+        self._workspace.discard_saved()
 
     @contextmanager
     def open_run(self) -> Iterator[RunCluster]:

@@ -93,7 +93,12 @@ class CleanRuns:
             yield f"the webhook {name} fails without a fault, and its failurePolicy hides that"
         if first.other_records:
             yield "requests to etcd are not explored in a search on Kubernetes"
-        yield from _notes_on_requests(first.records)
+        if not scenario.has_test:  # a test may want a write to fail, and no objects are compared
+            yield from _notes_on_requests(first.records)
+            yield from self._notes_on_objects(first)
+
+    def _notes_on_objects(self, first: RunResult) -> Iterator[str]:
+        scenario = self._scenario
         if any(not it.field or ABSENT in it.values for it in self.objects.masks):
             yield (
                 "an object or a field exists in only some clean runs, so its absence cannot be"

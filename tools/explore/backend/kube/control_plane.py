@@ -67,14 +67,15 @@ def new_kube(config: ClusterConfig, plan: KubernetesPlan) -> Iterator[KubeContro
     with own_cluster(config, lambda _: None) as client:
         parts = start_parts(
             client,
-            fake_nodes=plan.nodes,
+            fake_nodes=plan.fake_nodes,
+            controllers=plan.controllers is not False,
             node_timeout_ms=None,
             bin_folder=bin_directory(plan),
             flags=[*plan.flags, STORES_JSON],
             at_once=True,
             probe=False,
         )
-        yield KubeControlPlane(Cluster(client.name), parts, plan.nodes)
+        yield KubeControlPlane(Cluster(client.name), parts, plan.fake_nodes)
 
 
 class ControlPlane:

@@ -12,11 +12,12 @@ from typing import Final
 
 from conclave.cluster.host.log_errors import error_excerpt, without_fields
 from conclave.cluster.model.trace import CUT
+from conclave.tools.explore.model.records import without_numbers
 from conclave.tools.explore.model.words import LISTED_MAX, counted
 from conclave.tools.explore.report.document import ExcerptLine, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, detail_and_errors
-from conclave.tools.explore.report.view.extent import first_pass_text, untried_lines
+from conclave.tools.explore.report.view.extent import first_pass_text, suite_lines, untried_lines
 from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted, labelled
 from conclave.tools.explore.report.view.masks import grouped_mask_lines
 from conclave.tools.explore.report.view.progress import stuck_lines
@@ -80,15 +81,17 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     """Return all that follows the findings. The counts of the runs are last."""
     columns = columns_of(paint)
     lines = [*_panic_lines(report, paint), *_accepted_lines(report, paint)]
-    # The last line counts flaky runs and the like. Beside a finding, only a suspect is news.
-    for outcome in ("suspect",) if report.findings else WORDS:
+    # The last line counts flaky runs and the like. Beside a finding, only a failure is news.
+    for outcome in ("suspect", "unclear") if report.findings else WORDS:
         lines += _run_lines(report, outcome, paint)
     lines += remark_lines(report, paint)
-    for line in (*same_symptom_lines(report), *property_lines(report)):
+    for line in (*same_symptom_lines(report), *property_lines(report), *suite_lines(report)):
         lines += fitted(line, columns)
     first_pass = fitted(text, columns) if (text := first_pass_text(report)) else []
     if report.outcome == "inconclusive":
         lines += (*stuck_lines(report.stuck, paint, whole=False), *first_pass)
+        if report.count("unclear") or report.tests:
+            lines += fitted(count_line(report), columns)
         lines += _labelled("INCONCLUSIVE", report.reason, paint)
         return lines + _failure_lines(report.detail, report.log, "", paint)
     selectable = {name: runs for name, runs in report.untried_faults.items() if runs}
@@ -105,7 +108,8 @@ def remark_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     for text in masks:
         lines += _labelled("MASK", text, paint)
     for text in (*notes, *advice_notes(report)):
-        lines += fitted(f"note: {text}", columns)
+        first, *output = text.splitlines()
+        lines += (*fitted(f"note: {first}", columns), *_failure_lines(output, (), "", paint))
     counts = list(_omitted(report, len(masks), len(notes)))
     if counts:
         lines += fitted(f"not shown: {', '.join(counts)}; {POINTER}", columns)
@@ -133,15 +137,16 @@ def _labelled(label: str, text: str, paint: Paint) -> list[str]:
 
 
 def _run_lines(report: SearchReport, outcome: str, paint: Paint) -> Iterator[str]:
-    """Suspects with one subject share a line."""
+    """Runs with one subject, or with the same output, share a line."""
     groups = defaultdict[str, list[RunRow]](list)
     for row in report.runs:
         if row.outcome == outcome and row.note:
-            groups[row.subject or row.name].append(row)
+            groups[row.subject or without_numbers("\n".join(row.output)) or row.title].append(row)
     for row, *others in list(groups.values())[:LISTED_MAX]:
         reason, _, command = row.note.partition("\n")
         also = f" and {counted(len(others), 'similar run')}" if others else ""
-        yield from _labelled(WORDS[outcome], f"{row.name}{also}: {reason}", paint)
+        yield from _labelled(WORDS[outcome], f"{row.title}{also}: {reason}", paint)
+        yield from _failure_lines(row.output, (), "", paint)
         if command:
             yield f"  {printable(command)}"
     if more := sum(map(len, list(groups.values())[LISTED_MAX:])):

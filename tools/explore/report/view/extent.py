@@ -15,6 +15,8 @@ def partial_text(report: SearchReport) -> str | None:
     """Return how many runs have a result, and what the others concern; None = all have one."""
     done = sum(it.performed for it in report.covered)
     whole = sum(it.runs for it in report.covered)
+    if left := sum(each.outcome == "left" for each in report.tests):
+        return f"partial search, {left} of {len(report.tests)} tests not started"
     if done == whole:
         return None
     lacking = [it for it in report.covered if it.performed < it.runs]
@@ -49,6 +51,15 @@ def first_pass_text(report: SearchReport) -> str | None:
     if swept := sum(row.swept for row in left):
         text += f", and {swept} more only in sweeps, where faults can hide each other"
     return f"{text}; its rest would take {about(len(left) * report.pace_ms)}, and all runs {whole}"
+
+
+def suite_lines(report: SearchReport) -> Iterator[str]:
+    """Yield the result of each of several tests."""
+    words = {"passed": "no finding", "left": "not started", "skipped": "not tested"}
+    runs = Counter(row.test for row in report.runs if row.outcome != "left")
+    for each in report.tests:
+        detail = each.reason or counted(runs[each.test], "run")
+        yield f"{each.test}: {words.get(each.outcome, each.outcome)} ({detail})"
 
 
 def about(time_ms: float) -> str:

@@ -47,6 +47,9 @@ def junit_xml(report: SearchReport) -> str:
 def _search_cases(report: SearchReport) -> Iterator[Case]:
     if stuck := stuck_clause(report.stuck):
         yield Case("progress", "skipped", stuck, "\n".join(sign_texts(report.stuck)))
+    for each in report.tests:
+        if each.outcome in ("left", "skipped", "inconclusive"):
+            yield Case(each.test, "skipped", each.reason or "the search ended before this test")
     if report.outcome == "inconclusive":
         yield Case("search", "error", f"inconclusive: {report.reason}", "\n".join(report.detail))
     elif report.outcome == "interrupted":
@@ -58,7 +61,7 @@ def _search_cases(report: SearchReport) -> Iterator[Case]:
 
 
 def _run_case(report: SearchReport, row: RunRow) -> Case:
-    case = Case(row.name, duration_ms=row.duration_ms, output=origin_text(row) or "")
+    case = Case(row.title, duration_ms=row.duration_ms, output=origin_text(row) or "")
     match row.outcome:
         case "passed":
             return case
@@ -70,7 +73,11 @@ def _run_case(report: SearchReport, row: RunRow) -> Case:
                 message = f"{row.note}, as with '{finding.run}'"
                 text = f"{NOT_REPEATED}\n{text}"
             return case._replace(result="failure", message=message, text=text)
+        case "injected-error":
+            message = "the test shows only the injected error"
+            return case._replace(result="skipped", message=message, text="\n".join(row.output))
         case _:
             reason, _, command = (row.note or "the search ended before this run").partition("\n")
             word = row.outcome.replace("-", " ")
-            return case._replace(result="skipped", message=f"{word}: {reason}", text=command)
+            text = "\n".join([*row.output, command])
+            return case._replace(result="skipped", message=f"{word}: {reason}", text=text)

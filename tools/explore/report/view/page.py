@@ -30,6 +30,7 @@ from conclave.tools.explore.report.view.extent import (
     origin_lines,
     origin_text,
     partial_text,
+    suite_lines,
     uncovered_lines,
     untried_lines,
 )
@@ -65,10 +66,12 @@ SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
 RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
     "failed": (Tone("failed", "✗", "red"), "show a finding"),
     "suspect": (Tone("suspect", "?", "yellow"), "not repeated yet"),
+    "unclear": (Tone("unclear", "?", "yellow"), "a test fails, perhaps by a bug"),
     "accepted": (Tone("accepted", "-", "yellow"), "show a known finding"),
     "flaky": (Tone("flaky", "?", "yellow"), "failure not confirmed"),
     "not-reached": (Tone("not reached", "?", "yellow"), "the fault was not injected"),
     "skipped": (Tone("skipped", "-", ""), "the property was not checked"),
+    "injected-error": (Tone("injected error", "-", ""), "a test shows only that"),
     "passed": (Tone("passed", "✓", "green"), "despite the fault"),
     "left": (Tone("left", "-", ""), "not tested"),
 }
@@ -97,6 +100,7 @@ def html_page(report: SearchReport) -> str:
     parts = [
         ("cause", "Cause", [_failure(report.detail, report.log), hint, _log(report.log)]),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
+        ("tests", "Tests", [_list(list(suite_lines(report)))]),
         ("properties", "Properties", [_list(list(property_lines(report)))]),
         ("stuck", "Where the operator stops", [_list(sign_texts(report.stuck), "reasons yellow")]),
         ("progress", "Steps of a clean run", [_list(step_texts(report.progress))]),
@@ -156,7 +160,7 @@ def _verdict(report: SearchReport) -> Verdict:
 def _highlights(report: SearchReport) -> Iterator[Highlight]:
     for outcome, (tone, meaning) in RUN_TONES.items():
         count = report.count(outcome)
-        if count or outcome not in ("suspect", "accepted", "skipped"):
+        if count or outcome in ("failed", "flaky", "not-reached", "passed", "left"):
             yield Highlight(tone.word, str(count), meaning, tone.colour if count else "")
 
 
@@ -180,7 +184,10 @@ def _notes(report: SearchReport) -> list[Html]:
 
 
 def _list(texts: Sequence[str], style: str = "wrapped") -> Html:
-    items = (element("li", clipped(printable(each))) for each in texts)
+    items = list[Html]()
+    for text in texts:
+        first, _, output = text.partition("\n")
+        items.append(element("li", clipped(printable(first)), _lines([output])))
     return element("ul", *items, class_=style) if texts else Html("")
 
 
@@ -310,9 +317,10 @@ def _run_cells(row: RunRow) -> list[object]:
         remarks.append(join([printable(f"{row.remark.kind} {row.remark.text}".strip())]))
     if row.finding:
         remarks.append(element("a", f"finding {row.finding}", href=f"#{_anchor(row.finding)}"))
+    output = details("The test's lines", _lines(row.output))
     took = format_measured(row.duration_ms) if row.duration_ms else ""
-    name = element("code", printable(row.name))
-    return [name, badge(RUN_TONES[row.outcome][0]), took, join(remarks, ": ")]
+    name = element("code", printable(row.title))
+    return [name, badge(RUN_TONES[row.outcome][0]), took, join([join(remarks, ": "), output])]
 
 
 def _lines(texts: Iterable[str]) -> Html:

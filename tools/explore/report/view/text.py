@@ -9,7 +9,7 @@ import json
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -19,13 +19,14 @@ from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
-from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
+from conclave.tools.explore.report.document import ExcerptLine, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, has_log
 from conclave.tools.explore.report.view.extent import (
     first_pass_text,
     origin_lines,
     partial_text,
+    suite_lines,
     untried_lines,
 )
 from conclave.tools.explore.report.view.fit import TAB
@@ -37,6 +38,7 @@ from conclave.tools.terminal.view.table import printable, row_lines
 
 WORDS: Final = {
     "suspect": "SUSPECT",
+    "unclear": "UNCLEAR",
     "flaky": "FLAKY",
     "not-reached": "NOT REACHED",
     "passed": "SLOW",
@@ -127,27 +129,44 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = T
     lines += accept_lines(report, paint)
     for outcome, word in WORDS.items():
         rows = [row for row in report.runs if row.outcome == outcome and row.note]
-        for text in first_few([f"{row.name}: {row.note}" for row in rows]):
+        for text in first_few(list(map(_run_text, rows))):
             first, *others = map(printable, text.split("\n"))
             lines += [f"{paint(word, 'yellow')}  {first}", *(f"  {each}" for each in others)]
+    if whole and (errors := [row for row in report.runs if row.outcome == "injected-error"]):
+        lines.append(f"{counted(len(errors), 'run')} showed only the injected error:")
+        for row in errors:
+            lines += (f"  {printable(row.title)}", *indented(row.output, "    "))
     masks = mask_lines(report.masks) if whole else grouped_mask_lines(report.masks)
     lines += (f"{paint('MASK', 'yellow')}  {each}" for each in masks)
-    left = [row.name for row in report.runs if row.outcome == "left"]
+    left = [row.title for row in report.runs if row.outcome == "left"]
     if left and report.outcome != "inconclusive":
         lines += [f"{counted(len(left), 'run')} not started:", *_some(left)]
     notes = list(report.notes) if whole else report.main_notes
     if minor := len(report.notes) - len(notes):
         notes.append(f"the report also has {counted(minor, 'minor note')}")
     notes += (*origin_lines(report), *advice_notes(report))
-    lines += (f"note: {printable(note)}" for note in notes)
+    for first, *output in map(str.splitlines, notes):
+        lines += (f"note: {printable(first)}", *indented(output))
+    lines += map(printable, suite_lines(report))
     if report.outcome == "inconclusive":
         lines += (*stuck_lines(report.stuck, paint, whole=True), *property_lines(report))
         lines += filter(None, [first_pass_text(report)])
+        lines += [count_line(report)] if report.count("unclear") or report.tests else []
         lines.append(f"{paint('INCONCLUSIVE', 'bold', 'yellow')}  {printable(report.reason)}")
         return [*lines, *(f"  {printable(line.expandtabs(TAB))}" for line in report.detail)]
     lines += property_lines(report)
     lines += (*untried_lines(report.untried_faults), *filter(None, [first_pass_text(report)]))
     return [*lines, count_line(report)]
+
+
+def _run_text(row: RunRow) -> str:
+    reason, *command = row.note.split("\n")
+    return "\n".join([f"{row.title}: {reason}", *indented(row.output, ""), *command])
+
+
+def indented(output: Iterable[str], prefix: str = "  ") -> list[str]:
+    """Return the lines of a program's output for a report."""
+    return [prefix + printable(line.expandtabs(TAB)) for line in output]
 
 
 def advice_notes(report: SearchReport) -> Iterator[str]:
@@ -230,6 +249,10 @@ def count_line(report: SearchReport) -> str:
         line += f" ({counted(len(report.findings), 'finding')})"
     line += f", {report.count('passed')} passed, {report.count('flaky')} flaky"
     line += f", {report.count('not-reached')} not reached"
+    if errors := report.count("injected-error"):
+        line += f", {errors} showed only the injected error"
+    if unclear := report.count("unclear"):
+        line += f", {unclear} unclear"
     if suspects := report.count("suspect"):
         line += f", {counted(suspects, 'suspect')}"
     if accepted := report.count("accepted"):

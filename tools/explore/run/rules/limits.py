@@ -16,6 +16,7 @@ from conclave.tools.explore.model.waits import (
     START_S,
     START_SLOWDOWN,
     STARVED_MAX_S,
+    STEP_MS,
     STEP_SLOWDOWN,
 )
 from conclave.tools.explore.run.kinds import Wait
@@ -65,6 +66,13 @@ class Limits:
             return given_ms / 1e3
         default_ms: float = getattr(step, "timeout_ms", 0.0)
         return max(default_ms / 1e3, self.usual_s(phase))
+
+    def test_s(self, step: Step, number: int) -> float:
+        """Return the time for a test. Its default limit is for a run that has to compile it."""
+        if given_timeout_ms(step) is not None or number not in self._clean.tests:
+            return self.attempt_s(step, Phase.BEFORE)
+        recovery_s = max(STEP_MS / 1e3, self._default_s, self._scenario.recovery_s or 0.0)
+        return recovery_s + STEP_SLOWDOWN * self._clean.step_seconds(number)
 
     def shortest_attempt_s(self, step: Step, number: int) -> float:
         """Return the time after which the survey gives an attempt up, once the fault is over."""

@@ -51,6 +51,8 @@ class Attempt(NamedTuple):
     """The time for all attempts is up."""
     retry: FailedRetry | None = None
     """Of an action's second or later attempt."""
+    failure: tuple[str, ...] = ()
+    """Of the first attempt: as in `Retry`."""
 
 
 def decide(
@@ -60,7 +62,9 @@ def decide(
     if attempt.is_killed:
         # The attempts of a check share one limit, so the last one may have had no time left.
         return Next.TIMES_OUT if is_check(step) and not attempt.is_first else Next.HANGS
-    if is_action(step) and _shows_wrong_result(scenario, attempt.output):
+    printed = [attempt.output, *attempt.failure]
+    is_watched = is_action(step) or isinstance(step, OneShot)
+    if is_watched and lines_with(scenario.drill.fail_on, printed):
         return Next.FAILS
     has_fault = attempt.ended is not Phase.BEFORE
     if isinstance(step, OneShot):  # its second run is its retry
@@ -74,9 +78,16 @@ def decide(
     if attempt.retry and unrepeatable:
         if attempt.retry.is_among(unrepeatable):
             return Next.GIVE_UP if _is_checked(scenario, attempt.retry.step) else Next.UNTESTED
-        if attempt.is_late and scenario.server.has_controllers:  # the objects say more
+        if attempt.is_late and scenario.compares_objects:  # the objects say more
             return Next.GIVE_UP
     return Next.TIMES_OUT if attempt.is_late else Next.RETRY
+
+
+def shown_output(scenario: Scenario, attempt: Attempt) -> str:
+    """Return the output of an attempt that fails the run, with the line that `fail_on` names."""
+    if lines_with(scenario.drill.fail_on, [attempt.output]):
+        return attempt.output
+    return "\n".join([attempt.output, *lines_with(scenario.drill.fail_on, attempt.failure)])
 
 
 def failed_retry(retry: Retry, records: Iterable[Record]) -> FailedRetry:
@@ -91,19 +102,19 @@ def failed_retry(retry: Retry, records: Iterable[Record]) -> FailedRetry:
 def untested(scenario: Scenario, step: int, reason: str) -> Failed:
     """Return the end of a run that tests nothing because of its own step."""
     title = scenario.title_of(step)
-    hint = f"make {title} repeatable: {scenario.server.repeat_hint}"
+    hint = f"make {title} repeatable: {scenario.server.repeat_hint}; for a test, use --test"
     return Failed("unknown", f"not tested, because {title} cannot be repeated", reason, hint=hint)
 
 
-def _shows_wrong_result(scenario: Scenario, output: str) -> bool:
-    """Whether the user's `fail_on` has this output. `code 3` does not match `code 30`."""
-    patterns = (rf"{re.escape(it)}(?!(?<=\d)\d)" for it in scenario.drill.fail_on)
-    return any(re.search(it, output) for it in patterns)
+def lines_with(texts: Iterable[str], output: Iterable[str]) -> list[str]:
+    """Return the lines that have one of the user's texts. `code 3` does not match `code 30`."""
+    pattern = "|".join(rf"{re.escape(it)}(?!(?<=\d)\d)" for it in texts)
+    return list(filter(re.compile(pattern).search, output)) if pattern else []
 
 
 def _is_checked(scenario: Scenario, step: int) -> bool:
     later = scenario.drill.steps[step:]
-    return scenario.server.has_controllers or not all(isinstance(it, Sleep) for it in later)
+    return scenario.compares_objects or not all(isinstance(it, Sleep) for it in later)
 
 
 def _sign_of(record: Record) -> str:

@@ -1,0 +1,190 @@
+"""Groups the lines of a test's output into *messages*: a line, and those that continue it.
+
+12:00:01 WARN retrying: request timed out        LOG       the program has logged it
+--- FAIL: TestSell (0.02s)                       TITLE
+    shop_test.go:12: using the prefix a/         TEXT      may or may not be the failure
+    shop_test.go:31: 8 free + 1 sold != 10       FAILURE   an assertion, exception or panic
+FAIL                                                       the runner's own lines are left out
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterable, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from textwrap import dedent
+from typing import Final
+
+from conclave.cluster.host.stack_trace import GAP, PYTHON, PYTHON_CHAIN
+from conclave.tools.explore.output import lines as kinds
+
+HEAD_LENGTH: Final = 300
+"""The kind of a line follows from this many characters."""
+LINES_MAX: Final = 10
+FRAMES_MAX: Final = 2
+"""Of one message in a report."""
+EXCEPTION_LINES_MAX: Final = 12
+LIBRARY: Final = re.compile(
+    r"-packages/|/lib/python|node_modules|node:|\b(?:java|jdk|org\.(?:junit|assertj))\."
+    r"|/pkg/mod/|/src/(?:runtime|testing)/|/rustc/|/\.cargo/"
+)
+
+
+class Role(Enum):
+    """What a message says about the test."""
+
+    LOG = auto()
+    TITLE = auto()
+    TEXT = auto()
+    FAILURE = auto()
+
+
+@dataclass(eq=False)
+class Message:
+    """Its frames are kept apart, because the name of a function may look like an error."""
+
+    role: Role
+    lines: list[str]
+    frames: list[str]
+
+    @property
+    def text(self) -> str:
+        """All its lines."""
+        return "\n".join(self.lines)
+
+    def has(self, *patterns: re.Pattern[str]) -> bool:
+        """Whether its text has one of these."""
+        text = self.text
+        return any(each.search(text) for each in patterns)
+
+    def excerpt(self) -> list[str]:
+        """Return its first and last lines, and its place in the user's code."""
+        shown = [line for line in dedent(self.text).splitlines() if line != PYTHON]
+        if len(shown) > LINES_MAX:
+            shown[LINES_MAX - 3 : -2] = [GAP]
+        own = [
+            it for it in self.frames if re.search(r"(?::|line )\d", it) and not LIBRARY.search(it)
+        ]
+        return [*shown, *(f"  {each}" for each in own[:FRAMES_MAX])]
+
+
+def messages_in(output: Sequence[str], usual: Container[str] = ()) -> list[Message]:
+    """Return the messages of an output.
+
+    Args:
+        usual: `forms_of` the output of a clean run. A message that it has too is left out.
+    """
+    reader = _Reader()
+    for line in kinds.without_source(output):
+        reader.take(line)
+    found = list[Message]()
+    for message in reader.messages:
+        is_usual = all(kinds.form_of(line) in usual for line in message.lines)
+        if not is_usual and "subtestsFailed" not in message.text:  # that only counts other failures
+            found.append(message)
+    return found
+
+
+def forms_of(output: Sequence[str]) -> frozenset[str]:
+    """Return the lines of a test that has passed, as `messages_in` compares them."""
+    return frozenset(map(kinds.form_of, kinds.without_source(output)))
+
+
+def count_failed(output: Iterable[str]) -> int:
+    """Return how many tests have failed, if the runner says so; 0 = it does not."""
+    in_summary, names = 0, set[str]()
+    for line in output:
+        head = kinds.BUILD_TOOL.sub("", line[:HEAD_LENGTH]).strip()
+        in_summary = max(in_summary, kinds.failed_count(head))
+        if head.startswith("--- FAIL: "):
+            names.add(head.split()[2])
+    parents = {each.rpartition("/")[0] for each in names}  # a test fails with its subtest
+    return max(in_summary, len(names - parents))
+
+
+class _Reader:
+    """Takes one line after the other."""
+
+    def __init__(self) -> None:
+        self.messages: list[Message] = []
+        self._open: Message | None = None
+        """The message that the next line may continue."""
+        self._after_blank = False
+        self._after_frame = False
+
+    def take(self, line: str) -> None:
+        head = line.lstrip()[:HEAD_LENGTH]
+        if not head:
+            self._after_blank = True
+            return
+        is_frame = bool(kinds.FRAME.match(head) or kinds.GO_FRAME.match(head))
+        if is_frame:
+            self._take_frame(line.lstrip())
+        elif kinds.TITLE.match(head):
+            self.messages.append(Message(Role.TITLE, [line], []))
+            self._open = None
+        elif kinds.RUNNER.match(head) or kinds.failed_count(head):
+            self._open = None
+        else:
+            self._take_text(line, head)
+        self._after_blank, self._after_frame = False, is_frame
+
+    def _take_frame(self, frame: str) -> None:
+        if self._open is None:
+            return
+        if self._open.role is Role.TEXT and kinds.FRAME.match(frame[:HEAD_LENGTH]):
+            self._open = self._join_exception()
+            self._open.role = Role.FAILURE
+        self._open.frames.append(frame)
+
+    def _join_exception(self) -> Message:
+        """The text of an exception may have several lines. Only its first frame shows the end."""
+        for count, message in enumerate(reversed(self.messages[-EXCEPTION_LINES_MAX:])):
+            if message.role in (Role.LOG, Role.TITLE):
+                break
+            if message.has(kinds.EXCEPTION):
+                end = len(self.messages) - count
+                message.lines += (line for each in self.messages[end:] for line in each.lines)
+                del self.messages[end:]
+                break
+        return self.messages[-1]
+
+    def _take_text(self, line: str, head: str) -> None:
+        message = self._open
+        if message is None or not self._continues(message, line, head):
+            message = self._open = Message(Role.LOG if kinds.LOG.match(head) else Role.TEXT, [], [])
+            self.messages.append(message)
+        message.lines.append(line)
+        compares = kinds.PLACE.match(message.lines[0].lstrip()) and kinds.COMPARISON.search(head)
+        fails = compares or kinds.PARAGRAPH.match(head) or kinds.ASSERTION.search(head)
+        if message.role is Role.TEXT and fails:
+            message.role = Role.FAILURE
+
+    def _continues(self, message: Message, line: str, head: str) -> bool:
+        first, last = message.lines[0], message.lines[-1]
+        is_deeper = _indentation(line) > _indentation(first)
+        if kinds.PLACE.match(head):
+            return False
+        if kinds.LOG.match(head):  # an assertion may print a time as its value
+            return is_deeper and message.role is Role.FAILURE and not self._after_frame
+        if kinds.ASSERTION.search(head) and _handles_error(message):
+            return False  # the test checks an invariant after the error
+        if kinds.CAUSE.match(head) or last.startswith(PYTHON_CHAIN) or last.endswith(PYTHON):
+            return True
+        if kinds.PARAGRAPH.match(head):
+            return head.startswith(("E ", "panic")) and first.startswith(head[:2])
+        if message.role is Role.LOG:
+            return is_deeper and not self._after_blank
+        if self._after_frame and message.role is Role.FAILURE:
+            return is_deeper and not self._after_blank  # Node.js prints an error's fields
+        in_paragraph = bool(kinds.PARAGRAPH.match(first.lstrip())) and not self._after_blank
+        return is_deeper or in_paragraph or (message.role is Role.FAILURE and last.endswith(":"))
+
+
+def _handles_error(message: Message) -> bool:
+    return any(line.startswith(PYTHON_CHAIN[0]) for line in message.lines[-2:])
+
+
+def _indentation(line: str) -> int:
+    return len(line[: len(line) - len(line.lstrip())].expandtabs())
