@@ -78,7 +78,8 @@ class Suite:
         return self._search_of(test, replace(self._origin, rows=self._earlier[test]))
 
     def _part(self, report: SearchReport) -> Part:
-        return Part(self._tests[len(self._ended)], report, self._search.has_nothing_to_test)
+        test = self._tests[len(self._ended)]
+        return Part(test, report, self._search.has_nothing_to_test and not self._has_failed(test))
 
     def _has_failed(self, test: str) -> bool:
         return any(row.outcome in ("failed", "suspect", "unclear") for row in self._earlier[test])

@@ -35,6 +35,7 @@ def parsed(words):
     [
         ["./-my file.yaml", "--kube", "--engine", "etcd", "--etcd", sys.executable],
         ["a.yaml", "--fail-on=--", "--fail-on=--json", "--fail-on", ""],
+        ["--test", "a 'b'", "--test", "c", "--allow-error=--- FAIL"],
         ["--step-timeout", "500ms", "--", "app"],
         ["--step-timeout", "1.5s", "--ready-timeout", "25h1s", "--ready", "true", "--", "app"],
         ["--setup", "a\nb\n", "--scenario", "\tc 'd'", "--expect", "e \\\n f", "--", "app", "--"],

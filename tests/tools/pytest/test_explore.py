@@ -63,6 +63,11 @@ def test_pass(conclave_cluster_session):
     assert [row.outcome for row in report.runs] == ["passed"]
     assert isinstance(conclave_cluster_session, DrillCluster)
     assert conclave_cluster_session.kv.get("bank/a") is None
+
+def test_beside(conclave_cluster_session):
+    only = ["lost at app put bank/a", "crash at app put bank/a"]
+    report = conclave_cluster_session.explore(BANK, test=move, setup=open_accounts, only=only)
+    assert [row.outcome for row in report.runs] == ["injected-error"] * 2
 """
 
 
@@ -94,6 +99,8 @@ def test_one_name_is_the_same_as_a_list_of_it():
         (lambda: scenario(use="./test.sh"), "scenario must be a function"),
         (lambda: scenario(expect=lambda *_: (yield)), "expect must be a function without yield"),
         (lambda: scenario(allow_failure=True), "allow_failure requires a scenario"),
+        (lambda: scenario(test=["a", "b"]), "one shell command or one function"),
+        (lambda: scenario(test="a", use=print), "cannot be used together"),
         (lambda: choice_of("crash", ()), "is not a valid run name"),
     ],
 )
@@ -151,8 +158,8 @@ def test_finding_fails_its_test_and_a_correct_run_passes(tmp_path):
     finally:
         home.close()
 
-    finding, correct = ElementTree.parse(tmp_path / "it.xml").iter("testcase")
-    assert list(correct) == [], output
+    finding, correct, beside = ElementTree.parse(tmp_path / "it.xml").iter("testcase")
+    assert [*correct, *beside] == [], output
     line = 1 + TESTS[: TESTS.index("money is lost")].count("\n")
     for text in (
         "the expectation fails if app crashes after its put of bank/a",

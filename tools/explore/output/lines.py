@@ -37,7 +37,8 @@ RUNNER: Final = any_of(
 """A runner's progress, and its separators."""
 FRAME: Final = any_of(
     r"at \S.*[:(]|File \".*\", line \d|[\w$./@]+\.[\w$<>]+\((?:\w+\.\w+:\d+|Native Method)\)$",
-    r"\u276f \S.*:\d+:\d+$|\S+\.py:\d+: (?:in )?\S*$|[\w.<> ]+ \(\S+:\d+:\d+\)$|\d+: \S*(?:::|rust_)",
+    r"\u276f \S.*:\d+:\d+$|\S+\.py:\d+: (?:in )?\S*$",
+    r"[\w.<> ]+ \(\S+:\d+:\d+\)$|\d+: \S*(?:::|rust_)",
     r"\d+: <.*>::|(?:node:|/)\S+:\d+:\d+$|stack backtrace:$|stack: \|-$|\[?\.\.\.\]?$",
 )
 """A part of an exception's stack."""
@@ -47,6 +48,8 @@ GO_FRAME: Final = any_of(
 )
 CAUSE: Final = any_of(r"Caused by|\[?[Cc]ause\]?:|Suppressed:|\.\.\. \d+ |[]}]", *PYTHON_CHAIN)
 """The exception goes on."""
+HEADING: Final = any_of(r"[●✖] |\d+\) ")
+"""Begins the report of one test, which is indented below it."""
 PARAGRAPH: Final = any_of(
     r"\[(?:FAILED|PANICKED|TIMEDOUT)\] |thread '.*panicked at|E {2}|panic: |not ok "
 )

@@ -164,7 +164,7 @@ class _Reader:
     def _continues(self, message: Message, line: str, head: str) -> bool:
         first, last = message.lines[0], message.lines[-1]
         is_deeper = _indentation(line) > _indentation(first)
-        if kinds.PLACE.match(head):
+        if kinds.PLACE.match(head) or kinds.HEADING.match(head):
             return False
         if kinds.LOG.match(head):  # an assertion may print a time as its value
             return is_deeper and message.role is Role.FAILURE and not self._after_frame

@@ -45,8 +45,12 @@ def merged(parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]]) -> Searc
     others = [row for rows in left.values() for row in rows]
     for test, report, is_skipped in parts:
         before = len(findings)
-        for row in () if is_skipped else report.runs:
-            runs.append(replace(row, test=test, finding=row.finding and before + row.finding))
+        for row in report.runs:
+            own = replace(row, test=test, finding=row.finding and before + row.finding)
+            if not is_skipped:
+                runs.append(own)
+            elif row.taken_over:
+                others.append(own)
         findings += (replace(each, number=before + each.number) for each in report.findings)
         others += report.other_runs
         tests.append(SearchedTest(test, "skipped" if is_skipped else report.outcome, report.reason))

@@ -23,6 +23,7 @@ GENERATED = {
     "uuid": (lambda it: f"jobs/{UUID(int=it.getrandbits(128))}/state", "jobs/*/state"),
     "suffix": (lambda it: f"jobs/job-{it.getrandbits(32):08x}", "jobs/job-*"),
     "letters": (lambda it: f"jobs/{''.join(it.choices('abcdef', k=8))}-a", "jobs/*"),
+    "word": (lambda it: f"ns/test-{''.join(it.choices('ghkqxz', k=9))}-db", "ns/test-*"),
     "time": (lambda it: f"log/2026-01-01T00:00:{60 * it.random():09.6f}Z", "log/*"),
     "port": (lambda it: f"nodes/localhost:{it.randrange(1024, 65536)}", "nodes/localhost:*"),
     "address": (lambda it: f"nodes/127.0.0.1:{it.randrange(1024, 65536)}", "nodes/*"),
