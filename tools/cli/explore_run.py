@@ -216,7 +216,8 @@ def choice_of(options: Mapping[str, Any]) -> Choice:
     found = re.fullmatch(r"([0-9]{1,6})/([0-9]{1,6})", options["shard"] or "1/1")
     if found is None or not 1 <= int(found[1]) <= int(found[2]):
         raise click.BadParameter("use K/N with K from 1 to N, such as 2/4", param_hint="--shard")
-    return read_choice(options["only"], options["faults"], (int(found[1]), int(found[2])))
+    choice = read_choice(options["only"], options["faults"], (int(found[1]), int(found[2])))
+    return dataclasses.replace(choice, is_shared=len(set(options["test"])) > 1)
 
 
 def ended_by(error: BaseException, report: SearchReport) -> SearchReport:

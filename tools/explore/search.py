@@ -36,6 +36,7 @@ from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points, find_points
 from conclave.tools.explore.plan.property_runs import alive_run, property_runs
+from conclave.tools.explore.plan.selector import selection_text
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.report.document import EXIT_CODES, SearchOutcome, SearchReport
 from conclave.tools.explore.report.hints import clean_run_hint
@@ -111,6 +112,8 @@ class Search:
         self._origin = origin or Origin()
         self._notes = Notes(backend, choice)
         self.has_nothing_to_test = False
+        self.unmatched = frozenset[str]()
+        """The values of `--only` that it has left to the searches of other tests."""
         self._overruns = set[str]()
         self._tally: Tally | None = None
         """None until the clean runs have passed."""
@@ -249,6 +252,10 @@ class Search:
         if not points.seen:
             raise self._unseen(" in all clean runs")
         catalog = Catalog(self._scenario, runs, points, self._choice, self._property_runs())
+        unmatched = catalog.unmatched() if self._choice.is_shared else []
+        if 0 < len(unmatched) < len(self._choice.selections):
+            self.unmatched = frozenset(map(selection_text, unmatched))
+            catalog = Catalog(self._scenario, runs, points, self._choice.without(unmatched))
         tally = self._begin_tally(catalog)
         self._head = replace(
             self._head,
@@ -257,7 +264,7 @@ class Search:
         )
         self._notes.take_faults(catalog)
         require_selections(tally)
-        self._notes.take_plan(points, list(tally.rows))
+        self._notes.take_plan(catalog, list(tally.rows))
         if not tally.rows and self._choice.shard[1] == 1:
             raise NothingToTest(
                 "the selected faults do not apply to any point in the scenario", LIST

@@ -79,7 +79,8 @@ class Suite:
 
     def _part(self, report: SearchReport) -> Part:
         test = self._tests[len(self._ended)]
-        return Part(test, report, self._search.has_nothing_to_test and not self._has_failed(test))
+        is_skipped = self._search.has_nothing_to_test and not self._has_failed(test)
+        return Part(test, report, is_skipped, self._search.unmatched)
 
     def _has_failed(self, test: str) -> bool:
         return any(row.outcome in ("failed", "suspect", "unclear") for row in self._earlier[test])

@@ -17,6 +17,7 @@ The `run` of a service and the command of a step are words with `;` between them
     steps       sleep S, fail TEXT, has KEY, lacks KEY, set KEY VALUE, create KEY
                 needs-app TEXT          fails while no service runs; so does `needs-webhook`
                 ask …                   the first service does that, and reports its error
+                … or … or …             the later parts only if the first has failed
 
 A service retries a failed request, unless its `env` has ON_ERROR: exit or ON_ERROR: ignore.
 """
@@ -139,7 +140,7 @@ class ScriptedCluster(RunCluster):
         if isinstance(step, Stop):
             return self.stop_all()
         killed = Event()
-        work = self.clock.spawn(lambda: self._perform_step(step.command, killed))
+        work = self.clock.spawn(lambda: self._perform_or(step.command, killed))
         while not self.clock.join(work, TICK_S):
             if is_late():
                 killed.set()
@@ -240,6 +241,15 @@ class ScriptedCluster(RunCluster):
         return Secrets()
 
     # The steps and the programs.
+
+    def _perform_or(self, command, killed):
+        first, *others = command.split(" or ")
+        try:
+            self._perform_step(first, killed)
+        except ExecFailed:
+            if not others:
+                raise
+            self._perform_step(";".join(others), killed)
 
     def _perform_step(self, command, killed):
         for words in command.split(";"):

@@ -221,9 +221,9 @@ class Retry(msgspec.Struct, frozen=True):
 class PassedTest(NamedTuple):
     """A test in a clean run."""
 
-    lines: frozenset[str]
+    lines: frozenset[str] = frozenset()
     """As `output.messages` compares them."""
-    took_s: float
+    took_s: float = 0.0
 
 
 class FailedRetry(NamedTuple):

@@ -5,11 +5,14 @@ A line that fits none of them is plain text, so an unknown runner needs no entry
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from itertools import pairwise
 from typing import Final
 
+from conclave.cluster.host.log_file import plain_lines
 from conclave.cluster.host.stack_trace import FILLER, PYTHON_CHAIN
 from conclave.tools.explore.output.spellings import any_of
 
@@ -63,7 +66,11 @@ ASSERTION: Final = any_of(
 )
 EXCEPTION: Final = any_of(r"(?:Error|Exception)\b|Traceback|●")
 COMPARISON: Final = any_of(r"(?i:\b(?:want(?:ed)?|expected|instead of|equal|mismatch)\b)|[!=]=")
-DEFECT: Final = any_of(r"runtime error: |NullPointer|'NoneType'|of (?:undefined|null)")
+NIL_ACCESS: Final = any_of(r"runtime error: |NullPointer|'NoneType'|of (?:undefined|null)")
+MISTAKE: Final = any_of(r"\b(?:Attribute|Name|UnboundLocal|Type|Key|Index)Error\b")
+"""No program raises these to wrap an error."""
+COMMAND_FAILED: Final = any_of(r"CalledProcessError|Error: Command failed")
+SKIPPED: Final = any_of(r"--- SKIP: \S+|\b[1-9]\d* (?:[Ss]kipped|pending)|[Ss]kipped[=:] ?[1-9]\d*")
 FAILED_COUNT: Final = re.compile(
     r"(?i)\b(\d{1,6}) (?:tests? )?(?:failed|failing|errors?)\b(?!:)"
     r"|\b(?:failures[:=]|errors[:=]|fail) ?(\d{1,6})\b"
@@ -85,8 +92,21 @@ def form_of(line: str) -> str:
     return VARYING.sub("0", line)
 
 
-def without_source(output: Sequence[str]) -> Iterator[str]:
-    """Leave out the code that a runner quotes. `except ConnectionFailedError:` is not an error."""
+def printed_lines(output: Sequence[str]) -> list[str]:
+    """Return the lines that a test has printed, without its runner's framing and quoted code."""
+    return list(_without_source([line for each in output for line in _unframed(each)]))
+
+
+def _unframed(line: str) -> list[str]:
+    """`go test -json` has each line in an event."""
+    if line.startswith('{"Time":') and '"Action":' in line:
+        with suppress(ValueError, RecursionError):
+            return plain_lines(str(json.loads(line).get("Output", "")))
+    return [line]
+
+
+def _without_source(output: Sequence[str]) -> Iterator[str]:
+    """A quoted `except ConnectionFailedError:` is not an error."""
     begins = [at for at, line in enumerate(output) if SECTION.match(line)]
     for begin, end in pairwise([0, *begins, len(output)]):
         section = output[begin:end]
@@ -96,7 +116,7 @@ def without_source(output: Sequence[str]) -> Iterator[str]:
             follows_frame = before.startswith('  File "') and line.startswith("    ")
             is_underline = line.strip() and not line.strip(FILLER)
             if not (follows_frame or is_underline or NUMBERED_SOURCE.match(line)):
-                yield BUILD_TOOL.sub("", line).rstrip()
+                yield line.rstrip()
 
 
 def _is_outside_listing(line: str) -> bool:

@@ -21,13 +21,14 @@ from conclave.tools.explore.output import lines as kinds
 
 HEAD_LENGTH: Final = 300
 """The kind of a line follows from this many characters."""
+LINE_LENGTH_MAX: Final = 2_000
 LINES_MAX: Final = 10
 FRAMES_MAX: Final = 2
 """Of one message in a report."""
 EXCEPTION_LINES_MAX: Final = 12
 LIBRARY: Final = re.compile(
     r"-packages/|/lib/python|node_modules|node:|\b(?:java|jdk|org\.(?:junit|assertj))\."
-    r"|/pkg/mod/|/src/(?:runtime|testing)/|/rustc/|/\.cargo/"
+    r"|/pkg/mod/|/src/(?:runtime|testing)/|/conclave/(?:tools|transport|cluster)/|/rustc/|/\.cargo/"
 )
 
 
@@ -58,6 +59,11 @@ class Message:
         text = self.text
         return any(each.search(text) for each in patterns)
 
+    def from_handler(self) -> Message | None:
+        """Return the exception that Python's `except` or `finally` has raised without `from`."""
+        _, link, rest = self.text.rpartition(PYTHON_CHAIN[0])
+        return Message(self.role, rest.splitlines(), []) if link else None
+
     def excerpt(self) -> list[str]:
         """Return its first and last lines, and its place in the user's code."""
         shown = [line for line in dedent(self.text).splitlines() if line != PYTHON]
@@ -66,7 +72,14 @@ class Message:
         own = [
             it for it in self.frames if re.search(r"(?::|line )\d", it) and not LIBRARY.search(it)
         ]
-        return [*shown, *(f"  {each}" for each in own[:FRAMES_MAX])]
+        return list(map(_shortened, [*shown, *(f"  {each}" for each in own[:FRAMES_MAX])]))
+
+
+def _shortened(line: str) -> str:
+    """Words stay whole, because a report can hide only a secret that it recognises."""
+    if len(line) <= LINE_LENGTH_MAX:
+        return line
+    return f"{line[:LINE_LENGTH_MAX].rpartition(' ')[0]} {GAP}"
 
 
 def messages_in(output: Sequence[str], usual: Container[str] = ()) -> list[Message]:
@@ -76,7 +89,7 @@ def messages_in(output: Sequence[str], usual: Container[str] = ()) -> list[Messa
         usual: `forms_of` the output of a clean run. A message that it has too is left out.
     """
     reader = _Reader()
-    for line in kinds.without_source(output):
+    for line in _own_lines(output):
         reader.take(line)
     found = list[Message]()
     for message in reader.messages:
@@ -88,14 +101,24 @@ def messages_in(output: Sequence[str], usual: Container[str] = ()) -> list[Messa
 
 def forms_of(output: Sequence[str]) -> frozenset[str]:
     """Return the lines of a test that has passed, as `messages_in` compares them."""
-    return frozenset(map(kinds.form_of, kinds.without_source(output)))
+    return frozenset(map(kinds.form_of, _own_lines(output)))
 
 
-def count_failed(output: Iterable[str]) -> int:
+def has_skipped(output: Sequence[str], usual: Iterable[str]) -> bool:
+    """Whether the runner has skipped a test that it performs in a clean run."""
+    own, clean = (kinds.SKIPPED.findall("\n".join(each)) for each in (forms_of(output), usual))
+    return not set(own) <= set(clean)
+
+
+def _own_lines(output: Sequence[str]) -> list[str]:
+    return [kinds.BUILD_TOOL.sub("", line) for line in kinds.printed_lines(output)]
+
+
+def count_failed(output: Sequence[str]) -> int:
     """Return how many tests have failed, if the runner says so; 0 = it does not."""
     in_summary, names = 0, set[str]()
-    for line in output:
-        head = kinds.BUILD_TOOL.sub("", line[:HEAD_LENGTH]).strip()
+    for line in _own_lines(output):
+        head = line[:HEAD_LENGTH].strip()
         in_summary = max(in_summary, kinds.failed_count(head))
         if head.startswith("--- FAIL: "):
             names.add(head.split()[2])

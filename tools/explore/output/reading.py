@@ -16,7 +16,14 @@ from collections.abc import Container, Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from conclave.tools.explore.output.lines import ASSERTION, COMPARISON, DEFECT, PLACE
+from conclave.tools.explore.output.lines import (
+    ASSERTION,
+    COMMAND_FAILED,
+    COMPARISON,
+    MISTAKE,
+    NIL_ACCESS,
+    PLACE,
+)
 from conclave.tools.explore.output.messages import Message, Role, count_failed, messages_in
 from conclave.tools.explore.output.spellings import (
     REFUSALS,
@@ -30,7 +37,7 @@ SHOWN_MAX: Final = 3
 STATED_LIMIT: Final = re.compile(
     r"(?i)(?:timed? ?out (?:after|of|in)|within) (\d{1,9}(?:\.\d+)?) ?(ms|millis|s)"
 )
-STATES_VALUES: Final = re.compile(r"\bwant \d|\d [!=]==? \d")
+STATES_VALUES: Final = re.compile(r"\b(?:want|expected):? \d|\d [!=]==? \d|\w=\d+,? \w+=\d")
 
 
 class Shows(Enum):
@@ -47,6 +54,7 @@ class Reaction(NamedTuple):
     errors: Sequence[re.Pattern[str]] = ()
     """The spellings of the errors that the fault can have caused."""
     has_failed_request: bool = False
+    is_write: bool = False
     is_repeated: bool = False
     """The program has sent the point's request again, and the server has responded."""
     refusal: str = ""
@@ -100,14 +108,18 @@ def _decide(messages: Sequence[Message], failed_tests: int, reaction: Reaction) 
     # If the error has failed a test or an assertion, the other failure may be its consequence.
     has_failed = failed_tests > 1 or any(each.has(ASSERTION) for each in errors)
     reason = _doubt_about_failure(others, reaction)
-    if has_failed or not reaction.is_repeated or (_has_stack(errors) and not _has_stack(others)):
+    if (
+        has_failed
+        or not reaction.is_repeated
+        or (_has_failure(errors) and not _has_failure(others))
+    ):
         reason = "its output has both the injected error and another failure"
     if reason:
         return Reading(Shows.UNCLEAR, [errors[0], *others], reason=reason)
     return Reading(Shows.WRONG, others)
 
 
-def _has_stack(messages: Sequence[Message]) -> bool:
+def _has_failure(messages: Sequence[Message]) -> bool:
     return any(each.role is Role.FAILURE for each in messages)
 
 
@@ -117,17 +129,19 @@ def _other_failures(
     """Return the assertions and exceptions without the error, or else the last plain texts."""
     with_error = set(errors)
     failures = [it for it in own if it.role is Role.FAILURE and it not in with_error]
-    if _has_stack(errors) and not reaction.is_repeated:  # a teardown lacks what the setup creates
-        failures = [each for each in failures if not each.has(DEFECT)]
+    if _has_failure(errors) and not reaction.is_repeated:  # a teardown lacks what the setup creates
+        failures = [each for each in failures if not each.has(NIL_ACCESS)]
+    if errors and not reaction.is_repeated:  # the command has printed the error
+        failures = [each for each in failures if not each.has(COMMAND_FAILED)]
     if failures:
         return failures[:SHOWN_MAX]
     texts = list(own[own.index(errors[-1]) + 1 :] if errors else own)
     if any(PLACE.match(each.text.lstrip()) for each in (*errors, *texts)):
         texts = [each for each in texts if PLACE.match(each.text.lstrip())]
     # Text after an error that has ended the test is a part of its report, such as `cannot sell`.
-    has_survived = reaction.is_repeated or (reaction.went_on and not _has_stack(errors))
-    if errors and not (has_survived and reaction.is_alone):
-        texts = [] if _has_stack(errors) else [each for each in texts if each.has(COMPARISON)]
+    is_handled = reaction.is_repeated and reaction.is_alone
+    if errors and not (is_handled or (reaction.went_on and not _has_failure(errors))):
+        texts = [] if _has_failure(errors) else [each for each in texts if each.has(COMPARISON)]
     return texts[-SHOWN_MAX:]
 
 
@@ -138,9 +152,13 @@ def _doubt_about_error(
     if any(limit_s > reaction.needed_s for limit_s in _stated_limits_s(errors)):
         return "it still shows the injected error after waiting for a result"
     is_handled = reaction.has_failed_request and reaction.is_repeated
-    if is_handled and any(each.has(STATES_VALUES) for each in errors):
-        return "its assertion has the injected error, although the request was repeated"
-    if reaction.is_alone and reaction.went_on and not (failed_tests or _has_stack(errors)):
+    went_on = reaction.is_alone and reaction.went_on
+    if (is_handled or went_on) and any(each.has(STATES_VALUES) for each in errors):
+        return "its message has both the injected error and a comparison"
+    for raised in filter(None, (each.from_handler() for each in errors)):
+        if not raised.has(*reaction.errors) and (reaction.went_on or raised.has(MISTAKE)):
+            return "it raised another exception while it handled the injected error"
+    if reaction.went_on and not (failed_tests or _has_failure(errors)):
         return "it went on after the injected error, and failed without another message"
     if is_handled and not reaction.is_alone and not any(it.has(SERVER_ERROR) for it in errors):
         return "the service has repeated the request, and has still returned an error"
@@ -149,7 +167,7 @@ def _doubt_about_error(
 
 def _doubt_about_failure(others: Sequence[Message], reaction: Reaction) -> str | None:
     """Return why a correct program may have caused a failure that does not show the error."""
-    if any(each.has(DEFECT) for each in others) and reaction.has_failed_request:
+    if any(each.has(NIL_ACCESS) for each in others) and reaction.has_failed_request:
         return None
     if reaction.doubt:
         return reaction.doubt
@@ -163,6 +181,8 @@ def _doubt_about_failure(others: Sequence[Message], reaction: Reaction) -> str |
     if not reaction.has_failed_request or reaction.is_repeated:
         return None
     compares = any(each.has(ASSERTION, COMPARISON) for each in others)
+    if reaction.is_alone and reaction.is_write:
+        compares = False  # without a read, it can only compare what the failed write has returned
     has_stopped = not (reaction.went_on or compares or timeouts)
     if has_stopped or any(each.has(VAGUE_ERROR) for each in others):
         return "its failure may be the injected error in other words"

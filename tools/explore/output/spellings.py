@@ -40,6 +40,10 @@ HTTP_ERROR: Final = any_of(
     r"\b50[0234] Server Error",
 )
 """The same without its text, from a client of HTTP, or from a service that passes it on."""
+UNEXPECTED_STATUS: Final = any_of(
+    r"\b50[0234]\b\D{1,24}\b20[014]\b|\b20[014]\b\D{1,24}\b50[0234]\b"
+)
+"""A test compares a service's status, as in `assert 503 == 200`."""
 COMPACTED: Final = any_of(
     r"revision has been compacted|Compacted(?:Error|Exception)|ErrCompacted",
     r"too old resource version|provided watch is too old|\b410\W{1,3}(?:Gone|Expired)",
@@ -68,4 +72,4 @@ REFUSALS: Final = (
 TIMEOUT: Final = any_of(r"(?i:timed? ?out|deadline|\bwithin \d|\belapsed\b|\bin time\b)")
 """Any time limit, also that of a test which waits for a result."""
 VAGUE_ERROR: Final = any_of(r"(?i:unavailable|rpc ?error|try again)|(?<![:.])\b(?:429|50[0234])\b")
-"""May be the injected error in other words, as in `assert 503 == 200`."""
+"""May be the injected error in other words."""

@@ -105,6 +105,10 @@ class Catalog:
         counts = (len(occurrences(point, requests_of(run), owners)) for run in self._clean_runs)
         return max(counts) >= point.occurrence
 
+    def unmatched(self) -> list[Selector | Name]:
+        """Return the selections without a run."""
+        return [it for it in self.choice.selections if not any(map(self.has, self.select(it)))]
+
     def may_have(self, planned: PlannedRun) -> bool:
         """As `has`. Nothing is known about the runs of a property that is not chosen."""
         is_unknown = planned.is_of_property and planned.fault not in self.choice.properties

@@ -51,6 +51,8 @@ class Choice:
     """False = the user has asked for none; None = the scenario decides."""
     properties: Collection[PropertyName] = ()
     """Those of the scenario, and of `only`."""
+    is_shared: bool = False
+    """Several tests have these selections, so one of them may lack some."""
 
     @property
     def selections(self) -> list[Selector | Name]:
@@ -79,6 +81,12 @@ class Choice:
         """Whether a run has one of the faults or properties, and is in the shard."""
         chosen = {*(self.faults or self.whole_faults), *self.properties}
         return planned.fault in chosen and _in_shard(planned, *self.shard)
+
+    def without(self, selections: Collection[Selector | Name]) -> Choice:
+        """Return the choice with only its other selections."""
+        only = [each for each in self.only if each not in selections]
+        selectors = [each for each in self.selectors if each not in selections]
+        return dataclasses.replace(self, only=only, selectors=selectors)
 
     def wants_faults(self, scenario: Scenario) -> bool:
         """Whether the search has any fault. An option replaces the scenario's `faults: none`."""

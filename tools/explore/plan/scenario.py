@@ -173,8 +173,8 @@ def from_one_shot(
 def from_drill_with_test(drill: Drill, test: Test, settings: Mapping[str, str]) -> Scenario:
     """As `from_drill`, with a test instead of the drill's steps."""
     found = from_drill(replace(drill, steps=(test,), repeat=1, properties=()), settings)
-    replaced = (key for key in ("steps", "properties") if getattr(drill, key))
-    return dataclasses.replace(found, dropped=(*replaced, *found.dropped))
+    unused = ["properties"] if drill.properties else []
+    return dataclasses.replace(found, dropped=(*unused, *found.dropped))
 
 
 def from_test(

@@ -16,7 +16,7 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.table import FaultName, read_fault
-from conclave.tools.explore.plan.planned_run import RunType, read_name
+from conclave.tools.explore.plan.planned_run import PlannedRun, RunType, read_name
 
 SELECTOR: Final = re.compile(
     r"(?P<fault>\S+)(?: on (?P<key>\S+))?(?: during step (?P<step>[0-9]{1,4}))?"
@@ -59,6 +59,14 @@ class Selector:
 def has_unknown_keys(record: Record | None) -> bool:
     """Whether a transaction has more operations than its record shows."""
     return bool(record and record.verb == "txn" and re.search(r"\d more\b", record.request))
+
+
+def selection_text(selection: Selector | Name) -> str:
+    """Return a value of `--only`."""
+    if isinstance(selection, Selector):
+        return str(selection)
+    fault, point = selection
+    return str(PlannedRun(fault, point) if fault else point)
 
 
 def read_selection(text: str) -> Selector | Name:

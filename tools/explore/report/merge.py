@@ -12,6 +12,7 @@ from conclave.tools.explore.faults.table import FaultName
 from conclave.tools.explore.plan.coverage import LeftOut, Reason
 from conclave.tools.explore.plan.planned_run import RunType
 from conclave.tools.explore.report.document import (
+    EXIT_CODES,
     AcceptResult,
     AcceptState,
     CoveredRuns,
@@ -20,6 +21,7 @@ from conclave.tools.explore.report.document import (
     SearchedTest,
     SearchReport,
 )
+from conclave.tools.explore.report.outcome import LIST
 
 WORST_FIRST: Final = ("interrupted", "found", "inconclusive", "passed", "listed")
 
@@ -31,6 +33,8 @@ class Part(NamedTuple):
     report: SearchReport
     is_skipped: bool = False
     """It has no point for the selected faults. That fails the whole only if no test has one."""
+    unmatched: frozenset[str] = frozenset()
+    """The values of `--only` that it lacks, although it has others."""
 
 
 def merged(parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]]) -> SearchReport:
@@ -40,10 +44,9 @@ def merged(parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]]) -> Searc
         left: the tests that have not begun, each with its results from earlier searches.
     """
     reports = [each.report for each in parts]
-    worst = min(parts, key=lambda it: (it.is_skipped, WORST_FIRST.index(it.report.outcome)))
     runs, findings, tests = list[RunRow](), list[Finding](), list[SearchedTest]()
     others = [row for rows in left.values() for row in rows]
-    for test, report, is_skipped in parts:
+    for test, report, is_skipped, _ in parts:
         before = len(findings)
         for row in report.runs:
             own = replace(row, test=test, finding=row.finding and before + row.finding)
@@ -57,8 +60,7 @@ def merged(parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]]) -> Searc
     left_ms = sum(each.pace_ms * each.count("left") for each in reports)
     notes = dict(_notes(parts))
     return replace(
-        worst.report,
-        reason=worst.report.reason and f"{worst.test}: {worst.report.reason}",
+        _deciding_report(parts),
         tests=(*tests, *(SearchedTest(test, "left") for test in left)),
         began=reports[0].began,
         duration_ms=sum(each.duration_ms for each in reports),
@@ -81,9 +83,22 @@ def merged(parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]]) -> Searc
     )
 
 
+def _deciding_report(parts: Sequence[Part]) -> SearchReport:
+    tested = [each for each in parts if not each.is_skipped] or parts
+    test, report, *_ = min(tested, key=lambda it: WORST_FIRST.index(it.report.outcome))
+    unmatched = frozenset.intersection(*(each.unmatched for each in tested))
+    if unmatched and not report.exit_code:
+        reason, code = (
+            f"no test that was searched has '{min(unmatched)}'",
+            EXIT_CODES["inconclusive"],
+        )
+        return replace(report, outcome="inconclusive", exit_code=code, reason=reason, hint=LIST)
+    return replace(report, reason=report.reason and f"{test}: {report.reason}")
+
+
 def _notes(parts: Sequence[Part]) -> Iterator[tuple[str, bool]]:
     """Yield each note, and whether it is minor. It names its test, unless all tests have it."""
-    for test, report, _ in parts:
+    for test, report, *_ in parts:
         for text in report.notes:
             is_common = all(text in each.report.notes for each in parts)
             yield text if is_common else f"{test}: {text}", text in report.minor_notes

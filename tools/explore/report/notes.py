@@ -27,7 +27,7 @@ from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.plan.points import Points
+from conclave.tools.explore.plan.selector import selection_text
 from conclave.tools.explore.report.document import RunRow
 from conclave.tools.explore.report.view.properties import remark_notes
 from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind, Sweep, Target
@@ -117,9 +117,9 @@ class Notes:
             if text and name in wanted:
                 self.add(text)
 
-    def take_plan(self, points: Points, chosen: Sequence[PlannedRun]) -> None:
+    def take_plan(self, catalog: Catalog, chosen: Sequence[PlannedRun]) -> None:
         """Note the changes that get no fault, and the options that select nothing."""
-        choice = self._choice
+        choice, points = catalog.choice, catalog.points
         for each in points.left_out:
             is_avoidable = each.reason in ("similar-key", "too-many", "not-in-all-runs")
             if each.changes and is_avoidable and choice.has_faults and not choice.only:
@@ -137,7 +137,7 @@ class Notes:
             place = replace(point, before=False)
             there = {run.fault for run in chosen if replace(run.point, before=False) == place}
             if not there or (fault and fault not in there):
-                named = PlannedRun(fault, point) if fault else point
+                named = selection_text((fault, point))
                 self.add(f"'{named}' is left out by the selected faults or the shard")
             elif point.step is None and not points.write_at(point) and points.has_writes(point):
                 self.add(

@@ -30,7 +30,7 @@ from conclave.tools.explore.model.scenario import (
 )
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import NOTICE_S, SERVICE_POLL_MS
-from conclave.tools.explore.output.messages import forms_of
+from conclave.tools.explore.output.messages import forms_of, has_skipped
 from conclave.tools.explore.run.kinds import FaultRun, RetryTest, RunKind
 from conclave.tools.explore.run.rules.failed_test import (
     FailedTest,
@@ -127,20 +127,20 @@ class Steps:
 
     def _perform_test(self, step: Step, number: int) -> None:
         began_s, limits = self._clock.now_s(), self._limits
+        usual = self._kind.clean.tests.get(number, PassedTest())
         shortest_s = limits.shortest_attempt_s(step, number)
         try:
             output = self._run(step, began_s, limits.test_s(step, number), shortest_s)
         except ExecFailed as error:
-            passed = self._kind.clean.tests.get(number)
-            usual = passed.lines if passed else frozenset[str]()
             test = FailedTest(number, error, 1e3 * began_s, self._clock.now_ms(), usual)
             self._phase_after(step)
             self._await_recovery()  # a service that does not come back is the worse failure
             self._settle()
             raise Failed.of(symptom_of(self._scenario, test, self._fault_in(test))) from error
-        if isinstance(self._kind, FaultRun):
-            usual_s = self._kind.clean.step_seconds(number)
-            self._timeline.note_recovery(self._timeline.waited_s(began_s) - usual_s)
+        if injection := self._injection():
+            self._timeline.note_recovery(self._timeline.waited_s(began_s) - usual.took_s)
+            if has_skipped(output, usual.lines):
+                injection.missed = "the test was skipped after the fault"
         else:
             self.tests[number] = PassedTest(forms_of(output), self._clock.now_s() - began_s)
 
@@ -162,19 +162,23 @@ class Steps:
                 error = self._attempt_action(step, number)
             if error is None:
                 break
-            is_first = last_error is None
-            if is_first and not is_check(step):  # an action's limit is for its retries alone
-                since_s = self._clock.now_s()
+            is_first, ended, failure = (
+                last_error is None,
+                self._phase_after(step),
+                tuple[str, ...](),
+            )
+            if is_first and not is_check(step):
+                failure = self._hidden_failure(number, error, began_s)
+                since_s = self._clock.now_s()  # an action's limit is for its retries alone
             attempt = Attempt(
                 error.message,
                 began,
-                self._phase_after(step),
+                ended,
+                failure=failure,
                 is_first=is_first,
                 is_killed=isinstance(error, ExecKilled),
                 is_late=self._starts.is_late(since_s, limit_s),
             )
-            if is_first and not is_check(step):
-                attempt = self._with_failure(attempt, step, number, error, began_s)
             if is_action(step) and not is_first:
                 attempt = attempt._replace(retry=self._failed_retry(number, error, began_s))
             if not self._is_retried(step, number, attempt, last_error or error, limit_s):
@@ -185,15 +189,12 @@ class Steps:
         if last_error is not None or timeline.phase is Phase.OVER:
             timeline.note_recovery(timeline.waited_s(since_s))
 
-    def _with_failure(
-        self, attempt: Attempt, step: Step, number: int, error: ExecFailed, began_s: float
-    ) -> Attempt:
+    def _hidden_failure(self, number: int, error: ExecFailed, began_s: float) -> tuple[str, ...]:
         """The step may be a test, whose failure a retry would hide."""
         test = FailedTest(number, error, 1e3 * began_s, self._clock.now_ms())
         fault = self._fault_in(test)
-        if fault is None or attempt.is_killed or getattr(step, "is_second", False):
-            return attempt
-        return attempt._replace(failure=hidden_failure(self._scenario, test, fault))
+        is_second = getattr(self._scenario.drill.steps[number - 1], "is_second", False)
+        return hidden_failure(self._scenario, test, fault) if fault and not is_second else ()
 
     def _is_retried(
         self, step: Step, number: int, attempt: Attempt, earlier: ExecFailed, limit_s: float

@@ -117,6 +117,8 @@ class Rules:
         if symptom is None:
             return RunVerdict("passed", passed=[run])
         if apart := _counted_apart(symptom):
+            if run.gave_up_early:  # its backoff may be long
+                return (yield from self.survey(replace(kind, wait=Wait.SHORT)))
             return apart
         if (yield from self._finds_unrepeatable(kind, run)):
             return (yield from self.survey(kind))

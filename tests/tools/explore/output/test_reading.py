@@ -1,5 +1,7 @@
 """The output of a failed test shows the injected error, a wrong result, or is unclear."""
 
+import json
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -95,6 +97,7 @@ def test_client_has_its_own_spelling(spelling):
 BOTH = f"    a_test.go:9: {ERROR}\n    a_test.go:31: {WRONG}"
 TWO_TESTS = f"--- FAIL: TestA (0s)\n--- FAIL: TestB (0s)\n{BOTH}"
 TEARDOWN = f"Error: {ERROR}\n  at f (a.js:1:1)\n\nTypeError: no x of undefined\n  at g (a.js:2:1)"
+HANDLER = f"E   {ERROR}\nDuring handling of the above exception\nE   "
 EXISTS = REPEATED._replace(refusal="409 AlreadyExists")
 
 
@@ -106,6 +109,13 @@ EXISTS = REPEATED._replace(refusal="409 AlreadyExists")
         (TWO_TESTS, REPEATED, Shows.UNCLEAR),
         (f"Error: {ERROR}\ncannot sell", STOPPED, Shows.ERROR),
         (f"Error: {ERROR}", REPEATED, Shows.UNCLEAR),
+        (HANDLER + "ShopError: cannot sell", STOPPED, Shows.ERROR),
+        (HANDLER + "ShopError: a is 1, but b is 0", WENT_ON, Shows.UNCLEAR),
+        (HANDLER + "NameError: log", STOPPED, Shows.UNCLEAR),
+        (f"--- FAIL: TestA (0s)\n  a_test.go:9: a=1 b=0 ({ERROR})", WENT_ON, Shows.UNCLEAR),
+        (f"E   CalledProcessError: etcdctl\n\nError: {ERROR}", STOPPED, Shows.ERROR),
+        ("got unchanged, want created", STOPPED._replace(is_write=True), Shows.UNCLEAR),
+        (f"{ERROR}\nmoney is lost", WENT_ON._replace(is_alone=False), Shows.UNCLEAR),
         (TEARDOWN, STOPPED, Shows.ERROR),
         ("panic: runtime error: nil pointer dereference", STOPPED, Shows.WRONG),
         ("", REPEATED, Shows.WRONG),
@@ -123,6 +133,13 @@ EXISTS = REPEATED._replace(refusal="409 AlreadyExists")
 )
 def test_trace_decides_with_the_output(output, reaction, shows):
     assert read(output, reaction).shows is shows
+
+
+def test_events_of_go_test_are_read_as_their_lines():
+    lines = RUNNERS["testify"].format(ERROR).splitlines()
+    events = (json.dumps({"Time": "", "Action": "output", "Output": f"{it}\n"}) for it in lines)
+
+    assert read("\n".join(events), STOPPED).lines == read("\n".join(lines), STOPPED).lines
 
 
 def test_error_that_a_clean_run_prints_too_excuses_nothing():

@@ -1,5 +1,6 @@
 """Searches with a test on the scripted back end. `simulated` explains the words of its programs."""
 
+import dataclasses
 import json
 
 import pytest
@@ -26,14 +27,14 @@ LOST = "lost at test put a"
 IGNORES = {"ON_ERROR": "ignore"}
 
 
-def failing(text):
-    return f"put a; failed say {text}; failed exit 1; exit 0"
+def failing(text, then="range a"):
+    return f"put a; {then}; failed say {text}; failed exit 1; exit 0"
 
 
 PASSES = "put a; exit 0"
 WRONG = failing("got 2, want 1")
-ERROR = failing("etcdserver: request timed out")
-UNCLEAR = failing("cannot sell")
+ERROR = failing("etcdserver: request timed out", then="sleep 0")
+UNCLEAR = failing("cannot sell", then="sleep 0")
 
 
 def alone(test, **keys):
@@ -51,6 +52,7 @@ def beside(app, test, **keys):
 def search_of(tmp_path):
     def search_of(scenario, *only, faults=(), origin=None):
         backend, choice = ScriptedBackend(scenario, Workspace(tmp_path)), read_choice(only, faults)
+        choice = dataclasses.replace(choice, is_shared=origin is not None)
         return Search(backend, choice, str, machine=Machine(tmp_path), origin=origin)
 
     return search_of
@@ -70,6 +72,9 @@ def result_of(report):
         (UNCLEAR, {"allow_error": "cannot"}, ("injected-error", 0)),
         (UNCLEAR, {"allow_error": "cannot", "fail_on": "sell"}, ("failed", 11)),
         (ERROR, {"fail_on": "exit code 1"}, ("failed", 11)),
+        (failing("9 | cannot; failed say 2 != 1"), {"allow_error": "cannot"}, ("failed", 11)),
+        ("put a; failed say 1 skipped; exit 0", {}, ("not-reached", 12)),
+        (ERROR.replace("exit 1", "sleep 40"), {}, ("passed", 0)),
         ("put a; failed sleep 40; exit 0", {}, ("passed", 0)),
         ("put a; failed sleep 999; exit 0", {}, ("failed", 11)),
         (ERROR.replace("exit 1", "sleep 999"), {}, ("unclear", 12)),
@@ -105,8 +110,15 @@ def test_test_beside_a_service_is_neither_retried_nor_compared(search_of, test, 
     assert [(row.outcome, row.retries) for row in report.runs] == [(outcome, ())]
 
 
+@pytest.mark.parametrize(("wait_s", "outcome"), [(0, "injected-error"), (8, "unclear")])
+def test_error_of_a_service_has_to_end_with_the_fault(search_of, wait_s, outcome):
+    scenario = beside("watch a", f"ask put a or sleep {wait_s} or fail 500 != 200")
+
+    assert search_of(scenario, "lost at app put a").run().runs[0].outcome == outcome
+
+
 def test_each_report_shows_an_unclear_output(search_of):
-    report = search_of(alone(failing("cannot sold-out")), LOST).run()
+    report = search_of(alone(UNCLEAR.replace("sell", "sold-out")), LOST).run()
 
     views = (
         brief.summary_lines(report),
@@ -137,7 +149,7 @@ def test_failed_first_run_of_a_program_is_shown_and_can_fail(search_of):
     assert (result_of(shown), result_of(strict)) == (("passed", 0), ("failed", 11))
     assert "  got 2, want 1" in lines
     assert "--test" in " ".join(lines)
-    assert "got 2, want 1" in strict.findings[0].detail
+    assert "fail_on: got 2, want 1" in strict.findings[0].detail
 
 
 # Several tests.
@@ -145,9 +157,9 @@ def test_failed_first_run_of_a_program_is_shown_and_can_fail(search_of):
 
 @pytest.fixture
 def suite(search_of):
-    def suite(*tests, earlier=None, **options):
+    def suite(*tests, only=(), earlier=None, **options):
         def own_search(test, origin):
-            return search_of(alone(test), faults=["lost"], origin=origin)
+            return search_of(alone(test), *only, faults=["lost"], origin=origin)
 
         rows = (*earlier.runs, *earlier.other_runs) if earlier else ()
         return Suite(tests, own_search, Origin(rows=rows), Listener()).run(**options)
@@ -169,6 +181,15 @@ def test_worst_test_decides(suite, tests, outcomes, code):
     report = suite(*tests)
 
     assert ([each.outcome for each in report.tests], report.exit_code) == (outcomes, code)
+
+
+@pytest.mark.parametrize(
+    ("other", "result"), [("b", ("passed", "passed", 0)), ("c", ("passed", 12))]
+)
+def test_each_selected_run_has_to_be_in_some_test(suite, other, result):
+    report = suite(PASSES, "put b; exit 0", only=[LOST, f"lost at test put {other}"])
+
+    assert result_of(report) == result
 
 
 def test_runs_with_one_name_keep_their_own_findings(suite):

@@ -9,21 +9,32 @@ This module gives that reading the facts of the trace.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import EVENT, WATCH, Record
 from conclave.tools.drill.errors import ExecFailed, ExecKilled
+from conclave.tools.explore.faults.fault import Fault
 from conclave.tools.explore.model.records import NOT_REQUESTS, WRITES, is_change, is_routine
-from conclave.tools.explore.model.result import Injection, Symptom, SymptomKind
+from conclave.tools.explore.model.result import Injection, PassedTest, Symptom, SymptomKind
 from conclave.tools.explore.model.scenario import Scenario, text_of
 from conclave.tools.explore.model.waits import BACKOFF_S
+from conclave.tools.explore.output.lines import printed_lines
 from conclave.tools.explore.output.reading import Reaction, Reading, Shows, read_failure
-from conclave.tools.explore.output.spellings import DEADLINE, DISCONNECTED, HTTP_ERROR, SERVER_ERROR
+from conclave.tools.explore.output.spellings import (
+    DEADLINE,
+    DISCONNECTED,
+    HTTP_ERROR,
+    SERVER_ERROR,
+    UNEXPECTED_STATUS,
+)
 from conclave.tools.explore.run.kinds import Target
 from conclave.tools.explore.run.rules.step import lines_with
 
 CLEANS_UP: Final = frozenset({"delete", "deletecollection", "revoke", "unlock", "unwatch"})
+CURL_ENDINGS: Final = frozenset(f"exit code {code}" for code in (7, 22, 52, 56))
+"""`curl -sf` prints nothing for a refused or broken connection, or for an HTTP error."""
 LAST_LINES: Final = 8
 GENERATED_LENGTH_MIN: Final = 5
 
@@ -35,12 +46,11 @@ class FailedTest(NamedTuple):
     error: ExecFailed
     began_ms: float
     ended_ms: float
-    usual: frozenset[str] = frozenset()
-    """Its lines in the clean runs."""
+    usual: PassedTest = PassedTest()
 
 
 class Faulted(NamedTuple):
-    """A fault that was injected before the test ended, and is over now."""
+    """A fault that was injected before the test ended."""
 
     target: Target
     injection: Injection
@@ -60,7 +70,7 @@ def symptom_of(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> S
     shows, lines = reading.shows, reading.lines
     if fault is None and not lines:
         lines = list(error.output[-LAST_LINES:])
-    printed = [error.ending, *error.output]
+    printed = [error.ending, *printed_lines(error.output)]
     if matches := lines_with(scenario.drill.fail_on, printed):
         shows = Shows.WRONG
         if not lines_with(scenario.drill.fail_on, [error.ending, *lines]):
@@ -89,19 +99,22 @@ def symptom_of(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> S
 
 def hidden_failure(scenario: Scenario, test: FailedTest, fault: Faulted) -> tuple[str, ...]:
     """Return `Retry.failure` for a step or a program that the user has not declared as a test."""
-    if matches := lines_with(scenario.drill.fail_on, test.error.output):
+    if matches := lines_with(scenario.drill.fail_on, printed_lines(test.error.output)):
         return (matches[-1],)
     reaction = _reaction(scenario, test, fault)
     reaction = reaction._replace(errors=[*reaction.errors, SERVER_ERROR, DEADLINE])
-    reading = read_failure(test.error.output, test.usual, reaction)
+    reading = read_failure(test.error.output, test.usual.lines, reaction)
     return () if reading.shows is Shows.ERROR else tuple(reading.lines)
 
 
 def _reading(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> Reading:
     if fault is None:
-        return read_failure(test.error.output, test.usual, Reaction())
+        return read_failure(test.error.output, test.usual.lines, Reaction())
     reaction = _reaction(scenario, test, fault)
-    reading = read_failure(test.error.output, test.usual, reaction)
+    reading = read_failure(test.error.output, test.usual.lines, reaction)
+    is_silent = reading.shows is Shows.UNCLEAR and not reading.messages
+    if is_silent and not reaction.is_alone and test.error.ending in CURL_ENDINGS:
+        reading = reading._replace(shows=Shows.ERROR)
     is_killed = isinstance(test.error, ExecKilled)
     if is_killed and (reaction.is_repeated or reading.shows is not Shows.ERROR):
         return reading._replace(shows=Shows.WRONG)
@@ -109,11 +122,26 @@ def _reading(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> Rea
         reason = "its last message is the injected error, so it may only have left a client open"
     elif test.error.is_cut:
         reason = "its output is too long to be read whole"
-    elif reading.shows is Shows.ERROR and fault.over_ms < test.began_ms:
-        reason = "it shows an error although the fault was over before it began"
+    elif reading.shows is Shows.ERROR and not reaction.is_alone and _outlasts(test, fault):
+        reason = "the service still returns an error after the end of the fault"
     else:
         return reading
     return reading._replace(shows=Shows.UNCLEAR, reason=reason)
+
+
+def _outlasts(test: FailedTest, fault: Faulted) -> bool:
+    """Whether a test began after the fault, or has kept trying long after it."""
+    after_s = (test.ended_ms - fault.over_ms) / 1e3
+    return fault.over_ms < test.began_ms or after_s > test.usual.took_s + BACKOFF_S
+
+
+def _errors_of_services(scenario: Scenario, kind: type[Fault]) -> list[re.Pattern[str]]:
+    """A service passes an error on, or exits because of it."""
+    if scenario.is_one_shot:
+        return []
+    if kind.kills and len(scenario.owners) == 1:  # a dead process sends no HTTP status
+        return [DISCONNECTED, SERVER_ERROR]
+    return [DISCONNECTED, SERVER_ERROR, HTTP_ERROR, UNEXPECTED_STATUS]
 
 
 def _reaction(scenario: Scenario, test: FailedTest, fault: Faulted) -> Reaction:
@@ -127,9 +155,7 @@ def _reaction(scenario: Scenario, test: FailedTest, fault: Faulted) -> Reaction:
     else:
         is_repeated = bool(repetitions) and point.verb not in CLEANS_UP
 
-    errors = list(kind.errors)
-    if not scenario.is_one_shot:  # a service passes the error on, or exits because of it
-        errors += SERVER_ERROR, HTTP_ERROR, DISCONNECTED
+    errors = [*kind.errors, *_errors_of_services(scenario, kind)]
     gave_up = any(
         each.outcome == "cancelled" and began_ms < each.ended_ms < fault.over_ms
         for each in own
@@ -142,6 +168,7 @@ def _reaction(scenario: Scenario, test: FailedTest, fault: Faulted) -> Reaction:
     return Reaction(
         errors,
         has_failed_request=any(each.injected for each in own) and not kind.kills,
+        is_write=point.verb in WRITES,
         is_repeated=is_repeated,
         refusal=repetitions[0].response if is_refused else "",
         went_on=any(not is_routine(each) for each in later),
@@ -167,7 +194,8 @@ def _doubt(
     if kind.holds_call and test.ended_ms < fault.over_ms:
         return "it did not wait for the end of the fault"
     if not scenario.is_one_shot:
-        return None
+        is_retrying = any(each.injected and each.time_ms > test.ended_ms for each in fault.records)
+        return "it ended while the service was still retrying" if is_retrying else None
     if kind.errors:
         # `if IsNotFound(err) { create }` in a test's own code drops each other error.
         is_expected = usual is not None and usual.outcome == "error"

@@ -85,9 +85,10 @@ def decide(
 
 def shown_output(scenario: Scenario, attempt: Attempt) -> str:
     """Return the output of an attempt that fails the run, with the line that `fail_on` names."""
-    if lines_with(scenario.drill.fail_on, [attempt.output]):
+    if not scenario.is_one_shot and lines_with(scenario.drill.fail_on, [attempt.output]):
         return attempt.output
-    return "\n".join([attempt.output, *lines_with(scenario.drill.fail_on, attempt.failure)])
+    matches = lines_with(scenario.drill.fail_on, attempt.failure)
+    return "\n".join([attempt.output, *(f"fail_on: {each.strip()}" for each in matches)])
 
 
 def failed_retry(retry: Retry, records: Iterable[Record]) -> FailedRetry:
