@@ -162,13 +162,12 @@ def is_target(known: KnownCluster) -> bool:
 
 def holder(path: Path) -> int | None:
     """The pid that holds the lock of a file; None = no process does."""
-    try:
-        with open(os.open(path, os.O_RDONLY | SAFE), "rb") as file:
+    # The file may be missing, or in a directory that no supervisor can use.
+    with suppress(OSError), open(os.open(path, os.O_RDONLY | SAFE), "rb") as file:
+        try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return int(path.read_bytes() or b"0") or None
-    except OSError:
-        return None  # missing, or in a folder that no supervisor can use
+        except BlockingIOError:  # its holder may delete the path at any time
+            return int(file.read() or b"0") or None
     return None
 
 
