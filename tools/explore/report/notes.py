@@ -265,7 +265,7 @@ class Notes:
 
     def _of_failures(self) -> Iterator[str]:
         texts = list[str]()
-        for rows in self._failures.values():
+        for rows in sorted(self._failures.values(), key=len):
             _, retry = rows[0]
             title, runs = self._scenario.title_of(retry.step), _some([name for name, _ in rows])
             texts.append(
@@ -405,7 +405,7 @@ def _is_outage(retry: Retry) -> bool:
 
 def _ends_with_failure(retry: Retry) -> bool:
     last = retry.output.rpartition("\n")[2]
-    is_function = AFTER_ERROR.match(last) and " at " in last  # its output is only its exception
+    is_function = re.match(r"\w+ at \S+:\d+", last)  # its output is only its exception
     return bool(is_function) or last.endswith(retry.failure[-1])
 
 

@@ -448,7 +448,7 @@ class Run:
         symptom = result.symptom
         if symptom is None:
             return result
-        if result.injection and self._scenario.has_test and self._scenario.is_one_shot:
+        if self._scenario.has_test and self._scenario.is_one_shot:
             return result  # the symptom has the lines that matter
         replica = (
             result.injection.replica if result.injection else next(iter(self._scenario.owners))

@@ -133,7 +133,7 @@ class Steps:
             output = self._run(step, began_s, limits.test_s(step, number), shortest_s)
         except ExecFailed as error:
             test = FailedTest(number, error, 1e3 * began_s, self._clock.now_ms(), usual)
-            self._phase_after(step)
+            self._phase_after(step)  # waits until the run knows of its fault
             self._await_recovery()  # a service that does not come back is the worse failure
             self._settle()
             raise Failed.of(symptom_of(self._scenario, test, self._fault_in(test))) from error
@@ -162,11 +162,8 @@ class Steps:
                 error = self._attempt_action(step, number)
             if error is None:
                 break
-            is_first, ended, failure = (
-                last_error is None,
-                self._phase_after(step),
-                tuple[str, ...](),
-            )
+            is_first, ended = last_error is None, self._phase_after(step)
+            failure: tuple[str, ...] = ()
             if is_first and not is_check(step):
                 failure = self._hidden_failure(number, error, began_s)
                 since_s = self._clock.now_s()  # an action's limit is for its retries alone

@@ -86,6 +86,12 @@ def test_output_of_a_test_decides_its_run(search_of, test, keys, result):
     assert result_of(search_of(alone(test, **keys), LOST).run()) == result
 
 
+def test_test_that_cannot_be_built_shows_the_end_of_its_output(search_of):
+    report = search_of(alone("say no plug-in; " + "say advice; " * 6 + "exit 1")).run()
+
+    assert "no plug-in" in report.detail
+
+
 def test_no_fault_stops_a_test_that_is_alone(search_of):
     report = search_of(alone(f"mark l 5; {PASSES}"), faults=["all"]).run(only_list=True)
 

@@ -21,6 +21,7 @@ from conclave.tools.explore.model.result import Injection, PassedTest, Symptom, 
 from conclave.tools.explore.model.scenario import Scenario, text_of
 from conclave.tools.explore.model.waits import BACKOFF_S
 from conclave.tools.explore.output.lines import printed_lines
+from conclave.tools.explore.output.messages import Role
 from conclave.tools.explore.output.reading import Reaction, Reading, Shows, read_failure
 from conclave.tools.explore.output.spellings import (
     DEADLINE,
@@ -35,7 +36,7 @@ from conclave.tools.explore.run.rules.step import lines_with
 CLEANS_UP: Final = frozenset({"delete", "deletecollection", "revoke", "unlock", "unwatch"})
 CURL_ENDINGS: Final = frozenset(f"exit code {code}" for code in (7, 22, 52, 56))
 """`curl -sf` prints nothing for a refused or broken connection, or for an HTTP error."""
-LAST_LINES: Final = 8
+LAST_LINES: Final = 12
 GENERATED_LENGTH_MIN: Final = 5
 
 
@@ -68,9 +69,9 @@ def symptom_of(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> S
     error, title = test.error, scenario.title_of(test.step)
     reading = _reading(scenario, test, fault)
     shows, lines = reading.shows, reading.lines
-    if fault is None and not lines:
-        lines = list(error.output[-LAST_LINES:])
     printed = [error.ending, *printed_lines(error.output)]
+    if fault is None and not any(each.role is Role.FAILURE for each in reading.messages):
+        lines = list(filter(None, printed[1:]))[-LAST_LINES:]  # such as a compiler's errors
     if matches := lines_with(scenario.drill.fail_on, printed):
         shows = Shows.WRONG
         if not lines_with(scenario.drill.fail_on, [error.ending, *lines]):
