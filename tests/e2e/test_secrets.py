@@ -106,7 +106,12 @@ def drill(home):
         "steps": [
             {"restart": "op"},
             {"exec": "touch failing"},
-            {"expect": "conclave trace careful > out/trace.txt && grep 422 out/trace.txt"},
+            {
+                "expect": {
+                    "command": "conclave trace careful > out/trace.txt && grep 422 out/trace.txt",
+                    "timeout": "2m",
+                }
+            },
             {"exec": "conclave trace careful --json > out/trace.json"},
             {"exec": {"command": f"{CARELESS} print", "allow_failure": True, "timeout": "2m"}},
             {"exec": {"command": f"{CARELESS} print", "timeout": "2m"}},

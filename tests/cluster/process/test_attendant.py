@@ -39,7 +39,7 @@ class Program:
         self.folder = folder
         self.outside = Outside(
             check="grep -qs '^State:.[^ZX]' /proc/$(cat pid)/status && cat pid",
-            start="setsid sleep 300 & echo $! >pid; echo started",
+            start="setsid sleep 300 & echo $! >new; mv new pid; echo started",
             stop="kill $(cat pid)",
             kill="kill -{signal} $(cat pid)",
             pause="kill -STOP $(cat pid)",
