@@ -82,14 +82,14 @@ def _shortened(line: str) -> str:
     return f"{line[:LINE_LENGTH_MAX].rpartition(' ')[0]} {GAP}"
 
 
-def messages_in(output: Sequence[str], usual: Container[str] = ()) -> list[Message]:
-    """Return the messages of an output.
+def messages_in(printed: Sequence[str], usual: Container[str] = ()) -> list[Message]:
+    """Return the messages in the `printed_lines` of an output.
 
     Args:
         usual: `forms_of` the output of a clean run. A message that it has too is left out.
     """
     reader = _Reader()
-    for line in _own_lines(output):
+    for line in _without_build_tool(printed):
         reader.take(line)
     found = list[Message]()
     for message in reader.messages:
@@ -101,7 +101,7 @@ def messages_in(output: Sequence[str], usual: Container[str] = ()) -> list[Messa
 
 def forms_of(output: Sequence[str]) -> frozenset[str]:
     """Return the lines of a test that has passed, as `messages_in` compares them."""
-    return frozenset(map(kinds.form_of, _own_lines(output)))
+    return frozenset(map(kinds.form_of, _without_build_tool(kinds.printed_lines(output))))
 
 
 def has_skipped(output: Sequence[str], usual: Iterable[str]) -> bool:
@@ -110,14 +110,14 @@ def has_skipped(output: Sequence[str], usual: Iterable[str]) -> bool:
     return not set(own) <= set(clean)
 
 
-def _own_lines(output: Sequence[str]) -> list[str]:
-    return [kinds.BUILD_TOOL.sub("", line) for line in kinds.printed_lines(output)]
+def _without_build_tool(printed: Sequence[str]) -> list[str]:
+    return [kinds.BUILD_TOOL.sub("", line) for line in printed]
 
 
-def count_failed(output: Sequence[str]) -> int:
+def count_failed(printed: Sequence[str]) -> int:
     """Return how many tests have failed, if the runner says so; 0 = it does not."""
     in_summary, names = 0, set[str]()
-    for line in _own_lines(output):
+    for line in _without_build_tool(printed):
         head = line[:HEAD_LENGTH].strip()
         in_summary = max(in_summary, kinds.failed_count(head))
         if head.startswith("--- FAIL: "):

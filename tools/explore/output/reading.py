@@ -86,11 +86,11 @@ class Reading(NamedTuple):
         return [line for each in (*self.titles, *self.messages) for line in each.excerpt()]
 
 
-def read_failure(output: Sequence[str], usual: Container[str], reaction: Reaction) -> Reading:
-    """Return what a test's output shows. `usual` is as for `messages_in`."""
-    messages = messages_in(output, usual)
+def read_failure(printed: Sequence[str], usual: Container[str], reaction: Reaction) -> Reading:
+    """Return what a test's output shows. `printed` and `usual` are as for `messages_in`."""
+    messages = messages_in(printed, usual)
     titles = [each for each in messages if each.role is Role.TITLE][:SHOWN_MAX]
-    return _decide(messages, count_failed(output), reaction)._replace(titles=titles)
+    return _decide(messages, count_failed(printed), reaction)._replace(titles=titles)
 
 
 def _decide(messages: Sequence[Message], failed_tests: int, reaction: Reaction) -> Reading:

@@ -52,7 +52,8 @@ UNAVAILABLE: Final = re.compile(
     r"|(?:returned error|HTTP Error|status(?: code)?):? 50[0234]\b"
 )
 """The errors of clients whose server is down, or passes on the injected error."""
-AFTER_ERROR: Final = re.compile(r"\s|\}?$|exit status \d|Node\.js v|make\b|\w+ at \S+:\d+")
+FUNCTION_ERROR: Final = r"\w+ at \S+:\d+"
+AFTER_ERROR: Final = re.compile(r"\s|\}?$|exit status \d|Node\.js v|make\b|" + FUNCTION_ERROR)
 """A line with which a runtime, make or pytest follows an error."""
 NOT_IMITATED: Final = re.compile(
     "these fields are not imitated|probe is a command|hooks do not run"
@@ -405,7 +406,7 @@ def _is_outage(retry: Retry) -> bool:
 
 def _ends_with_failure(retry: Retry) -> bool:
     last = retry.output.rpartition("\n")[2]
-    is_function = re.match(r"\w+ at \S+:\d+", last)  # its output is only its exception
+    is_function = re.match(FUNCTION_ERROR, last)  # its output is only its exception
     return bool(is_function) or last.endswith(retry.failure[-1])
 
 

@@ -188,10 +188,12 @@ class Steps:
 
     def _hidden_failure(self, number: int, error: ExecFailed, began_s: float) -> tuple[str, ...]:
         """The step may be a test, whose failure a retry would hide."""
+        step = self._scenario.drill.steps[number - 1]
+        if isinstance(step, OneShot) and step.is_second:
+            return ()
         test = FailedTest(number, error, 1e3 * began_s, self._clock.now_ms())
         fault = self._fault_in(test)
-        is_second = getattr(self._scenario.drill.steps[number - 1], "is_second", False)
-        return hidden_failure(self._scenario, test, fault) if fault and not is_second else ()
+        return hidden_failure(self._scenario, test, fault) if fault else ()
 
     def _is_retried(
         self, step: Step, number: int, attempt: Attempt, earlier: ExecFailed, limit_s: float

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from conclave.tools.explore.output.lines import printed_lines
 from conclave.tools.explore.output.messages import count_failed, forms_of
 from conclave.tools.explore.output.reading import Reaction, Shows, read_failure
 from conclave.tools.explore.output.spellings import HTTP_ERROR, SERVER_ERROR
@@ -55,7 +56,7 @@ LOGS = [
 
 
 def read(output, reaction, clean=""):
-    return read_failure(output.splitlines(), forms_of(clean.splitlines()), reaction)
+    return read_failure(printed_lines(output.splitlines()), forms_of(clean.splitlines()), reaction)
 
 
 @pytest.mark.parametrize("runner", RUNNERS)
@@ -158,11 +159,11 @@ def test_error_that_a_clean_run_prints_too_excuses_nothing():
     ],
 )
 def test_failed_tests_are_counted(output, count):
-    assert count_failed(output.splitlines()) == count
+    assert count_failed(printed_lines(output.splitlines())) == count
 
 
 @given(st.lists(st.sampled_from("\n".join(RUNNERS.values()).splitlines()) | st.text()))
 def test_output_without_the_error_never_counts_as_it(lines):
     reaction = STOPPED._replace(errors=[HTTP_ERROR])
 
-    assert read_failure(lines, (), reaction).shows is not Shows.ERROR
+    assert read_failure(printed_lines(lines), (), reaction).shows is not Shows.ERROR

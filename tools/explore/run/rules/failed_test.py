@@ -67,16 +67,16 @@ class Faulted(NamedTuple):
 def symptom_of(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> Symptom:
     """Return how a run has failed. `fault` is None if the test has failed before any."""
     error, title = test.error, scenario.title_of(test.step)
-    reading = _reading(scenario, test, fault)
+    printed = printed_lines(error.output)
+    reading = _reading(scenario, test, printed, fault)
     shows, lines = reading.shows, reading.lines
-    printed = [error.ending, *printed_lines(error.output)]
     if fault is None and not any(each.role is Role.FAILURE for each in reading.messages):
-        lines = list(filter(None, printed[1:]))[-LAST_LINES:]  # such as a compiler's errors
-    if matches := lines_with(scenario.drill.fail_on, printed):
+        lines = list(filter(None, printed))[-LAST_LINES:]  # such as a compiler's errors
+    if matches := lines_with(scenario.drill.fail_on, [error.ending, *printed]):
         shows = Shows.WRONG
         if not lines_with(scenario.drill.fail_on, [error.ending, *lines]):
             lines.append(matches[-1].strip())
-    elif fault and lines_with(scenario.drill.allow_error, printed):
+    elif fault and lines_with(scenario.drill.allow_error, [error.ending, *printed]):
         shows = Shows.ERROR
 
     summary = " ".join(" ".join(lines).split()) or error.ending
@@ -100,19 +100,22 @@ def symptom_of(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> S
 
 def hidden_failure(scenario: Scenario, test: FailedTest, fault: Faulted) -> tuple[str, ...]:
     """Return `Retry.failure` for a step or a program that the user has not declared as a test."""
-    if matches := lines_with(scenario.drill.fail_on, printed_lines(test.error.output)):
+    printed = printed_lines(test.error.output)
+    if matches := lines_with(scenario.drill.fail_on, printed):
         return (matches[-1],)
     reaction = _reaction(scenario, test, fault)
     reaction = reaction._replace(errors=[*reaction.errors, SERVER_ERROR, DEADLINE])
-    reading = read_failure(test.error.output, test.usual.lines, reaction)
+    reading = read_failure(printed, test.usual.lines, reaction)
     return () if reading.shows is Shows.ERROR else tuple(reading.lines)
 
 
-def _reading(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> Reading:
+def _reading(
+    scenario: Scenario, test: FailedTest, printed: Sequence[str], fault: Faulted | None
+) -> Reading:
     if fault is None:
-        return read_failure(test.error.output, test.usual.lines, Reaction())
+        return read_failure(printed, test.usual.lines, Reaction())
     reaction = _reaction(scenario, test, fault)
-    reading = read_failure(test.error.output, test.usual.lines, reaction)
+    reading = read_failure(printed, test.usual.lines, reaction)
     is_silent = reading.shows is Shows.UNCLEAR and not reading.messages
     if is_silent and not reaction.is_alone and test.error.ending in CURL_ENDINGS:
         reading = reading._replace(shows=Shows.ERROR)
