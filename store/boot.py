@@ -188,7 +188,7 @@ def _open_verified(
         with _quarantined_if_damaged(engine):
             log = DurableLog(engine)
             image = log.load(config.tail_bytes_max)
-            _check_against_mark(image, mark.figures, cluster_id, member_id)
+            check_against_mark(image, mark.figures, cluster_id, member_id)
             floor = Floor(image.boundary, image.swept)
             sweep = Sweep(engine, floor, image.generation, config)
         with _failed_if_refused(medium.mark_name):
@@ -286,9 +286,12 @@ def _quarantined_if_damaged(engine: Engine) -> Iterator[None]:
         raise Quarantined(f"LevelDB cannot read the database: {describe_failure(error)}") from error
 
 
-def _check_against_mark(
-    image: LogImage, mark: MarkFigures, cluster_id: int, member_id: int
-) -> None:
+def check_against_mark(image: LogImage, mark: MarkFigures, cluster_id: int, member_id: int) -> None:
+    """Check that a database is this member's, and has all that the member has acknowledged.
+
+    Raises:
+        Quarantined: it is not, or has not.
+    """
     meta = image.meta
     if (meta.cluster_id, meta.member_id) != (cluster_id, member_id):
         raise Quarantined(

@@ -71,6 +71,22 @@ def records(items: Items, get: Get) -> Iterator[list[Operation]]:
         yield [(COMPACT_REVISION, number(compacted))]
 
 
+def count_keys(items: Items) -> tuple[int, int]:
+    """Return the newest revision, and the number of keys that exist there.
+
+    Raises: SnapshotUnusable, as `records`.
+    """
+    main, live = 1, set[int]()  # hashes need less memory than the keys
+    for sort_key, stored in items(b"key"):
+        main, _, dead = _parse_revision(sort_key)
+        key = _decoded(stored).key
+        if dead:
+            live.discard(hash(key))
+        elif key:
+            live.add(hash(key))
+    return max(main, _compact_revision(items) or 0), len(live)
+
+
 def _compact_revision(items: Items) -> int | None:
     """The revision of the last compaction, finished or not, or None."""
     meta = dict(items(b"meta"))

@@ -1,0 +1,91 @@
+"""Reads a member's database without its cluster, and applies the rest of its log.
+
+A follower learns of a commit after the client does. So an acknowledged write can be in its log,
+and neither be applied nor be marked as committed there. A recovery keeps all entries. The clients
+of the other entries got no response, so they have to expect both outcomes.
+
+The database is changed, and no member can start with it afterwards. Use a copy.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from pathlib import Path
+
+import msgspec
+
+from conclave.node.config import ETCD_VERSION
+from conclave.node.machine.answer import Applied
+from conclave.node.machine.envelope import unpack
+from conclave.node.machine.errors import Refusal
+from conclave.node.machine.export import Origin, buckets
+from conclave.node.machine.machine import Machine
+from conclave.node.machine.record import AUTH_ENABLED, CURRENT, LEASE, ROLE, USER, number
+from conclave.node.raft.membership import with_change
+from conclave.node.raft.message import ConfChange, EntryKind
+from conclave.node.storage.disk import STAGED_RECORDS_MAX, decode_conf
+from conclave.node.storage.snapshot_file import write_snapshot
+from conclave.store.engine import Engine
+from conclave.store.log import DurableLog
+from conclave.store.overlay import StateView
+from conclave.store.record import LogEntry
+
+
+class Salvaged:
+    """The state of a member after its last log entry.
+
+    Raises:
+        Damaged, or one of `Engine.failures`: the database cannot be read.
+        FormatTooNew: a newer release wrote it.
+    """
+
+    def __init__(self, engine: Engine) -> None:
+        log = DurableLog(engine)
+        self.image = image = log.load(tail_bytes_max=0)
+        self.conf = decode_conf(image.conf)
+        """The membership at the commit index, with which the member would start."""
+        self._view = view = StateView(engine, image.generation)
+        self.machine = Machine(view, image.applied.index, image.meta.member_id)
+        for entry in log.read(image.applied.index + 1, image.last.index + 1):
+            if applied := self._apply(entry):
+                view.stage(list(applied.effects))
+            if view.staged_records > STAGED_RECORDS_MAX:
+                engine.write(view.seal(entry.index))
+                view.retire(entry.index)
+
+    def verify(self) -> bytes:
+        """Read every record, which checks its block's checksum. Returns a digest of the current
+        keys, the leases' IDs and the users."""
+        digest = sha256(number(self.machine.revision))
+        for key, value in self._view.scan(b"\0", b"\xff"):
+            if key.startswith(LEASE):
+                digest.update(key)
+            elif key.startswith((CURRENT, AUTH_ENABLED, ROLE, USER)):
+                digest.update(key + value)
+        return digest.digest()
+
+    def export(self, path: Path) -> None:
+        """Write the state as a snapshot file."""
+        last, version = self.image.last, f"{ETCD_VERSION.rpartition('.')[0]}.0"
+        origin = Origin(last.index, last.term, self.conf.voters, self.conf.learners, version)
+        write_snapshot(path, buckets(self._view, origin))
+
+    def _apply(self, entry: LogEntry) -> Applied | None:
+        if entry.kind != EntryKind.NORMAL:
+            is_committed = entry.index <= self.image.hard_state.commit
+            return self._change_members(entry) if is_committed else None
+        if not entry.data:
+            return None
+        kind, _, _, request, by = unpack(entry.data)
+        return self.machine.apply(entry.index, kind, request, by)
+
+    def _change_members(self, entry: LogEntry) -> Applied | None:
+        change, applied = msgspec.msgpack.decode(entry.data, type=ConfChange), None
+        if change.context:
+            kind, _, _, request, _ = unpack(change.context)
+            applied = self.machine.change_members(
+                entry.index, kind, request, self.conf.voters, self.conf.learners
+            )
+        if applied is None or not isinstance(applied.outcome, Refusal):
+            self.conf = with_change(self.conf, change)
+        return applied

@@ -1,0 +1,211 @@
+"""Reads, checks and rewrites etcd snapshot files.
+
+A snapshot is a bbolt database, followed by its SHA-256. A copy of a stopped etcd's database has no
+checksum, and is accepted too. A database consists of whole pages, so the size tells the two apart.
+Any other size means that the file was cut or extended. Both kinds may be compressed with gzip.
+
+Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, modifyLatestRevision).
+"""
+
+from __future__ import annotations
+
+import gzip
+import mmap
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from hashlib import sha256
+from itertools import chain
+from pathlib import Path
+from stat import S_ISREG
+from tempfile import TemporaryFile
+from typing import IO, Final
+
+from conclave.node.errors import ConfigError
+from conclave.node.machine.restore import SnapshotUnusable, count_keys
+from conclave.store.bolt import BoltReader, BoltWriter
+from conclave.store.bolt.page import PAGE_BYTES_MIN
+from conclave.store.errors import Damaged
+
+DIGEST_BYTES: Final = 32
+GZIP: Final = b"\x1f\x8b"
+OTHER_COMPRESSIONS: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"BZh": "bzip2"}
+PIECE_BYTES: Final = 1 << 20
+STREAM_BYTES_MAX: Final = 128 << 30
+"""Sixteen times the largest database that etcd recommends."""
+Buckets = Iterable[tuple[bytes, Iterable[tuple[bytes, bytes]]]]
+
+
+class Compressed(ConfigError):
+    """The file is compressed by another program than gzip."""
+
+    def __init__(self, name: str, program: str) -> None:
+        super().__init__(f"{name} is compressed with {program}, but only gzip is supported")
+        self.program = program
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """The content of a snapshot, in numbers."""
+
+    revision: int
+    keys: int
+    """The keys that exist at that revision."""
+    size_bytes: int
+    sha256: str
+    has_checksum: bool
+
+
+class SnapshotFile:
+    """A snapshot whose size and checksum are right. All methods may raise ConfigError."""
+
+    def __init__(self, file: IO[bytes], name: str) -> None:
+        """Map a regular file, which may be closed afterwards. `name` is for messages."""
+        self.name = name
+        self._content = content = _map(file, name)
+        extra = len(content) % PAGE_BYTES_MIN
+        self.has_checksum = extra == DIGEST_BYTES
+        digest = sha256(content[: len(content) - extra])
+        ending = content[len(content) - extra :]
+        if self.has_checksum and digest.digest() != ending:
+            raise ConfigError(f"{name} is corrupt: SHA-256 checksum mismatch")
+        digest.update(ending)
+        self.digest = digest.hexdigest()
+        """The SHA-256 of the whole file, without compression."""
+        try:
+            self.database = BoltReader(content)
+            if b"key" not in self.database.buckets():
+                raise ConfigError(f"{name} is not an etcd snapshot")
+        except Damaged as damage:
+            raise ConfigError(f"{name} is not an etcd snapshot: {damage.what}") from damage
+        if extra and not self.has_checksum:
+            raise ConfigError(f"{name} is corrupt: bytes are missing at its end, or were added")
+
+    @classmethod
+    def at(cls, path: Path) -> SnapshotFile:
+        """Open a regular file. To open a pipe could block."""
+        with _reading(str(path)):
+            if not S_ISREG(path.stat().st_mode):
+                raise ConfigError(f"{path} is not a regular file")
+            with open(path, "rb") as file:
+                return cls(file, str(path))
+
+    @classmethod
+    def from_stream(cls, stream: IO[bytes] | gzip.GzipFile, name: str) -> SnapshotFile:
+        """Read a stream to its end, into a temporary file without a name."""
+        with _reading(name), _spooled(stream, name) as file:
+            return cls(file, name)
+
+    def summary(self) -> Summary:
+        """Read and check all pages."""
+        with self.decoding():
+            for bucket in set(self.database.buckets()) - {b"key"}:
+                for _ in self.database.items(bucket):
+                    pass
+            revision, keys = count_keys(self.database.items)
+        return Summary(revision, keys, len(self._content), self.digest, self.has_checksum)
+
+    def position(self) -> tuple[int, int]:
+        """As `position_of`."""
+        with self.decoding():
+            return position_of(self.database)
+
+    def items(self, bucket: bytes, *, bump_to: int = 0) -> Iterable[tuple[bytes, bytes]]:
+        """The content of a bucket for a new cluster, which has no alarms.
+
+        Args:
+            bump_to: a revision after the last one, at which the history counts as compacted, as
+                with etcd's `--bump-revision --mark-compacted`; 0 = keep the revisions.
+        """
+        stored = self.database.items(bucket)
+        revision = bump_to.to_bytes(8, "big") + b"_" + bytes(8)
+        match bucket:
+            case b"alarm":
+                return ()
+            case b"key" if bump_to:
+                return chain(stored, [(revision, b"")])
+            case b"meta" if bump_to:
+                return sorted({**dict(stored), b"scheduledCompactRev": revision}.items())
+        return stored
+
+    def pieces(self) -> Iterator[bytes]:
+        """The bytes of the file, without compression."""
+        for start in range(0, len(self._content), PIECE_BYTES):
+            yield bytes(self._content[start : start + PIECE_BYTES])
+
+    @contextmanager
+    def decoding(self) -> Iterator[None]:
+        """Turn the errors of reading `items` into a ConfigError that names the file."""
+        try:
+            yield
+        except (Damaged, SnapshotUnusable) as error:
+            raise ConfigError(f"cannot restore from {self.name}: {error}") from error
+
+
+def position_of(database: BoltReader) -> tuple[int, int]:
+    """The term and the index of the last applied entry; 0 = not recorded."""
+    meta = dict(database.items(b"meta"))
+    term, index = meta.get(b"term", b""), meta.get(b"consistent_index", b"")
+    return int.from_bytes(term, "big"), int.from_bytes(index, "big")
+
+
+def write_snapshot(path: Path, buckets: Buckets) -> None:
+    """Write a snapshot with its checksum. The buckets and their keys must be in order."""
+    with open(path, "w+b") as file:
+        writer = BoltWriter(file)
+        for name, items in buckets:
+            writer.begin(name)
+            for key, value in items:
+                writer.add(key, value)
+        writer.close()
+        file.seek(0)
+        digest = sha256()
+        while piece := file.read(PIECE_BYTES):
+            digest.update(piece)
+        file.write(digest.digest())
+
+
+def _map(file: IO[bytes], name: str) -> memoryview:
+    """Map the content of a file into memory, without compression."""
+    file.seek(0)
+    start = file.read(8)
+    for magic, program in OTHER_COMPRESSIONS.items():
+        if start.startswith(magic):
+            raise Compressed(name, program)
+    if not start.startswith(GZIP):
+        return _map_plain(file, name)
+    file.seek(0)
+    with gzip.GzipFile(fileobj=file, mode="rb") as stream, _spooled(stream, name) as plain:
+        return _map_plain(plain, name)
+
+
+def _map_plain(file: IO[bytes], name: str) -> memoryview:
+    try:
+        return memoryview(mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ))
+    except ValueError:
+        raise ConfigError(f"{name} is empty") from None
+
+
+@contextmanager
+def _spooled(stream: IO[bytes] | gzip.GzipFile, name: str) -> Iterator[IO[bytes]]:
+    with TemporaryFile() as file:
+        while piece := stream.read(PIECE_BYTES):
+            if file.tell() >= STREAM_BYTES_MAX:
+                raise ConfigError(f"{name} is larger than {STREAM_BYTES_MAX >> 30} GiB")
+            try:
+                file.write(piece)
+                file.flush()
+            except OSError as error:
+                raise ConfigError(f"cannot copy {name} to $TMPDIR: {error.strerror}") from error
+        yield file
+
+
+@contextmanager
+def _reading(name: str) -> Iterator[None]:
+    try:
+        yield
+    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
+        raise ConfigError(f"{name} is corrupt: gzip: {error}") from error
+    except OSError as error:
+        raise ConfigError(f"cannot read {name}: {error}") from error
