@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from conclave.cluster.settings.tls import ClusterTls as ClusterTls
     from conclave.tools.api.async_cluster import AsyncCluster as AsyncCluster
     from conclave.tools.api.cluster import Cluster as Cluster
+    from conclave.tools.api.cluster import recover as recover
     from conclave.tools.drill.errors import BadDrill as BadDrill
     from conclave.tools.drill.errors import NoLoad as NoLoad
     from conclave.tools.drill.errors import NotSteady as NotSteady
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
     from conclave.tools.drill.run.script import drill as drill
 
 _MODULES = {
-    "conclave.tools.api.cluster": "Cluster",
+    "conclave.tools.api.cluster": "Cluster recover",
     "conclave.tools.api.async_cluster": "AsyncCluster",
     "conclave.cluster.settings.config": "ClusterConfig",
     "conclave.cluster.model.errors": (

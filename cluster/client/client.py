@@ -60,6 +60,7 @@ if TYPE_CHECKING:
         StatusDocument,
     )
     from conclave.cluster.model.point import TrapFault
+    from conclave.cluster.model.recovery import Recovery, Replaced
     from conclave.cluster.model.service_settings import ServiceSettings
 
 __all__ = ["ClusterClient", "KnownCluster", "known_clusters"]
@@ -79,6 +80,8 @@ PROMISES_MS = 120_000
 """Time limit for the last test writes to a service, and for several attempts to list them."""
 SERVICE_MS = 30_000
 """Extra time for a new service, whose program is started, and ended if it does not become ready."""
+OPERATION_MS = 3_600_000
+"""Time limit of a recovery, which reads and writes all stores."""
 RESTORE_MS = 300_000
 """Time limit of a restore. Services that keep a copy of the keys start again after it, and
 Kubernetes takes long on a busy machine."""
@@ -261,6 +264,14 @@ class ClusterClient:
     def restore(self, name: str) -> dict[str, Any]:
         """Restart all members with a saved state; returns when the cluster is ready."""
         return self.call("restore", deadline_ms=RESTORE_MS, name=name)
+
+    def recover(self, *, dry_run: bool = False) -> Recovery:
+        """Bring back a cluster that has lost its majority for good, or only plan that."""
+        return cast("Recovery", self.call("recover", deadline_ms=OPERATION_MS, dry_run=dry_run))
+
+    def install(self, name: str = "") -> Replaced:
+        """Restart all nodes with the stores in a scratch directory (`cluster.operations`)."""
+        return cast("Replaced", self.call("install", deadline_ms=OPERATION_MS, name=name))
 
     def partition(
         self,

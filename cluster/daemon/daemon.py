@@ -45,6 +45,7 @@ from conclave.cluster.management.member_commands import MemberCommands
 from conclave.cluster.management.params import Params
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
+from conclave.cluster.management.recovery_commands import RecoveryCommands
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.saved_states import SavedStates
 from conclave.cluster.management.service_commands import ServiceCommands
@@ -58,6 +59,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import LIVE
+from conclave.cluster.operations import intent
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
@@ -177,6 +179,15 @@ class Daemon:
         SavedStates(
             self.supervisor, self._registry, paths, self._commands, self._member_commands.lock
         )
+        self._recovery = RecoveryCommands(
+            self._commands,
+            self._registry,
+            paths,
+            self._member_commands.lock,
+            self._forker.fork,
+            self.status,
+            own_token,
+        )
         self._commands.register(token=self._own_credential, history=self._history)
         self._meter = Meter()
         self._orphans = Orphans()
@@ -259,12 +270,14 @@ class Daemon:
         except ClusterError as error:
             progress.fail(error)
             self.events.append("cluster.start_failed", reason=error.message)
+            await self._recovery.resume()
             return
         finally:
             progress.close()
             self.supervisor.health.record(not self.supervisor.closing)
         with suppress(ClusterError):
             await self._member_commands.compare()
+        await self._recovery.resume()
         await self._services.resume_all()
 
     async def _sample_forever(self) -> None:
@@ -406,6 +419,7 @@ class Daemon:
             services,
             self._registry.reach_document(),
         )
+        document["operation"] = self._recovery.unfinished
         document["groups"] = self._services.group_documents()
         return self._taps.for_programs(self._engine.for_programs(document))
 
@@ -618,6 +632,8 @@ def _run_locked(
     paths = directories.paths
     wipe, failure = wanted.ephemeral, ""
     try:
+        if unfinished := intent.pending(paths):
+            intent.install(paths, unfinished)
         config, identity, new_base = _resolve_config(wanted, paths)
         reach = reach_of(config)
         credentials = _credentials(config, paths, reach)
@@ -628,7 +644,10 @@ def _run_locked(
         )
         files = credentials.client if credentials is not None else None
         engine = program.engine(config, paths.for_members(), reservation, files)
-        identity = identity or engine.draw(config.names)
+        if identity is None:
+            identity = engine.draw(config.names)
+            if config.seed_path:
+                identity = engine.seed(Path(config.seed_path), identity)
         configuration.save(paths.config, config, identity)
         daemon = Daemon(
             config, identity, paths, reservation, zygote, program, engine, credentials, reach
@@ -680,7 +699,7 @@ def _digest_of(path: str) -> str:
     try:
         return digest_of(Path(path))
     except ConfigError as error:
-        raise BadRequest(str(error), hint="save it again: etcdctl snapshot save FILE") from error
+        raise BadRequest(str(error), hint="use another backup") from error
 
 
 def describe_defect(error: BaseException, paths: ClusterPaths) -> str:

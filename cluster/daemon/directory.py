@@ -12,13 +12,13 @@ import os
 import shutil
 import socket
 import sys
-import time
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from conclave.cluster.client.launch import make_data_folder
 from conclave.cluster.directories.known_clusters import holder
+from conclave.cluster.directories.lock import claim
 from conclave.cluster.directories.removal import remove_data, remove_location_file, remove_runtime
 from conclave.cluster.directories.socket_link import locked, remove_stale_links
 from conclave.cluster.host import exit_message
@@ -30,12 +30,8 @@ from conclave.cluster.host.places import (
     write_json,
 )
 from conclave.cluster.host.refusal import usable
-from conclave.cluster.model.errors import ClusterError, Held
+from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
-from conclave.transport.claim import Claim, Claimed
-
-CLAIM_POLLS = 5
-CLAIM_PAUSE_S = 0.01
 
 
 class ClaimedDirectories:
@@ -54,14 +50,14 @@ class ClaimedDirectories:
         self._ephemeral = config.ephemeral
         with usable(paths.data):
             make_data_folder(config, paths)
-            self._data_claim = _claim(paths.lock, paths.data)
+            self._data_claim = claim(paths.lock, paths.data)
         try:
             with usable(paths.runtime):
                 private_folder(paths.runtime.parent)
                 with locked(paths.runtime.parent):
                     remove_stale_links(paths.runtime.parent)
                     private_folder(paths.runtime)
-                    self._runtime_claim = _claim(paths.pid, paths.runtime)
+                    self._runtime_claim = claim(paths.pid, paths.runtime)
         except ClusterError:
             self._data_claim.close()
             raise
@@ -167,27 +163,6 @@ def sweep(root: Path) -> list[str]:
         remove_runtime(pointer.parent)
         swept.append(pointer.parent.name)
     return swept
-
-
-def _claim(path: Path, directory: Path) -> Claim:
-    """Lock a file.
-
-    `holder` (`conclave ls`, shell completion) shares the lock for a moment. That must not look like
-    another supervisor, so this tries several times.
-    """
-    for _ in range(CLAIM_POLLS - 1):
-        with suppress(Claimed):
-            return Claim(str(path))
-        time.sleep(CLAIM_PAUSE_S)
-    try:
-        return Claim(str(path))
-    except Claimed as error:
-        pid = int(error.holder) if error.holder.isdigit() else None
-        raise Held(
-            f"{directory} is in use by supervisor {pid or 'unknown'}",
-            hint="conclave status, or use another name (-c), or conclave up --data DIR",
-            data={"directory": str(directory), "pid": pid},
-        ) from error
 
 
 def _delete_files(directory: Path, keep: str) -> None:

@@ -22,12 +22,14 @@ from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, StartFailed, Stopping
 from conclave.cluster.model.state import DOWN, State
+from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 
 TIMEOUT_MS = 600_000
 """Limits the waits if there is no launcher. A launcher has a shorter timeout of its own."""
 LOG_TAIL_LINES = 5
+QUORUM_CHECK_S = 1.5
 LEADERLESS_S = 3.0
 """After this time without a leader, report the external members that do not run."""
 NOT_STARTED = (
@@ -141,11 +143,23 @@ class Startup:
             "zygote",
         )
         self._report_phase("zygote")
-        await asyncio.gather(*starting)
+        await self._await_starts(starting)
         serving = self._supervisor.nodes.voters_up
         if serving < self._supervisor.nodes.quorum_needed:
             raise self._failure(nodes, serving)
         self._report_phase("nodes")
+
+    async def _await_starts(self, starting: list[asyncio.Task[None]]) -> None:
+        """Wait until each node serves or has exited. Without a quorum, a real etcd does neither."""
+        waiting, checks_failed = set(starting), 0
+        try:
+            while waiting and checks_failed < 2:
+                done, waiting = await asyncio.wait(waiting, timeout=QUORUM_CHECK_S)
+                await asyncio.gather(*done)
+                checks_failed = checks_failed + 1 if self._supervisor.nodes.lacks_quorum else 0
+        finally:
+            for task in waiting:
+                task.cancel()
 
     async def _start_node(self, node: Node) -> None:
         try:
@@ -182,7 +196,7 @@ class Startup:
         needed = self._supervisor.nodes.quorum_needed
         return StartFailed(
             f"{serving} of {len(nodes)} nodes are serving, {needed} needed: {text}",
-            hint=hints[0] if hints else "conclave doctor",
+            hint=recovery_hint(self._supervisor) or (hints[0] if hints else "conclave doctor"),
             data={"reasons": reasons, "log": tails},
         )
 

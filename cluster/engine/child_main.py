@@ -20,6 +20,9 @@ import msgspec
 from conclave import syscalls
 from conclave.cluster.process.child_main import CRASHED, Descriptor, leave_parents
 
+QUARANTINED = 71
+"""As for conclave's own nodes."""
+
 
 class MemberOrder(msgspec.Struct, frozen=True, tag="member"):
     """Run an etcd."""
@@ -29,6 +32,8 @@ class MemberOrder(msgspec.Struct, frozen=True, tag="member"):
     directory: str
     """Working directory, which has the peers' sockets."""
     log_path: str
+    refusal: str = ""
+    """Why the member is quarantined instead; "" = it is not."""
 
 
 class RelayOrder(msgspec.Struct, frozen=True, tag="relay"):
@@ -54,6 +59,9 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
         match order:
             case MemberOrder():
                 leave_parents(f"etcd-{order.name}", order.log_path, lifeline, report)
+                if order.refusal:
+                    os.write(2, f"quarantined: {order.refusal}\n".encode())
+                    os._exit(QUARANTINED)
                 _exec_etcd(order)
             case RelayOrder():
                 from conclave.cluster.traffic.relay import run

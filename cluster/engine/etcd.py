@@ -17,6 +17,7 @@ import os
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -26,7 +27,9 @@ from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, chosen_flags, command
 from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
+from conclave.cluster.engine.stores.etcd_log import start_refusal
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, StartFailed
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
@@ -104,12 +107,25 @@ class EtcdEngine(Engine):
         """The last process of each member that was started, by ID."""
         self._observers: dict[int, Observer] = {}
         """Observers of running members, by ID."""
+        self._refusals: dict[str, str] = {}
+        """Why the next process of a node must not run etcd, by name."""
         self._observing: set[asyncio.Task[None]] = set()
 
     def draw(self, names: tuple[str, ...]) -> Identity:
         """The IDs that the members will compute themselves."""
         members = tuple((name, member_id([self.peer_url(name)], self._token)) for name in names)
         return Identity(cluster_id([member for _, member in members]), members)
+
+    def seed(self, snapshot: Path, identity: Identity) -> Identity:
+        """Restore the snapshot for each member."""
+        from conclave.cluster.engine.stores.etcd import EtcdStores  # most clusters start empty
+
+        stores = EtcdStores(self._binary, {name: self.peer_url(name) for name in identity.names})
+        return stores.seed(snapshot, self._paths, identity)
+
+    def for_programs(self, status: StatusDocument) -> StatusDocument:
+        """Add the program, so that a restore uses the same release."""
+        return {**status, "etcd": self._binary}
 
     def process_config(
         self,
@@ -153,7 +169,9 @@ class EtcdEngine(Engine):
             tls=tls,
             known=self._flags,
         )
-        return MemberOrder(name, arguments, str(paths.run_directory), str(paths.log(name)))
+        refusal = "" if bootstrap else start_refusal(paths.database(name), identity.cluster_id)
+        self._refusals[name] = refusal
+        return MemberOrder(name, arguments, str(paths.run_directory), str(paths.log(name)), refusal)
 
     def check_supported(self, fault: InjectedFault) -> None:
         """Faults that can be injected from outside are supported."""
@@ -206,6 +224,8 @@ class EtcdEngine(Engine):
         """Start an observer, whose reports replace those that etcd does not write."""
         reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         os.close(child.report)
+        if refusal := self._refusals.pop(node.name, ""):
+            _write_report(writer, "quarantined", reason=refusal)
         if self._client_links:
             node.hidden_endpoint = self._second_endpoint(node)
         pid = self._pids[node.member_id] = child.forked.pid or 0

@@ -64,6 +64,7 @@ FIXED: Final = "conclave does not manage the members of an external etcd"
 REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     {
         **dict.fromkeys(("add", "promote", "remove", "replace", "save", "restore"), FIXED),
+        **dict.fromkeys(("recover", "install"), FIXED),
         "slow": "the target has no command for this fault",
         "failpoint": "failpoints are not supported on a target",
         "link": "a target's member can only be isolated from all other members; use 'partition'",

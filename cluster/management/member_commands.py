@@ -31,8 +31,7 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
 )
 from conclave.cluster.model.state import DOWN, State
-from conclave.cluster.supervisor.exit_cause import SALVAGE
-from conclave.cluster.supervisor.status import majority_is_quarantined
+from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.table import Node
 
 if TYPE_CHECKING:
@@ -166,7 +165,10 @@ class MemberCommands:
 
     async def _remove(self, node: Node, deadline: float) -> bool:
         if len(self._supervisor.nodes) == 1:
-            raise BadRequest("the last node cannot be removed", hint="conclave down --wipe")
+            raise BadRequest(
+                "the last node cannot be removed",
+                hint=recovery_hint(self._supervisor) or "conclave add, then run the command again",
+            )
         self._check_quorum_without(node)
         await self._ask(
             lambda members, endpoints: members.remove(endpoints, node.member_id, CALL_S),
@@ -218,7 +220,7 @@ class MemberCommands:
             raise Degraded(
                 f"quorum would be lost: without {node.name} only {serving} of {voters} voters "
                 "would be serving",
-                hint="conclave start down",
+                hint=recovery_hint(self._supervisor) or "conclave start down",
             )
 
     def _check_quorum(self) -> None:
@@ -228,9 +230,8 @@ class MemberCommands:
         coming = any(node.timers or node.state in COMING for node in nodes)
         if nodes.voters_up < nodes.quorum_needed and not coming:
             away = sorted(nodes.external_members.keys() - nodes.external_members_up())
-            hint = "conclave start down, or conclave resume paused"
-            if majority_is_quarantined(nodes):
-                hint = SALVAGE
+            hint = recovery_hint(self._supervisor)
+            hint = hint or "conclave start down, or conclave resume paused"
             if away and len(nodes.serving) == len(nodes):
                 hint = f"start member {away[0]:x} with the settings that etcdctl member add printed"
             raise Degraded(

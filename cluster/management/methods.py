@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from conclave.cluster.management import params
 from conclave.cluster.management.params import Params
-from conclave.cluster.model import document
+from conclave.cluster.model import document, recovery
 
 
 class Method(NamedTuple):
@@ -20,7 +20,7 @@ class Method(NamedTuple):
 
     params: type[Params]
     answer: type | str
-    """A TypedDict of `cluster.model.document`, or the answer's keys, separated by spaces."""
+    """A TypedDict of `cluster.model`, or the answer's keys, separated by spaces."""
     purpose: str = ""
     """"" = the docstring of its parameters."""
 
@@ -44,6 +44,8 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         ),
         "save": Method(params.Save, "name ms"),
         "restore": Method(params.Restore, "name ms restarted"),
+        "recover": Method(params.Recover, recovery.Recovery),
+        "install": Method(params.Install, recovery.Replaced),
         "down": Method(params.Down, "stopped wiped"),
     },
     "Nodes": {

@@ -219,6 +219,21 @@ class Restore(SavedState, frozen=True):
     """Restart all members from a saved state. Responds when the cluster is ready."""
 
 
+class Recover(Params, frozen=True):
+    """Bring back a cluster that has lost its majority for good, as `conclave recover --yes` does.
+    The recovery goes on if the client disconnects."""
+
+    dry_run: bool = False
+    """Only return the plan."""
+
+
+class Install(Params, frozen=True):
+    """Restart all nodes with the stores that `conclave snapshot restore` has built."""
+
+    name: str = ""
+    """Their directory; "" = wait for the latest recovery or restore, and return its result."""
+
+
 class Down(Params, frozen=True):
     """Stop all nodes and the supervisor."""
 

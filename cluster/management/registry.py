@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import os
 import tempfile
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -74,8 +75,7 @@ class NodeRegistry:
         self._own_token = own_token
         self._engine = engine or OwnEngine()
         self._reach = reach
-        self.restoring = False
-        """Nodes that start now have copies of a saved state."""
+        self._stores_are_equal = False
         self._shared_memory = SharedMemory()
         self.faults_path = self._shared_memory.create("cluster", "faults", create_document)
         """The shared document with the faults, which the supervisor writes and all nodes read."""
@@ -138,6 +138,20 @@ class NodeRegistry:
         del self._resources[node.name]
         self._shared_memory.drop(node.name)
 
+    def adopt(self, identity: Identity, seed_digest: str) -> None:
+        """Use the values that a recovery or a restore has written to cluster.json."""
+        self._identity = identity
+        self.config = replace(self.config, seed_digest=seed_digest)
+
+    @contextmanager
+    def equal_stores(self) -> Iterator[None]:
+        """Nodes that start in the block have copies of one state, and need not compare them."""
+        self._stores_are_equal = True
+        try:
+            yield
+        finally:
+            self._stores_are_equal = False
+
     def payload(self, name: str, *, any_node_serves: bool) -> bytes:
         """The encoded `NodeConfig` for a node's process. Creates the node's directory."""
         inner_folder(self._paths.database(name).parent)
@@ -153,7 +167,7 @@ class NodeRegistry:
             campaign_first=name == self.config.first_leader and not any_node_serves,
             tls=self._tls,
         )
-        if self.restoring:
+        if self._stores_are_equal and self.config.engine == "conclave":
             process_config = msgspec.structs.replace(process_config, state_compared=True)
         return msgspec.msgpack.encode(process_config)
 

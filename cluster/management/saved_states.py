@@ -21,10 +21,10 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-import signal
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
+from shlex import quote
 from typing import Any, Final
 
 from conclave.cluster.host.ownership import inner_folder
@@ -40,7 +40,6 @@ from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.store.directory import sync_path
 
-END_MS: Final = 10_000
 START_MS: Final = 60_000
 IMPORTED: Final = "imported"
 """This file is in a state that was made from a snapshot file, and is deleted after its use."""
@@ -56,7 +55,7 @@ def check_engine(engine: str) -> None:
         raise BadRequest(
             "this cluster runs etcd, but only the conclave engine can save and restore a running "
             "cluster",
-            hint="etcdctl snapshot save, then etcdutl snapshot restore",
+            hint="use a file: conclave snapshot save, and later conclave snapshot restore",
         )
 
 
@@ -185,16 +184,8 @@ class SavedStates:
 
     async def _save(self, name: str) -> None:
         nodes, folder = list(self._supervisor.nodes), self._paths.saved / name
-        try:
-            for node in nodes:
-                node.send(signal.SIGSTOP)
-            for node in nodes:
-                await node.suspended()
+        async with self._supervisor.all_paused():
             await self._in_thread(lambda: self._copy([node.name for node in nodes]))
-        finally:
-            for node in nodes:
-                if node.state is not State.PAUSED:  # by a command in the meantime
-                    node.send(signal.SIGCONT)
         members = {node.name: node.member_id for node in nodes}
         changed_at = self._supervisor.changed_at
 
@@ -224,12 +215,7 @@ class SavedStates:
         await self._in_thread(self._clear_next)
         links = (partial(self._link, name, node.name) for node in nodes)
         await asyncio.gather(*map(self._in_thread, links))  # together, because syncs wait
-        for node in nodes:
-            self._supervisor.stop(node, hand_over=False)
-            node.send(signal.SIGKILL)
-        await self._supervisor.until(
-            lambda: not any(node.live for node in nodes), END_MS, "waiting for all nodes to exit"
-        )
+        await self._supervisor.kill_all()
         try:
             os.rename(self._next, self._committed)
             self._finish_restore()
@@ -241,11 +227,8 @@ class SavedStates:
             raise failed from error
         self._supervisor.rewind(int(saved["changed_at"]))
         self._supervisor.events.append("cluster.restored", name=name)
-        self._registry.restoring = True
-        try:
+        with self._registry.equal_stores():
             await asyncio.gather(*(self._supervisor.start(node) for node in nodes))
-        finally:
-            self._registry.restoring = False
         await asyncio.gather(*(self._supervisor.ready(node) for node in nodes))
         await self._supervisor.until(
             self._supervisor.health.ready, START_MS, "waiting for the restored cluster to start"
@@ -292,7 +275,8 @@ class SavedStates:
         if members != {node.name: f"{node.member_id:x}" for node in self._supervisor.nodes}:
             raise Conflict(
                 f"cannot restore state {name!r}: the members have changed since it was saved",
-                hint="save a new state with the current members",
+                hint=f"conclave snapshot restore {quote(str(path.parent))} "
+                f"-c {self._supervisor.config.name}",
             )
         return saved
 

@@ -441,6 +441,10 @@ class StatusDocument(TypedDict):
     """Hits of all faults in this run."""
     target: NotRequired[TargetDocument]
     """Only for an external etcd."""
+    etcd: NotRequired[str]
+    """The path of the program, with the engine `etcd`."""
+    operation: NotRequired[Literal["recover", "restore"] | None]
+    """The recovery or restore that is unfinished."""
 
 
 class LeaderDocument(TypedDict):

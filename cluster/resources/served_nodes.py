@@ -24,15 +24,7 @@ class ServedNodes:
 
     def __init__(self, path: Path, events: EventLog) -> None:
         self._path = path
-        try:
-            self._served = _names(read_json(path)["served"])
-        except FileNotFoundError:
-            self._served = set()
-        except (ValueError, KeyError, TypeError) as error:
-            raise Conflict(
-                f"{path} is corrupt: {error}",
-                hint='write {"served": ["n1", …]} with every node that has run',
-            ) from error
+        self._served = read_served(path)
         events.follow(self._on_event)
 
     def has_served(self, node: str) -> bool:
@@ -52,6 +44,23 @@ class ServedNodes:
 
     def _save(self) -> None:
         write_json(self._path, {"served": sorted(self._served)})
+
+
+def read_served(path: Path) -> set[str]:
+    """The nodes in `started.json`.
+
+    Raises:
+        Conflict: the file is damaged.
+    """
+    try:
+        return _names(read_json(path)["served"])
+    except FileNotFoundError:
+        return set()
+    except (ValueError, KeyError, TypeError) as error:
+        raise Conflict(
+            f"{path} is corrupt: {error}",
+            hint='write {"served": ["n1", …]} with every node that has run',
+        ) from error
 
 
 def _names(served: object) -> set[str]:

@@ -15,7 +15,8 @@ The data directory:
     sockets/           the members' sockets, and a second management socket
     tls/               generated certificates
     n1/db, n1/log …    the files of each node
-    removed/n2-<id>/   the files of a removed node
+    removed/           the files of removed nodes, and the stores before a recovery or restore
+    saved/             saved states, and the new stores of a recovery or restore
 
 If the data is elsewhere, a file in the default data directory has its path: `elsewhere.json` after
 `up --data`, and `ephemeral.json` while an ephemeral cluster runs.
@@ -36,6 +37,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from itertools import count
 from pathlib import Path
+from shlex import quote
 from typing import Any, Literal, get_args
 from zlib import crc32
 
@@ -163,10 +165,6 @@ class ClusterConfig(ClusterLimits):
             "--transport cannot be used with --engine etcd, which has its own transport",
         )
         _require(
-            self.engine != "etcd" or not self.seed_path,
-            "--from-snapshot cannot be used with --engine etcd; use etcdutl snapshot restore",
-        )
-        _require(
             self.port_base in (0, ANY_PORTS) or 1024 <= self.port_base <= 65_536 - self.nodes,
             f"--ports {self.port_base}: use 1024 to {65_536 - self.nodes} for {self.nodes} nodes",
         )
@@ -244,6 +242,10 @@ class Identity:
     def draw(cls, names: tuple[str, ...]) -> Identity:
         """A new identity with random IDs."""
         return cls(_random_id(), tuple((name, _random_id()) for name in names))
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return tuple(name for name, _ in self.members)
 
     def member_id(self, name: str) -> int:
         """The ID of an existing node."""
@@ -380,9 +382,14 @@ class ClusterPaths:
         """States to which the cluster can be restored."""
         return self.data / "saved"
 
+    @property
+    def aside(self) -> Path:
+        """The data that was set aside (`cluster.operations.aside`)."""
+        return self.data / "removed"
+
     def removed(self, node: str, member_id: int) -> Path:
         """Where the files of a removed node are kept."""
-        return self.data / "removed" / f"{node}-{member_id:016x}"
+        return self.aside / f"{node}-{member_id:016x}"
 
 
 def reach_of(config: ClusterConfig) -> Reach:
@@ -460,7 +467,8 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
     except (ValueError, KeyError, TypeError, AttributeError, BadRequest) as error:
         raise Conflict(
             f"{path} is corrupt: {error}",
-            hint="restore the file, or delete the directory with its data",
+            hint="restore the file, or copy the data to a new cluster: conclave up -c NEW, then "
+            f"conclave snapshot restore {quote(str(path.parent))} -c NEW",
         ) from error
 
 
@@ -525,7 +533,8 @@ def check_beginning(wanted: ClusterConfig, stored: ClusterConfig) -> None:
         raise Conflict(
             f"cluster {stored.name!r} already exists, and --from-snapshot applies only to new "
             "clusters",
-            hint=f"use another name (-c), or delete it: conclave rm {stored.name}",
+            hint="use another name (-c), or replace its data: conclave snapshot restore "
+            f"{quote(wanted.seed_path or 'FILE')} -c {stored.name}",
         )
 
 

@@ -19,11 +19,6 @@ UP: Final = "conclave up"
 LOGS: Final = "conclave logs {node}"
 RESTART_CLUSTER: Final = "conclave down, then conclave up"
 """Needed after a limit or a seccomp filter was changed: nodes inherit both from the supervisor."""
-SALVAGE: Final = (
-    "conclave snapshot save FILE, conclave down --wipe, then conclave up --from-snapshot FILE"
-)
-"""For a cluster whose majority is quarantined (does not trust its disks), because `conclave
-replace` needs a majority."""
 
 
 class ExitCause(NamedTuple):
@@ -86,7 +81,7 @@ BY_CLASS: Final[Mapping[ExitClass, ExitCause]] = {
         f"free space or repair the disk, then {START}",
         f"free space or repair the disk, then {UP}",
     ),
-    ExitClass.QUARANTINE: ExitCause("", REPLACE, f"{UP} --retain, {SALVAGE}"),
+    ExitClass.QUARANTINE: ExitCause("", REPLACE),
     ExitClass.INVARIANT: ExitCause("", f"{START}, and if it fails again, {REPLACE}"),
     ExitClass.HELD: ExitCause("", START),
     ExitClass.CRASH: ExitCause("", LOGS),

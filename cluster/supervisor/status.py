@@ -24,15 +24,15 @@ from conclave.cluster.model.document import (
     StatusDocument,
     TlsDocument,
 )
+from conclave.cluster.model.recovery import command_for
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.process.usage import NOTHING, Usage
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.cluster.settings.engine_defaults import chosen_limits
-from conclave.cluster.supervisor.exit_cause import SALVAGE
 from conclave.cluster.supervisor.health import disk_stalled_ms
 from conclave.cluster.supervisor.supervisor import Supervisor
-from conclave.cluster.supervisor.table import Node, Table
+from conclave.cluster.supervisor.table import Node
 from conclave.node.metrics.status_page import PERIOD_NS, AlarmFlag, LinkFigures, NodeStatus
 from conclave.node.options.settings import SETTINGS, flag_of
 from conclave.node.raft.ready import Role
@@ -208,15 +208,24 @@ def _node(
 
 def next_command(supervisor: Supervisor, node: Node) -> str:
     """The next command for a node that has ended; "" = none is known."""
-    if _quarantined(node) and majority_is_quarantined(supervisor.nodes):
-        return SALVAGE
-    return node.exit_cause.hint
+    is_stuck = _refuses_its_store(supervisor, node) or node.state is State.STARTING
+    return (is_stuck and recovery_hint(supervisor)) or node.exit_cause.hint
 
 
-def majority_is_quarantined(nodes: Table) -> bool:
-    """Whether too few healthy voters are left to replace the quarantined ones."""
-    lost = sum(_quarantined(each) and not each.learner for each in nodes)
-    return nodes.voters - lost < nodes.quorum_needed
+def recovery_hint(supervisor: Supervisor) -> str:
+    """The next command if too few voters can start to replace the others; else ""."""
+    nodes = supervisor.nodes
+    lost = sum(_refuses_its_store(supervisor, each) and not each.learner for each in nodes)
+    if nodes.voters - lost >= nodes.quorum_needed:
+        return ""
+    return command_for(supervisor.config.name, "recover")
+
+
+def _refuses_its_store(supervisor: Supervisor, node: Node) -> bool:
+    """A real etcd has no exit code for corrupt data, so each crash after it has served counts."""
+    is_etcd = supervisor.config.engine == "etcd" and not node.outside
+    crashed = node.exit is not None and node.exit["reason"] == ExitClass.CRASH.value
+    return _quarantined(node) or (is_etcd and crashed and node.published)
 
 
 def _quarantined(node: Node) -> bool:

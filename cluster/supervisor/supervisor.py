@@ -16,7 +16,8 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager
 from typing import Any
 
 from conclave.cluster.faults.active import ActiveFaults
@@ -24,6 +25,9 @@ from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.host.refusal import limit_behind, with_limit
 from conclave.cluster.model.document import Exit
+from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.recovery import command_for
+from conclave.cluster.model.state import State
 from conclave.cluster.process.process import Processes, exit_document
 from conclave.cluster.process.restart_policy import Decision, decide
 from conclave.cluster.process.throttle import Throttle
@@ -39,6 +43,7 @@ TICK_S = 0.05
 QUIET_TICK_S = 1.0
 """The interval while the cluster is ready and no command waits. Nodes report changes at once."""
 MEMORY_POLL_S = 1.0
+END_MS = 10_000
 LAG_WINDOW_TICKS = 20
 OUTSIDE_START_MS = 90_000
 """Extra start time for a member that others run, for its start command and a large database."""
@@ -78,6 +83,8 @@ class Supervisor(Processes[Node]):
         self._fork_node = fork
         self.changed_at = 0
         """The log index of the last known membership change."""
+        self.stores_in_use = False
+        """A recovery or a restore reads or moves the stores, so no node may start."""
         self._memory = MemoryKills()
         self.on_removed: Callable[[Node], object] = lambda _: None
         """Called when a node was removed from the cluster, by conclave or by etcdctl."""
@@ -142,6 +149,44 @@ class Supervisor(Processes[Node]):
         self.readiness.leadership.term = self.readiness.ready_term = 0
 
     # Processes.
+
+    async def start(self, process: Node) -> None:
+        if self.stores_in_use:
+            raise Conflict(
+                "a recovery or a restore is unfinished",
+                hint=command_for(self.config.name, "recover"),
+            )
+        await super().start(process)
+
+    @asynccontextmanager
+    async def all_paused(self) -> AsyncIterator[None]:
+        """Pause all nodes for a block that reads their files. Their states do not change."""
+        nodes = list(self.nodes)
+        try:
+            for node in nodes:
+                node.send(signal.SIGSTOP)
+            for node in nodes:
+                await node.suspended()
+            yield
+        finally:
+            for node in nodes:
+                if node.state is not State.PAUSED:  # by a command
+                    node.send(signal.SIGCONT)
+
+    async def kill_all(self) -> None:
+        """End all nodes at once, without a restart.
+
+        Raises:
+            WaitTimeout: one has not exited.
+        """
+        for node in self.nodes:
+            node.send(signal.SIGKILL)  # first, because `stop` resumes a paused node
+            self.stop(node, hand_over=False)
+        await self.until(
+            lambda: not any(node.live for node in self.nodes),
+            END_MS,
+            "waiting for all nodes to exit",
+        )
 
     def _start_timeout_ms(self, process: Node) -> float:
         usual_ms = super()._start_timeout_ms(process)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from conclave.cluster.model.names import node_number
@@ -118,6 +118,14 @@ class Table:
         others = members.keys() - self._names.keys()
         self.external_members = {each: members[each] for each in others}
 
+    def renumber(self, members: Mapping[str, int], learners: Collection[str]) -> None:
+        """Give the stopped nodes the member IDs of their new stores. There are no other members."""
+        for node in self:
+            node.member_id, node.learner = members[node.name], node.name in learners
+            node.published = False
+        self._names = {node.member_id: node.name for node in self}
+        self.external_members = {}
+
     def dismiss(self, node: Node) -> None:
         del self._nodes[node.name]
         del self._names[node.member_id]
@@ -157,6 +165,12 @@ class Table:
     def quorum_needed(self) -> int:
         """Voters needed for a majority."""
         return self.voters // 2 + 1
+
+    @property
+    def lacks_quorum(self) -> bool:
+        """Whether so many voters are down that the others cannot form a quorum."""
+        down = sum(not node.live and not node.learner for node in self)
+        return self.voters - down < self.quorum_needed
 
     def fault_hits(self) -> Counter[int]:
         """Count how often each fault has acted, by fault ID, summed over all nodes."""

@@ -189,7 +189,7 @@ def test_up_passes_limits_on_and_refuses_what_this_etcd_lacks(tmp_path: Path) ->
 
     assert {"--max-request-bytes=4096", "--election-timeout=500"} <= set(arguments)
     assert (refused.returncode, another.returncode) == (Exit.USAGE, Exit.CONFLICT)
-    assert "etcdutl snapshot restore" in refused.stderr
+    assert "is not an etcd snapshot" in refused.stderr
 
 
 def test_no_etcd_is_told_with_the_next_command(tmp_path: Path) -> None:

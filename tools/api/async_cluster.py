@@ -134,6 +134,7 @@ class AsyncCluster:
     transfer = _async_method_without_result(Cluster.transfer)
     save = _async_method_without_result(Cluster.save)
     restore = _async_method_without_result(Cluster.restore)
+    recover = _async_method(Cluster.recover)
     reset = _async_method_without_result(Cluster.reset)
     down = _async_method(Cluster.down)
 

@@ -42,6 +42,7 @@ from conclave.cluster.model.document import (
 )
 from conclave.cluster.model.errors import NoSuchNode, NotRunning, WaitTimeout
 from conclave.cluster.model.link_selector import is_link
+from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
 from conclave.tools.api.diagnostics import with_diagnostics
@@ -80,7 +81,7 @@ class Cluster(Nodes):
         Raises:
             NotRunning: the cluster is not running.
         """
-        super().__init__(ClusterClient(name or os.environ.get("CONCLAVE_CLUSTER") or "default"))
+        super().__init__(_client_of(name))
         self.client.ping()
         self._owned = False
 
@@ -429,6 +430,13 @@ class Cluster(Nodes):
         self.client.restore(name)
         return self
 
+    def recover(self, *, dry_run: bool = False) -> Recovery:
+        """Bring back a cluster that has lost its majority for good, as `conclave recover --yes`.
+
+        Returns the `plan` and the `result`. For a stopped cluster, see also `conclave.recover`.
+        """
+        return recover(self.client.name, dry_run=dry_run)
+
     def reset(self) -> Self:
         """Remove all faults, start all nodes and delete all keys. Only the history remains."""
         self.heal().start().wait_leader()
@@ -549,6 +557,25 @@ class Cluster(Nodes):
 
         clear(self.status(), self.client.token())
         return self
+
+
+def recover(name: str | None = None, *, dry_run: bool = False) -> Recovery:
+    """Bring back a running or stopped cluster that has lost its majority for good.
+
+    Returns the `plan` and the `result`. The result is None if the cluster serves without a
+    recovery, and with `dry_run`.
+
+    Raises:
+        Conflict: other commands bring the quorum back; the hint names them.
+        Degraded: no node has readable data.
+    """
+    from conclave.cluster.operations.drive import Driver  # few programs need it
+
+    return Driver(_client_of(name), conclave_command()).recover(dry_run=dry_run)
+
+
+def _client_of(name: str | None) -> ClusterClient:
+    return ClusterClient(name or os.environ.get("CONCLAVE_CLUSTER") or "default")
 
 
 def _as_list(given: str | Sequence[T]) -> list[str | T]:

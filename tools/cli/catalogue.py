@@ -46,7 +46,8 @@ SECTIONS = {
     },
     "Data": {
         "kv": "Read, write and watch keys.",
-        "snapshot": "Save or restore an etcd snapshot.",
+        "snapshot": "Save, check or restore an etcd snapshot.",
+        "recover": "Bring back a cluster that has lost its majority.",
         "mirror": "Copy keys to another etcd continuously.",
         "bench": "Measure throughput and latency.",
         "check": "Check that the cluster's responses are consistent.",

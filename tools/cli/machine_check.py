@@ -34,8 +34,9 @@ from conclave.cluster.model.errors import (
     StartFailed,
     Unreachable,
 )
+from conclave.cluster.operations import aside
 from conclave.cluster.resources.ports import recall
-from conclave.cluster.settings.config import ClusterConfig, load, open_to, reach_of
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, load, open_to, reach_of
 from conclave.cluster.settings.reach import is_known
 from conclave.cluster.settings.tls import ClusterTls
 from conclave.cluster.settings.tls import examine as examine_tls
@@ -292,7 +293,7 @@ def check_stale(stale: Sequence[str]) -> Finding:
             "stale clusters",
             "warn",
             f"supervisor exited unexpectedly: {', '.join(stale)}",
-            f"conclave up -c {stale[0]} to restart it, or conclave rm -c {stale[0]}",
+            f"conclave up -c {stale[0]} to restart it",
         )
     return Finding("stale clusters", "ok", "none")
 
@@ -416,6 +417,19 @@ def check_etcdctl(found: str | None) -> Finding:
     return Finding("etcdctl", "ok", found)
 
 
+def check_set_aside(data: Path) -> list[Finding]:
+    """List the stores that `recover`, `snapshot restore`, `replace` and `remove` have kept."""
+    return [
+        Finding(
+            "set aside",
+            "ok",
+            f"{format_bytes(size)} in {place}",
+            f"if you no longer need this data: rm -r {quote(str(place))}",
+        )
+        for place, size in aside.sizes(ClusterPaths(data.absolute(), Path())).items()
+    ]
+
+
 def examine(
     runtime: Path,
     data: Path,
@@ -450,6 +464,7 @@ def examine(
         check_stale(stale),
         *check_supervisors(running),
         *check_files(data),
+        *check_set_aside(data),
         *of_cluster,
         check_etcdctl(find_program("etcdctl")),
     ]

@@ -124,7 +124,7 @@ def _digest_of(snapshot: Path) -> str:
     try:
         return digest_of(snapshot)
     except ConfigError as error:
-        raise Refused(str(error), "save the snapshot again: etcdctl snapshot save FILE") from error
+        raise Refused(str(error), "use another backup") from error
 
 
 def _check_one_machine(settings: Settings) -> None:

@@ -10,6 +10,7 @@ import click
 from msgspec.structs import fields
 
 from conclave.cluster.model import document
+from conclave.cluster.model.recovery import Recovery, Replaced
 from conclave.cluster.model.trace import Record
 from conclave.tools.bench.report import Report as BenchReport
 from conclave.tools.cli.catalogue import SECTIONS
@@ -88,7 +89,9 @@ DRILL = " ".join(f"{each.name}{'' if each.required else '?'}" for each in fields
 DOCUMENTS = (
     Document("all, on errors", "error", "exit code message cause hint data"),
     Document(
-        "up", "up", "cluster already_up ready_ms phases_ms nodes_ms endpoints directory status"
+        "up",
+        "up",
+        "cluster already_up ready_ms phases_ms nodes_ms endpoints directory status warnings?",
     ),
     Document("down", "down", "stopped already_down wiped"),
     Document("ls", "ls", "clusters"),
@@ -125,8 +128,14 @@ DOCUMENTS = (
     Document("kv put", "kv.put", "header prev_kv"),
     Document("kv del", "kv.del", "header deleted prev_kvs"),
     Document("kv watch", "kv.watch", "type revision kv prev_kv?"),
-    Document("snapshot save", "snapshot.save", "path bytes sha256"),
-    Document("snapshot restore", "snapshot.restore", "path ms"),
+    Document(
+        "snapshot save", "snapshot.save", "path bytes sha256 revision keys node quorum warnings"
+    ),
+    Document(
+        "snapshot status", "snapshot.status", "path bytes sha256 revision keys checksum warnings"
+    ),
+    Document("snapshot restore", "snapshot.restore", f"path ms {keys_of(Replaced)}"),
+    Document("recover", "recover", keys_of(Recovery)),
     Document("mirror", "mirror", "phase revision puts deletes extras"),
     Document("bench", "bench", keys_of(BenchReport)),
     Document("logs", "log", "node text"),

@@ -11,7 +11,7 @@ from msgspec.structs import FieldInfo, fields
 
 from conclave.cluster.management.http import STATUS_BY_EXIT, Envelope
 from conclave.cluster.management.methods import METHODS, SECTIONS, Method
-from conclave.cluster.model import document, errors, service_settings
+from conclave.cluster.model import document, errors, recovery, service_settings
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
 
@@ -77,7 +77,7 @@ EVENTS: Mapping[str, str] = {
     "cluster.starting, cluster.ready, cluster.start_failed": "start; `ready`: a new leader "
     "committed a write",
     "cluster.stopping, cluster.stopped": "the cluster stops",
-    "cluster.saved, cluster.restored": "`name` of the saved state",
+    "cluster.saved, cluster.restored": "`name` of the saved state, or `recover` or `restore`",
     "leader.elected, leader.regained, leader.lost": "`term`; `lost` also has its `cause`",
     "quorum.lost, quorum.regained": "`up` voters are running, quorum requires `needed`",
     "health.healthy, health.degraded, health.unavailable": "the health or its `reasons` have "
@@ -156,6 +156,7 @@ DOCUMENTS = (
     document.LeaderDocument,
     document.HistoryDocument,
     document.Sample,
+    recovery.Recovery,
 )
 """Documents that routes and methods return. `reachable` adds the ones inside them."""
 
@@ -269,7 +270,9 @@ def reachable() -> list[type]:
 def documents_in(hint: Any) -> Iterator[type]:
     """The documents that an annotation names."""
     if isinstance(hint, type) and get_origin(hint) is None:
-        if hint.__module__.startswith((document.__name__, service_settings.__name__)):
+        if hint.__module__.startswith(
+            (document.__name__, recovery.__name__, service_settings.__name__)
+        ):
             yield hint
         return
     for each in get_args(hint):

@@ -185,6 +185,8 @@ def page() -> str:
             ("name", "purpose"), [(code(f"@drill{shown(conclave.drill)}"), summary(conclave.drill))]
         ),
     ]
+    recover = (code(f"recover{shown(conclave.recover)}"), summary(conclave.recover))
+    parts += ["## recover\n", table(("name", "purpose"), [recover])]
     parts += [ERRORS, table(("name", "exit code", "when"), error_rows())]
     parts += [CONFIG, field_table(ClusterConfig), TLS, field_table(ClusterTls)]
     parts += [PYTEST, table(("name", "purpose"), pytest_rows())]

@@ -87,5 +87,7 @@ def finding_lines(findings: Sequence[Finding], paint: Paint) -> list[str]:
     for row, finding in zip(rows, findings, strict=True):
         lines += row
         if finding.fix:
-            lines += wrap(f"   {paint('fix:', 'dim')} {finding.fix}", paint.width)
+            # The first line of a wrapped path is a directory that must not be deleted.
+            width = None if "rm -r " in finding.fix else paint.width
+            lines += wrap(f"   {paint('fix:', 'dim')} {finding.fix}", width)
     return lines

@@ -1,32 +1,48 @@
-"""`conclave snapshot save|restore`: the data of a cluster as an etcd snapshot file."""
+"""`conclave snapshot save|status|restore`: the data of a cluster as an etcd snapshot file."""
 
 from __future__ import annotations
 
-import os
 import sys
-from collections.abc import Iterable
-from contextlib import suppress
+import time
 from pathlib import Path
-from typing import Any
+from shlex import quote
+from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.cluster.model.errors import NotRunning, Unreachable
+from conclave.cluster.model.recovery import BUMP, command_for
+from conclave.tools.cli.backup.output import contents_text, result_lines, warn, working
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
-from conclave.tools.cli.options.connection import connected, connection_options, load_token
-from conclave.tools.settings.click_types import PathType
+from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.options.connection import connection_options
+from conclave.tools.own_program import conclave_command
+from conclave.tools.settings.click_types import PathType, click_type
+
+if TYPE_CHECKING:
+    from conclave.cluster.operations.prepare import Bump, Source
+    from conclave.cluster.operations.site import Site
+    from conclave.node.storage.snapshot_file import Summary
+
+# The commands import most modules themselves, so that `--help` stays fast.
 
 SCHEMA = "conclave/snapshot.save.v1"
+STATUS_SCHEMA = "conclave/snapshot.status.v1"
 RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
+NO_QUORUM = "there is no quorum, so the snapshot may lack acknowledged writes"
+NO_BUMP = (
+    "note: the revisions after the snapshot are used again, so a client that resumes a watch, as "
+    "those of Kubernetes do, misses changes. Restart such clients, or use --bump-revision."
+)
 
 
 @click.group("snapshot", cls=CommandGroup)
 def snapshot_command() -> None:
-    """Save a snapshot to a file, or restore a running cluster from one.
+    """Save a snapshot to a file, check one, or restore a cluster from one.
 
     The files also work with `conclave up --from-snapshot` and `etcdutl snapshot restore`.
     """
@@ -37,11 +53,14 @@ def snapshot_command() -> None:
 @connection_options
 @pass_session
 def save_command(session: Session, /, **options: Any) -> None:
-    """Save keys, history, leases and users to FILE.
+    """Save keys, history, leases and users of the most current node to FILE.
 
     An existing FILE is replaced only after the snapshot is complete. Use `-` to write to stdout. If
     stdout is a terminal or --json is set, `-` is treated as a file name.
     """
+    from conclave.tools.cli.backup.files import save, save_to_stdout
+    from conclave.tools.cli.backup.newest import newest
+
     path, to_stdout = Path(options["file"]), options["file"] in STDOUT
     is_text = session.json or sys.stdout.isatty()
     if is_text and options["file"] == "-":
@@ -53,97 +72,133 @@ def save_command(session: Session, /, **options: Any) -> None:
             code=Exit.USAGE,
             hint="conclave snapshot save FILE, or conclave snapshot save - | gzip > FILE.gz",
         )
-    with connected(session, options) as client:
-        client.token = client.token or load_token(session, options)
-        if to_stdout:
-            save_to_stdout(client.snapshot())
-            return
-        size, digest = save(client.snapshot(), path)
-    session.done(
-        {"schema": SCHEMA, "path": str(path), "bytes": size, "sha256": digest},
-        [f"Snapshot saved at {path}"],
-    )
+    with newest(session, options) as member:
+        summary = save_to_stdout(member.pieces) if to_stdout else save(member.pieces, path)
+    warnings = [] if member.has_quorum else [NO_QUORUM]
+    contents = f"node {member.node}, {summary_text(summary)}"
+    if to_stdout:
+        session.note(f"Snapshot of {contents}")
+    else:
+        document = {"schema": SCHEMA, "path": str(path), **summary_fields(summary)}
+        document |= {"node": member.node, "quorum": member.has_quorum, "warnings": warnings}
+        session.done(document, [f"Snapshot saved at {path}", f"  {contents}"])
+    warn(session, warnings)
+
+
+@snapshot_command.command("status", cls=Command, short_help="Check the snapshot in FILE.")
+@click.argument("file", type=PathType(exists=True, dir_okay=False, allow_dash=True))
+@pass_session
+def status_command(session: Session, file: str) -> None:
+    """Check the checksum and all pages of FILE, and print its revision, keys and size.
+
+    FILE may be compressed with gzip. Use `-` for stdin. The exit code is 2 for a corrupt file.
+    """
+    from conclave.tools.cli.backup.files import NO_CHECKSUM, read
+
+    snapshot, summary = read(file, "conclave snapshot status -")
+    warnings = [] if summary.has_checksum else [NO_CHECKSUM]
+    document = {"schema": STATUS_SCHEMA, "path": file, **summary_fields(summary)}
+    document |= {"checksum": summary.has_checksum, "warnings": warnings}
+    verdict = "intact" if summary.has_checksum else "readable"
+    lines = [f"{snapshot.name} is {verdict}: {summary_text(summary)}", f"  sha256 {summary.sha256}"]
+    session.result(document, lines)
+    warn(session, warnings)
+
+
+def parse_bump(text: str) -> Bump:
+    if text == "auto":
+        return "auto"
+    if not text.isdecimal():
+        raise ValueError(f"{text!r} must be a number or 'auto'; put FILE before the option")
+    return int(text)
 
 
 @snapshot_command.command(
     "restore", cls=Command, short_help="Restore the cluster's data from FILE."
 )
-@click.argument("file", type=PathType(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=PathType(exists=True, allow_dash=True))
+@click.option(
+    "--bump-revision",
+    "bump",
+    type=click_type("[n]", parse_bump),
+    is_flag=False,
+    flag_value="auto",
+    help="Add N to the snapshot's revision, and mark the history as compacted, so that watchers "
+    f"list again. Without N: {BUMP:,} above the highest known revision.",
+)
+@click.option("--mark-compacted", is_flag=True, help="As in etcdutl; implies --bump-revision.")
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @pass_session
-def restore_command(session: Session, file: Path, yes: bool) -> None:
-    """Replace a running cluster's keys, history, leases and users with the snapshot in FILE.
+def restore_command(
+    session: Session, file: str, bump: Bump | None, mark_compacted: bool, yes: bool
+) -> None:
+    """Replace a cluster's keys, history, leases and users with the snapshot in FILE.
 
-    All nodes restart, which closes client connections and watches. Revisions are restored from the
-    snapshot.
+    The cluster may be in any state, and keeps its settings. All nodes start again, which closes
+    client connections and watches. The old data is set aside, and the output says how to get it
+    back.
+
+    FILE may be compressed with gzip, or be a directory that was set aside. Use `-` for stdin.
     """
-    client = connect(session)
-    status = client.status()
-    confirm(session, f"replace all data in {client.name} with the snapshot {file}", yes)
-    from conclave.cluster.management.snapshot_import import imported
+    from conclave.cluster.operations.drive import Driver, has_old_supervisor
 
-    with imported(status, file.absolute()) as name:
-        done = client.restore(name)
-    restarted = done["restarted"]
-    lines = [f"{client.name} restored from {file}"]
-    if restarted:
-        lines.append(f"  restarted because they cache the data: {' '.join(restarted)}")
-    document = {"schema": RESTORE_SCHEMA, "path": str(file), "ms": done["ms"]}
-    session.done(document | {"restarted": restarted}, lines)
-
-
-def save_to_stdout(pieces: Iterable[bytes]) -> None:
-    """Check a snapshot in a temporary file first, so that no reader gets a damaged one."""
-    from tempfile import TemporaryDirectory
-
-    with TemporaryDirectory(prefix="conclave-snapshot-") as folder:
-        path = Path(folder, "snapshot.db")
-        save(pieces, path)
-        with open(path, "rb") as file:
-            while piece := file.read(1 << 20):
-                write_bytes(piece)
-
-
-def save(pieces: Iterable[bytes], path: Path) -> tuple[int, str]:
-    """Write a snapshot to a file beside `path`, check it, and rename it to `path`.
-
-    Returns:
-        Size and SHA-256.
-
-    Raises:
-        Failure: the file cannot be written, or the snapshot is damaged.
-    """
-    if path.exists() and not path.is_file():
-        raise Failure(
-            f"cannot write {path}: not a regular file",
-            hint="use a regular file, or - for stdout",
-        )
-    from conclave.node.errors import ConfigError
-    from conclave.node.storage.restore import digest_of
-
-    unfinished = path.with_name(f"{path.name}.part")
+    client, bump = connect(session), bump or ("auto" if mark_compacted else 0)
+    driver = Driver(client, conclave_command())
     try:
-        descriptor = os.open(
-            unfinished, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600
-        )
-        with os.fdopen(descriptor, "wb") as file:
-            for piece in pieces:
-                file.write(piece)
-            file.flush()
-            os.fsync(file.fileno())
-            size = file.tell()
-        digest = digest_of(unfinished)
-        os.replace(unfinished, path)
-    except OSError as error:
-        reason = (error.strerror or str(error)).lower()
+        site = driver.site()
+    except Unreachable:
+        raise
+    except NotRunning as error:
+        create = command_for(client.name, f"up --from-snapshot {quote(file)}")
         raise Failure(
-            f"cannot write {path}: {reason}", hint="rerun with a different FILE"
+            f"cluster {client.name!r} does not exist",
+            code=Exit.NOT_RUNNING,
+            hint=f"conclave ls, or {create}" if Path(file).is_file() else "conclave ls",
         ) from error
-    except ConfigError as error:
-        raise Failure(
-            "the received snapshot is corrupt", cause=str(error), hint="rerun the command"
-        ) from error
-    finally:
-        with suppress(OSError):
-            unfinished.unlink()
-    return size, digest
+    with working(session, driver, "reading the snapshot"):
+        source = source_of(site, file, bump)
+    warn(session, source.warnings)
+    if not bump:
+        session.note(NO_BUMP)
+    contents = summary_text(source.summary)
+    question = f"replace all data in {client.name} with the snapshot {file} ({contents})"
+    confirm(session, question, yes, no="nothing was changed")
+    began = time.monotonic()
+    with working(session, driver, "restoring"):
+        if has_old_supervisor(site):
+            from conclave.cluster.management.snapshot_import import restore_as_saved_state
+
+            driver.has_begun = True
+            result = restore_as_saved_state(client, driver.site(), source, bump)
+        else:
+            result = driver.restore(source, bump)
+    ms = round((time.monotonic() - began) * 1e3, 3)
+    document = {"schema": RESTORE_SCHEMA, "path": str(Path(file)), "ms": ms, **result}
+    session.done(document, result_lines(client.name, result))
+    warn(session, (text for text in result["warnings"] if text not in source.warnings))
+
+
+def source_of(site: Site, file: str, bump: Bump) -> Source:
+    """Read a snapshot, or the stores in a directory."""
+    from conclave.cluster.operations.prepare import Source, source_in
+    from conclave.tools.cli.backup.files import NO_CHECKSUM, read
+
+    if file != "-" and Path(file).is_dir():
+        with site.explaining():
+            return source_in(site, Path(file))
+    option = f" --bump-revision {bump}" if bump else ""
+    snapshot, summary = read(file, site.command(f"snapshot restore - --yes{option}"))
+    return Source(snapshot.name, snapshot, summary, [] if summary.has_checksum else [NO_CHECKSUM])
+
+
+def summary_text(summary: Summary) -> str:
+    return contents_text(summary.revision, summary.keys, summary.size_bytes)
+
+
+def summary_fields(summary: Summary) -> dict[str, object]:
+    return {
+        "bytes": summary.size_bytes,
+        "sha256": summary.sha256,
+        "revision": summary.revision,
+        "keys": summary.keys,
+    }

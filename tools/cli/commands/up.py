@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -17,6 +19,7 @@ from conclave.cluster.settings.config import (
     load,
     paths_of,
 )
+from conclave.tools.cli.backup.output import warn
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -71,8 +74,11 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         start_services(session, client, status, services, launched=is_new)
 
     def announce() -> None:
-        session.done(up_document(launched, status), ready_lines(launched, status, session.out))
+        warnings = ignored_snapshot(config) if options["seed_path"] else []
+        document = up_document(launched, status) | ({"warnings": warnings} if warnings else {})
+        session.done(document, ready_lines(launched, status, session.out))
         warn_about_byte_order_marks(session, status)
+        warn(session, warnings)
 
     if options["attach"]:
         from conclave.tools.cli.attach import attach
@@ -80,6 +86,23 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         attach(session, ClusterClient(config.name), announce)
     else:
         announce()
+
+
+def ignored_snapshot(config: ClusterConfig) -> list[str]:
+    """A warning if the file of `--from-snapshot` has changed since it created the cluster."""
+    if not config.seed_digest:  # the cluster is new
+        return []
+    from conclave.node.errors import ConfigError
+    from conclave.node.storage.restore import digest_of
+
+    path = config.seed_path
+    with suppress(ConfigError):
+        if digest_of(Path(path)) == config.seed_digest:
+            return []
+    return [
+        f"{path} has changed since the cluster was created from it, and was not loaded; to "
+        f"replace the data: conclave snapshot restore {quote(path)} -c {config.name}"
+    ]
 
 
 def check_visible(name: str, status: StatusDocument) -> None:

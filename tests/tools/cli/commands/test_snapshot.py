@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from conclave.node.storage.restore import digest_of
-from conclave.tools.cli.commands.snapshot import save
+from conclave.node.storage.snapshot_file import write_snapshot
+from conclave.tools.cli.backup.files import save
 from conclave.tools.cli.framework.exit import Failure
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.etcd_process import running_etcd
@@ -79,3 +80,33 @@ def test_device_or_pipe_is_not_replaced(tmp_path: Path) -> None:
         save([b"content"], pipe)
 
     assert pipe.is_fifo()
+
+
+def test_overlapping_saves_leave_one_whole_snapshot(tmp_path: Path) -> None:
+    file, contents = tmp_path / "saved.db", []
+    for size in (10_000, 90_000):
+        write_snapshot(file, [(b"key", ()), (b"meta", [(b"filler", os.urandom(size))])])
+        contents.append(file.read_bytes())
+    (tmp_path / "saved.db.killed.conclave-part").write_text("of a killed save")
+
+    def slow():
+        yield contents[0][:12_000]
+        save([contents[1]], file)
+        yield contents[0][12_000:]
+        assert file.read_bytes() == contents[1]
+
+    save(slow(), file)
+
+    assert (file.read_bytes(), list(tmp_path.iterdir())) == (contents[0], [file])
+
+
+def test_status_refuses_a_cut_file_without_advice_to_overwrite_it(run, tmp_path: Path) -> None:
+    file = tmp_path / "saved.db"
+    write_snapshot(file, [(b"key", ())])
+    assert "is intact: revision 1, 0 keys" in run("snapshot", "status", str(file)).stdout
+    file.write_bytes(file.read_bytes()[:-1])
+
+    result = run("snapshot", "status", str(file), "--json")
+
+    assert result.exit_code == 2
+    assert "save" not in error_of(result)["hint"]

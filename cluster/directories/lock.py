@@ -1,0 +1,34 @@
+"""Takes the lock of a cluster's data directory or runtime directory."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from conclave.cluster.model.errors import Held
+from conclave.transport.claim import Claim, Claimed
+
+CLAIM_POLLS = 5
+CLAIM_PAUSE_S = 0.01
+
+
+def claim(path: Path, directory: Path) -> Claim:
+    """Lock a file.
+
+    `holder` (`conclave ls`, shell completion) shares the lock for a moment. That must not look like
+    another supervisor, so this tries several times.
+    """
+    for _ in range(CLAIM_POLLS - 1):
+        with suppress(Claimed):
+            return Claim(str(path))
+        time.sleep(CLAIM_PAUSE_S)
+    try:
+        return Claim(str(path))
+    except Claimed as error:
+        pid = int(error.holder) if error.holder.isdigit() else None
+        raise Held(
+            f"{directory} is in use by supervisor {pid or 'unknown'}",
+            hint="conclave status, or use another name (-c), or conclave up --data DIR",
+            data={"directory": str(directory), "pid": pid},
+        ) from error

@@ -1,0 +1,1 @@
+"""Reads and creates the stores of members without their processes, for each engine."""

@@ -1,0 +1,255 @@
+"""Reads and creates the data directories of real etcds. Implements `Stores`.
+
+`etcdutl snapshot restore` creates each new directory. etcd itself applies the rest of a log: the
+database is restored as a cluster of one member, which gets the entries and commits them. That
+member has unix sockets only, and knows none of the old peers.
+"""
+
+from __future__ import annotations
+
+import json
+import mmap
+import os
+import secrets
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from conclave import syscalls
+from conclave.cluster.engine.binary import find_etcd, find_etcdutl
+from conclave.cluster.engine.stores.etcd_log import (
+    Log,
+    append_entries,
+    log_files,
+    read_ids,
+    read_log,
+)
+from conclave.cluster.engine.stores.interface import Contents, copy_unchanged
+from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.settings.config import ClusterPaths, Identity
+from conclave.cluster.traffic.kubernetes.protobuf import Fields
+from conclave.node.errors import ConfigError
+from conclave.node.options.founding_id import cluster_id, member_id
+from conclave.node.storage.snapshot_file import SnapshotFile, position_of, write_snapshot
+from conclave.store.bolt import BoltReader
+from conclave.store.errors import Damaged
+
+DATABASE: Final = Path("member", "snap", "db")
+PROGRAM_S: Final = 1_800.0
+"""Time limit for one run of etcdutl or etcd."""
+POLL_S: Final = 0.02
+REQUEST_HEADER: Final = 100
+ABOUT_MEMBERS: Final = range(1300, 1303)
+"""Fields of InternalRaftRequest. Source: etcd api/etcdserverpb/raft_internal.proto."""
+ALONE: Final = {"alone": "unix://peer:1"}
+
+
+class EtcdStores:
+    """The data directories of one cluster."""
+
+    def __init__(self, etcd_path: str, peer_urls: Mapping[str, str]) -> None:
+        """`etcd_path` is as in `ClusterConfig`. `peer_urls` has the URL of each node."""
+        self._etcd_path = etcd_path
+        self._peer_urls = peer_urls
+
+    def check(self) -> None:
+        find_etcdutl(find_etcd(self._etcd_path))
+
+    def exists(self, database: Path) -> bool:
+        return (database / DATABASE).exists() and bool(log_files(database))
+
+    def read(self, database: Path, scratch: Path) -> Contents:
+        try:
+            state, log = _open_copy(database, scratch)
+            revision = state.summary().revision
+            members = [json.loads(each) for _, each in state.items(b"members")]
+        except (ConfigError, ValueError) as error:
+            return Contents("lost", str(error).replace(f"{scratch}/", ""))
+        cluster, member = read_ids(scratch / "db")
+        doubt = log.damage if (database / DATABASE).exists() else "only its WAL is left"
+        return Contents(
+            "unverified" if doubt else "intact",
+            doubt,
+            term=log.term,
+            index=log.index,
+            revision=None if _requests(log) else revision,
+            cluster_id=cluster,
+            member_id=member,
+            voters=frozenset(each["id"] for each in members if not each.get("isLearner")),
+            learners=frozenset(each["id"] for each in members if each.get("isLearner")),
+        )
+
+    def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
+        state, log = _open_copy(database, scratch)
+        if requests := _requests(log):
+            state = self._apply(state, requests, scratch)
+        _rewrite(state, snapshot)
+
+    def create(
+        self,
+        snapshot: SnapshotFile,
+        folder: Path,
+        old: Identity,
+        *,
+        learners: Collection[str],
+        bump_to: int,
+        may_keep_ids: bool,
+    ) -> Identity:
+        """etcdutl computes the IDs from a token, and makes every member a voter. Its own
+        `--bump-revision` is not used, because early releases of 3.5 lack it."""
+        token, file = f"conclave-{secrets.token_hex(8)}", folder / "etcd.db"
+        _rewrite(snapshot, file, bump_to)
+        for name in old.names:
+            self._restore(file, folder / name / "db", name, self._peer_urls, token)
+        file.unlink()
+        members = tuple((name, member_id([self._peer_urls[name]], token)) for name in old.names)
+        return Identity(cluster_id([member for _, member in members]), members, old.changed)
+
+    def seed(self, snapshot: Path, paths: ClusterPaths, identity: Identity) -> Identity:
+        """Create the data directories of a new cluster, as `Engine.seed`."""
+        if found := [path for path in map(paths.database, identity.names) if path.exists()]:
+            raise Conflict(f"{found[0]} already exists", hint="use another name (-c)")
+        inner_folder(paths.saved)
+        with TemporaryDirectory(prefix=".scratch-", dir=paths.saved) as folder:
+            try:
+                file = SnapshotFile.at(snapshot)
+                identity = self.create(
+                    file, Path(folder), identity, learners=(), bump_to=0, may_keep_ids=False
+                )
+            except ConfigError as error:
+                raise BadRequest(str(error), hint="use another backup") from error
+            for name in identity.names:
+                inner_folder(paths.folder(name))
+                shutil.move(Path(folder, name, "db"), paths.database(name))
+        return identity
+
+    def _restore(
+        self, file: Path, directory: Path, name: str, peers: Mapping[str, str], token: str
+    ) -> None:
+        command = [
+            find_etcdutl(find_etcd(self._etcd_path)),
+            *("snapshot", "restore", str(file), "--skip-hash-check"),
+            *_member_flags(directory, name, peers),
+            f"--initial-cluster-token={token}",
+        ]
+        directory.parent.mkdir(mode=0o700, exist_ok=True)
+        _run(command, directory.parent)
+
+    def _apply(self, state: SnapshotFile, requests: Sequence[bytes], scratch: Path) -> SnapshotFile:
+        """Return the database after these requests."""
+        directory = scratch / "alone"
+        self._restore(Path(state.name), directory, "alone", ALONE, "alone")
+        last = append_entries(directory, requests)
+        command = [
+            find_etcd(self._etcd_path),
+            *_member_flags(directory, "alone", ALONE),
+            f"--listen-peer-urls={ALONE['alone']}",
+            "--listen-client-urls=unix://client:1",
+            "--advertise-client-urls=unix://client:1",
+            "--quota-backend-bytes=-1",  # no quota
+        ]
+        # etcd may record an index before its entry's effects, so wait for the next entry.
+        _run(command, scratch, until=lambda: _applied_index(directory) > last)
+        return SnapshotFile.at(directory / DATABASE)
+
+
+def _applied_index(directory: Path) -> int:
+    """The index in the database of a running etcd; 0 = it has just changed."""
+    with open(directory / DATABASE, "rb") as file, suppress(Damaged):
+        content = memoryview(mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ))
+        return position_of(BoltReader(content))[1]
+    return 0
+
+
+def _open_copy(directory: Path, scratch: Path) -> tuple[SnapshotFile, Log]:
+    """Return the newest database of a data directory, and the log after it.
+
+    Raises:
+        ConfigError: there is no readable data.
+    """
+    if not (directory / "member").is_dir():
+        raise ConfigError("its database is missing")
+    copy = scratch / "db"
+    copy_unchanged(directory, copy, _version)
+    # The leader's snapshot is in INDEX.snap.db until the member has installed it.
+    files = [*copy.glob(str(DATABASE)), *copy.glob("member/snap/*.snap.db")]
+    if not files:  # the log may still begin with the first entry
+        files = [scratch / "empty.db"]
+        write_snapshot(files[0], [(b"key", ()), (b"meta", ())])
+    state = max(map(SnapshotFile.at, files), key=lambda each: each.position()[1])
+    log = read_log(copy, *state.position())
+    was_restored = any(copy.glob("member/snap/*.snap")) and not state.position()[1]
+    if not log.index or was_restored:
+        raise ConfigError("its database is missing")
+    return state, log
+
+
+def _version(directory: Path) -> object:
+    files = (*directory.glob("member/snap/*"), *log_files(directory))
+    return {path: path.stat().st_mtime_ns for path in files}
+
+
+def _requests(log: Log) -> list[bytes]:
+    """The entries that change keys, leases, users or alarms. The others concern the old members."""
+    decoded = ((data, Fields(data)) for data in log.entries)
+    return [
+        data
+        for data, fields in decoded
+        if fields.count(REQUEST_HEADER) and not any(map(fields.count, ABOUT_MEMBERS))
+    ]
+
+
+def _rewrite(snapshot: SnapshotFile, path: Path, bump_to: int = 0) -> None:
+    items = partial(snapshot.items, bump_to=bump_to)
+    with snapshot.decoding():
+        write_snapshot(path, ((name, items(name)) for name in snapshot.database.buckets()))
+
+
+def _member_flags(directory: Path, name: str, peers: Mapping[str, str]) -> list[str]:
+    return [
+        f"--name={name}",
+        f"--data-dir={directory}",
+        f"--initial-advertise-peer-urls={peers[name]}",
+        "--initial-cluster=" + ",".join(f"{each}={url}" for each, url in peers.items()),
+    ]
+
+
+def _run(
+    command: Sequence[str], directory: Path, until: Callable[[], bool] = lambda: False
+) -> None:
+    """Run a program to its end, or until a condition holds.
+
+    Raises:
+        ClusterError: it has failed.
+    """
+    log, deadline = directory / "program.log", time.monotonic() + PROGRAM_S
+    with open(log, "wb") as output:
+        process = subprocess.Popen(
+            command,
+            cwd=directory,
+            env={name: value for name, value in os.environ.items() if not name.startswith("ETCD")},
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            preexec_fn=syscalls.die_with_parent,
+        )
+    try:
+        while process.poll() is None and time.monotonic() < deadline and not until():
+            time.sleep(POLL_S)
+    finally:
+        process.kill()
+        process.wait()
+    if process.returncode and not until():
+        raise ClusterError(
+            f"{command[0]} failed with status {process.returncode}",
+            hint="conclave doctor",
+            data={"log": last_lines(log, 20)},
+        )

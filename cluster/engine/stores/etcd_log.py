@@ -1,0 +1,180 @@
+"""Reads the write-ahead log (WAL) of a real etcd, and appends entries to one.
+
+etcd's programs cannot do either for a recovery: they do not print the end of a log, and
+`--force-new-cluster` drops the entries that the member has not seen committed.
+
+The files `member/wal/*.wal` are a series of frames, followed by zeros:
+
+    frame    length u56le │ 0x80 + padding, or 0 │ Record │ padding to 8 bytes
+    Record   1 type, 2 CRC-32C of the data of all records up to here, 3 data
+
+    type 1 metadata   1 member ID, 2 cluster ID
+         2 entry      1 type, 2 term, 3 index, 4 data; replaces the entries from its index on
+         3 hard state
+         4 CRC        no data; continues the checksum of the previous file
+         5 snapshot   1 index, 2 term
+
+Source: etcd server/storage/wal (decoder.go, wal.go, walpb/record.proto), raftpb/raft.proto.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import google_crc32c
+
+from conclave.cluster.traffic.kubernetes.protobuf import Fields
+from conclave.node.machine import wire
+from conclave.store.errors import Damaged
+
+METADATA, ENTRY, HARD_STATE, CRC, SNAPSHOT = range(1, 6)
+NORMAL: Final = 0
+"""The type of an entry that is not a membership change."""
+WORD_BYTES: Final = 8
+SECTOR_BYTES: Final = 512
+
+
+class Record(NamedTuple):
+    kind: int
+    crc: int
+    data: bytes
+    end: int
+    """The offset of the next frame in its file."""
+
+
+@dataclass(slots=True)
+class Log:
+    """The part of a log that follows a database."""
+
+    term: int
+    index: int
+    """The last entry."""
+    entries: list[bytes] = field(default_factory=list)
+    """The data of the entries that the database lacks; b"" for a membership change."""
+    damage: str = ""
+    """Why the log could not be read to its end; "" = it could."""
+
+
+def log_files(directory: Path) -> list[Path]:
+    """The WAL files of a data directory, oldest first."""
+    return sorted(directory.glob("member/wal/*.wal"))
+
+
+def read_ids(directory: Path) -> tuple[int, int]:
+    """The cluster ID and the member ID of a data directory; zeros = unknown."""
+    try:
+        metadata = next(Fields(each.data) for each in _records(directory) if each.kind == METADATA)
+    except (StopIteration, Damaged, ValueError):
+        return 0, 0
+    return metadata.number(2), metadata.number(1)
+
+
+def start_refusal(directory: Path, cluster: int) -> str:
+    """Why a member that has served must not start with this data directory; "" = it may.
+
+    etcd itself would start without data. A majority of such members forms an empty cluster.
+    """
+    if not log_files(directory):
+        return f"the database was lost: {directory} has no WAL"
+    if (found := read_ids(directory)[0]) not in (0, cluster):
+        return f"the data belongs to cluster {found:x}, not to cluster {cluster:x}"
+    return ""
+
+
+def read_log(directory: Path, term: int, applied: int) -> Log:
+    """Read a log as far as it is intact. `term` and `applied` are the database's position."""
+    log, reaches_database = Log(term, applied), False
+    try:
+        for record in _records(directory):
+            if record.kind == SNAPSHOT and Fields(record.data).number(1) == applied:
+                reaches_database = True
+            if record.kind != ENTRY:
+                continue
+            entry = Fields(record.data)
+            index = entry.number(3)
+            if index > log.index + 1:
+                raise Damaged(f"entry {log.index + 1} is neither in its database nor in its WAL")
+            del log.entries[max(0, index - applied - 1) :]
+            if index > applied:
+                log.entries.append(bytes(entry.raw(4)) if entry.number(1) == NORMAL else b"")
+            log.term, log.index = entry.number(2), max(applied, index)
+            reaches_database = reaches_database or index >= applied
+        if not reaches_database:
+            raise Damaged("its WAL is missing, or ends before its database")
+    except (Damaged, ValueError) as damage:
+        log.damage = str(damage)
+    if log.term < term:  # a snapshot from the leader has replaced these entries
+        return Log(term, applied, damage=log.damage)
+    return log
+
+
+def append_entries(directory: Path, entries: Sequence[bytes]) -> int:
+    """Append entries with this data to the log that `etcdutl snapshot restore` has just created.
+    Returns the last index."""
+    *_, last = _records(directory)
+    log = read_log(directory, 0, 0)
+    crc = last.crc
+    with open(log_files(directory)[-1], "r+b") as file:
+        file.seek(last.end)
+        for index, data in enumerate(entries, log.index + 1):
+            entry = _numbers(NORMAL, log.term, index) + wire.field(4, data)
+            crc = google_crc32c.extend(crc, entry)
+            record = _numbers(ENTRY, crc) + wire.field(3, entry)
+            padding = -len(record) % WORD_BYTES
+            file.write(len(record).to_bytes(7, "little") + bytes([padding and 0x80 + padding]))
+            file.write(record + bytes(padding))
+    return log.index + len(entries)
+
+
+def _numbers(*values: int) -> bytes:
+    """Encode the fields 1, 2, … of a message."""
+    return b"".join(bytes([tag << 3]) + wire.varint(value) for tag, value in enumerate(values, 1))
+
+
+def _records(directory: Path) -> Iterator[Record]:
+    """Yield all records. As in etcd, the last one may be incomplete: it was never synced.
+
+    Raises:
+        Damaged: another record is corrupt.
+    """
+    crc, files = 0, log_files(directory)
+    for path in files:
+        with open(path, "rb") as file:
+            size = os.fstat(file.fileno()).st_size
+            while length := int.from_bytes(file.read(WORD_BYTES)[:7], "little"):
+                start = file.tell()
+                frame = file.read(min(size, length + -length % WORD_BYTES))
+                record = _decode(frame[:length], crc, file.tell())
+                if record is not None:
+                    crc = record.crc
+                    yield record
+                elif path == files[-1] and start > WORD_BYTES and _is_torn(frame, start, length):
+                    return
+                else:
+                    raise Damaged(f"its WAL is corrupt at byte {start} of {path.name}")
+
+
+def _decode(encoded: bytes, crc: int, end: int) -> Record | None:
+    """Decode the record after the checksum `crc`; None = it is invalid."""
+    try:
+        fields = Fields(encoded)
+    except ValueError:
+        return None
+    record = Record(fields.number(1), fields.number(2), bytes(fields.raw(3)), end)
+    is_first = record.kind == CRC and not crc
+    is_valid = is_first or record.crc == google_crc32c.extend(crc, record.data)
+    return record if is_valid and METADATA <= record.kind <= SNAPSHOT else None
+
+
+def _is_torn(frame: bytes, start: int, length: int) -> bool:
+    """Whether a sector of a frame was not written. No request has a length of 32 bits."""
+    if length >> 31:
+        return False
+    cuts = range(-(start % SECTOR_BYTES), length, SECTOR_BYTES)
+    return len(frame) < length or any(
+        not any(frame[max(0, cut) : cut + SECTOR_BYTES]) for cut in cuts
+    )

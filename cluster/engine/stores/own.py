@@ -1,0 +1,164 @@
+"""Reads and creates the stores of conclave's own nodes. Implements `Stores`."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Collection, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from conclave.cluster.engine.stores.interface import Contents, copy_unchanged, raise_host_error
+from conclave.cluster.settings.config import Identity
+from conclave.node.raft.message import ConfState
+from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
+from conclave.node.storage.disk import encode_conf
+from conclave.node.storage.restore import first_state
+from conclave.node.storage.salvage import Salvaged
+from conclave.node.storage.snapshot_file import SnapshotFile
+from conclave.store.boot import FirstState, Store, check_against_mark, open_store
+from conclave.store.config import StoreConfig
+from conclave.store.directory import DataDirectory
+from conclave.store.engine import Operation
+from conclave.store.errors import Damaged, DiskFailed, Quarantined
+from conclave.store.leveldb import LevelDBEngine, describe_failure
+from conclave.store.mark import Mark, MarkFigures
+from conclave.store.record import Position
+
+BATCH_RECORDS: Final = 1_000
+WRITE_FAILURES: Final[tuple[type[Exception], ...]] = (DiskFailed, *LevelDBEngine.failures)
+
+
+class OwnStores:
+    """LevelDB directories with their marks."""
+
+    def check(self) -> None:
+        """No programs are needed."""
+
+    def exists(self, database: Path) -> bool:
+        return (database / "CURRENT").exists()
+
+    def read(self, database: Path, scratch: Path) -> Contents:
+        mark = _read_mark(database, scratch)  # first: it is never ahead of a later copy
+        try:
+            with _salvaged(database, scratch) as salvaged:
+                return _describe(salvaged, mark)
+        except Damaged as damage:
+            return Contents("lost", damage.what, index=mark.last_index if mark else 0)
+
+    def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
+        with _salvaged(database, scratch) as salvaged:
+            salvaged.export(snapshot)
+
+    def create(
+        self,
+        snapshot: SnapshotFile,
+        folder: Path,
+        old: Identity,
+        *,
+        learners: Collection[str],
+        bump_to: int,
+        may_keep_ids: bool,
+    ) -> Identity:
+        """Convert the snapshot for the first member, and copy its records for the others."""
+        identity = old if may_keep_ids else replace(Identity.draw(old.names), changed=old.changed)
+        conf = ConfState(
+            tuple(sorted(member for name, member in identity.members if name not in learners)),
+            tuple(sorted(member for name, member in identity.members if name in learners)),
+        )
+
+        def create_store(name: str, state: FirstState) -> Store:
+            return open_store(
+                DataDirectory(folder / name / "db"),
+                identity.cluster_id,
+                identity.member_id(name),
+                StoreConfig(),
+                first_conf=encode_conf(conf),
+                first_position=Position(FOUNDING_INDEX, FOUNDING_TERM),
+                first_state=state,
+            )
+
+        first, *others = identity.names
+        try:
+            converted = create_store(first, lambda state: first_state(snapshot, state, bump_to))
+            with closing(converted):
+                for name in others:
+                    create_store(name, lambda _: _batches(converted)).close()
+        except WRITE_FAILURES as error:
+            raise_host_error(describe_failure(error), folder)
+            raise DiskFailed(describe_failure(error)) from error
+        return identity
+
+
+def _batches(store: Store) -> Iterator[list[Operation]]:
+    records = store.view.scan(b"\0", b"\xff")
+    while batch := list[Operation](islice(records, BATCH_RECORDS)):
+        yield batch
+
+
+def _read_mark(database: Path, scratch: Path) -> MarkFigures | None:
+    """None = the mark is missing or corrupt."""
+    copy = scratch / "mark"
+    try:
+        shutil.copyfile(DataDirectory(database).mark_path, copy)
+        with closing(Mark(copy)) as mark:
+            return mark.figures
+    except (FileNotFoundError, Damaged):
+        return None
+
+
+@contextmanager
+def _salvaged(database: Path, scratch: Path) -> Iterator[Salvaged]:
+    """Open a copy of a database.
+
+    Raises:
+        Damaged: it is missing or corrupt.
+    """
+    if not DataDirectory(database).holds_database():
+        raise Damaged("its database is missing")
+    copy = scratch / "db"
+    copy_unchanged(database, copy, _version)
+    try:
+        with closing(LevelDBEngine(copy, StoreConfig())) as engine:
+            yield Salvaged(engine)
+    except LevelDBEngine.failures as error:
+        reason = describe_failure(error)
+        raise_host_error(reason, copy)
+        raise Damaged(reason.replace(str(copy), "db")) from error
+
+
+def _version(database: Path) -> object:
+    """The names of the files, and the size of the manifest. The write-ahead log may grow during a
+    copy: LevelDB ignores an incomplete last record, as after a crash."""
+    return {
+        path.name: path.stat().st_size if path.name.startswith("MANIFEST") else 0
+        for path in database.iterdir()
+    }
+
+
+def _describe(salvaged: Salvaged, mark: MarkFigures | None) -> Contents:
+    image, conf = salvaged.image, salvaged.conf
+    if not conf.voters or (mark is not None and not mark.write_seq and image.write_seq == 1):
+        return Contents("empty", "it has not received its data yet")
+    found = Contents(
+        "intact",
+        term=image.last.term,
+        index=image.last.index,
+        revision=salvaged.machine.revision,
+        digest=salvaged.verify(),
+        cluster_id=image.meta.cluster_id,
+        member_id=image.meta.member_id,
+        voters=frozenset(conf.voters),
+        learners=frozenset(conf.learners),
+    )
+    if salvaged.machine.corrupt:
+        return replace(found, condition="corrupt", detail="it has a CORRUPT alarm")
+    if mark is None:
+        return replace(found, condition="unverified", detail="its mark is missing or corrupt")
+    try:
+        check_against_mark(image, mark, found.cluster_id, found.member_id)
+    except Quarantined as doubt:
+        return replace(found, condition="unverified", detail=doubt.reason)
+    return found

@@ -1,0 +1,243 @@
+"""The commands `recover` and `install`, which restart all nodes with new stores.
+
+`cluster.operations` describes the steps. One operation runs at a time, and goes on if its client
+disconnects. No node can start while its store is read or moved.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final, TypeVar
+
+from conclave.cluster.host.refusal import refusal
+from conclave.cluster.management.caches import restart_caches
+from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.params import Install, Recover
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
+from conclave.cluster.model.recovery import (
+    RECOVER_SCHEMA,
+    OperationName,
+    Recovery,
+    RecoveryPlan,
+    Replaced,
+    command_for,
+)
+from conclave.cluster.model.state import State
+from conclave.cluster.operations import intent, scratch, worker
+from conclave.cluster.operations.intent import Intent
+from conclave.cluster.operations.rescue import rescue
+from conclave.cluster.process.forker import Fork
+from conclave.cluster.settings.config import ClusterPaths
+
+START_MS: Final = 300_000
+HEALTHY_MS: Final = 5_000
+"""Time for the last nodes to connect. The operation has succeeded without them."""
+T = TypeVar("T")
+
+
+class RecoveryCommands:
+    """The operations of one cluster."""
+
+    def __init__(
+        self,
+        commands: Commands,
+        registry: NodeRegistry,
+        paths: ClusterPaths,
+        lock: asyncio.Lock,
+        fork: Fork,
+        status: Callable[[], StatusDocument],
+        token: str,
+    ) -> None:
+        """Register the commands. `lock` is held during changes of the membership."""
+        self._commands = commands
+        self._supervisor = commands.supervisor
+        self._registry = registry
+        self._paths = paths
+        self._lock = lock
+        self._fork = fork
+        self._status = status
+        self._token = token
+        self._intent = intent.pending(paths)
+        """Committed, and not finished. One of an earlier run was installed at the start."""
+        self._is_installed = True
+        self._is_preparing = False
+        self._last: Replaced | None = None
+        scratch.sweep(paths)
+        commands.register(recover=self._recover, install=self._install)
+
+    @property
+    def unfinished(self) -> OperationName | None:
+        """The operation that has begun and not ended."""
+        if self._intent is not None:
+            return self._intent.result["operation"]
+        return "recover" if self._is_preparing else None
+
+    async def resume(self) -> None:
+        """Finish the operation of an earlier run, after the start of the nodes."""
+        if self._intent is not None:
+            with suppress(ClusterError):
+                await self._alone(self._complete)
+
+    async def _recover(self, params: Recover) -> Recovery:
+        made: RecoveryPlan | None = None
+        result, before = None, self._last
+
+        async def recover() -> Replaced | None:
+            nonlocal made
+            if self._intent is None and self._last is before:  # else another command was first
+                made = await self._work("before-stop")
+                if not made["needed"]:
+                    return None
+                await self._prepare()
+            return await self._complete()
+
+        if not params.dry_run:
+            result = await self._alone(recover)
+        elif self.unfinished is None:
+            made = await self._work("plan")
+        name = self._supervisor.config.name
+        return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": made, "result": result}
+
+    async def _install(self, params: Install) -> Replaced:
+        if params.name and (not params.name.startswith(scratch.PREFIX) or "/" in params.name):
+            raise BadRequest(f"{params.name!r} is not a directory of conclave snapshot restore")
+
+        async def install() -> Replaced:
+            if params.name:
+                self._commit(self._paths.saved / params.name)
+            return await self._complete()
+
+        return await self._alone(install)
+
+    async def _alone(self, work: Callable[[], Awaitable[T]]) -> T:
+        async def locked() -> T | ClusterError:
+            try:
+                async with self._lock:
+                    with self._explaining():
+                        return await work()
+            except ClusterError as error:
+                return error  # an exception would end the supervisor if the client has left
+
+        outcome = await asyncio.shield(asyncio.create_task(locked()))
+        if isinstance(outcome, ClusterError):
+            raise outcome
+        return outcome
+
+    @contextmanager
+    def _explaining(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            failure = refusal(error, self._paths.data)
+            failure.hint += ", then run the command again"
+            raise failure from error
+
+    async def _work(self, job: worker.Job, folder: Path | None = None) -> RecoveryPlan:
+        return await worker.run(self._fork, job, self._status(), self._token, folder)
+
+    # Steps.
+
+    async def _prepare(self) -> None:
+        """Stop the nodes, so that their logs are final, and commit stores from the survivor."""
+        supervisor = self._supervisor
+        were_live = [node for node in supervisor.nodes if node.live]
+        self._is_preparing = True
+        try:
+            await self._stop_nodes()
+            with scratch.Scratch(self._paths) as folder:
+                await self._work("prepare", folder.path)
+                self._commit(folder.path)
+        except (ClusterError, OSError):
+            if self._intent is None:
+                supervisor.stores_in_use = False
+                await asyncio.gather(*map(supervisor.start_quietly, were_live))
+            raise
+        finally:
+            self._is_preparing = False
+
+    def _commit(self, folder: Path) -> None:
+        self._intent = intent.commit(self._paths, folder)
+        self._is_installed = False
+
+    async def _stop_nodes(self) -> None:
+        supervisor = self._supervisor
+        supervisor.stores_in_use = True
+        async with supervisor.all_paused():
+            for node in supervisor.nodes:
+                if node.pid is not None:
+                    await asyncio.to_thread(rescue, self._paths, node.name, node.pid)
+            await supervisor.kill_all()
+
+    async def _complete(self) -> Replaced:
+        """Take the remaining steps of the committed operation. Returns the last result."""
+        if (wanted := self._intent) is not None:
+            result, restarts = wanted.result, not self._is_installed
+            if restarts:
+                await self._replace_stores(wanted)
+            try:
+                await self._await_nodes(result)
+                await self._start_services(result, restart_caching=restarts)
+            finally:
+                if not self._supervisor.closing:  # a failure must not block the next operation
+                    intent.finish(self._paths)
+                    self._intent = None
+            self._last = result
+        if self._last is None:
+            raise BadRequest("no recovery or restore is unfinished", hint="conclave status")
+        return self._last
+
+    async def _replace_stores(self, wanted: Intent) -> None:
+        supervisor, result = self._supervisor, wanted.result
+        keeps_faults = wanted.new == wanted.old and supervisor.health.ready()
+        await self._stop_nodes()
+        await asyncio.to_thread(intent.install, self._paths, wanted)
+        if not keeps_faults and supervisor.faults.clear_all():
+            result["warnings"].append("the injected faults were removed")
+        self._registry.adopt(wanted.new, wanted.seed_digest)
+        supervisor.nodes.renumber(dict(wanted.new.members), wanted.learners)
+        supervisor.rewind(0)
+        supervisor.events.append("cluster.restored", name=result["operation"])
+        self._is_installed, supervisor.stores_in_use = True, False
+        with self._registry.equal_stores():
+            await asyncio.gather(*map(supervisor.start_quietly, supervisor.nodes))
+
+    async def _await_nodes(self, result: Replaced) -> None:
+        supervisor, nodes = self._supervisor, self._supervisor.nodes
+
+        def serves() -> bool:
+            return supervisor.health.ready() and all(n.state is not State.STARTING for n in nodes)
+
+        def has_failed() -> bool:
+            return nodes.lacks_quorum and all(node.starts for node in nodes)
+
+        with suppress(WaitTimeout):
+            await supervisor.until(lambda: serves() or has_failed(), START_MS, "start")
+        if not supervisor.health.ready():
+            logs = command_for(supervisor.config.name, "logs")
+            raise StartFailed(
+                f"the nodes do not serve with their new data; the old is in {result['set_aside']}",
+                hint=f"{logs}; to go back: {result['undo']}" if result["undo"] else logs,
+            )
+        if not list(supervisor.faults):
+            with suppress(WaitTimeout):
+                await supervisor.until(
+                    lambda: supervisor.health.look()["state"] == "healthy", HEALTHY_MS, "health"
+                )
+        result["warnings"] += [f"{node.name} has not started" for node in nodes if not node.live]
+
+    async def _start_services(self, result: Replaced, *, restart_caching: bool) -> None:
+        """Also start the services of a cluster that had no quorum when it was launched."""
+        services = self._commands.services
+        try:
+            if restart_caching:
+                result["restarted"] = await restart_caches(services, self._commands.call)
+        except ClusterError as error:
+            error.message = f"the data was replaced, but a service failed: {error.message}"
+            raise
+        finally:
+            await services.resume_all()

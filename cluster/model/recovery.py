@@ -1,0 +1,87 @@
+"""The JSON documents of `conclave recover` and `conclave snapshot restore`."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, TypeAlias, TypedDict
+
+RECOVER_SCHEMA: Final = "conclave/recover.v1"
+BUMP: Final = 1_000_000_000
+"""The usual jump of the revision: more than a week of 1,500 writes per second."""
+Condition: TypeAlias = Literal["intact", "unverified", "corrupt", "empty", "lost"]
+OperationName: TypeAlias = Literal["recover", "restore"]
+
+
+class NodeData(TypedDict):
+    """The data that a node still has."""
+
+    name: str
+    state: str
+    """The state of its process."""
+    learner: bool
+    store: Condition
+    """`unverified`: readable, but it may lack writes. `corrupt`: readable, but it differs from the
+    other members. `empty`: the node has never had data."""
+    detail: str
+    """The reason, if the store is not intact."""
+    term: int | None
+    index: int | None
+    """Its last log entry; null = the store is not readable."""
+    revision: int | None
+    """The revision after that entry; null = unknown."""
+
+
+class RecoveryPlan(TypedDict):
+    """The result of examining all nodes."""
+
+    needed: bool
+    """The majority is lost for good."""
+    reason: str
+    serving: bool
+    nodes: list[NodeData]
+    survivor: str | None
+    """The node whose data a recovery keeps; null = none is needed, or no node has data."""
+    why: str
+    """The reason for that choice."""
+    warnings: list[str]
+    """The data that may be lost, and other consequences."""
+    instead: list[str]
+    """The commands to run in this order if there is no survivor."""
+
+
+class Replaced(TypedDict):
+    """The result of a recovery or a restore. All nodes have new stores."""
+
+    operation: OperationName
+    source: str
+    """The surviving node, or the path of the snapshot."""
+    sha256: str
+    revision: int
+    keys: int
+    bytes: int
+    """Of the data as a snapshot."""
+    bumped_to: int | None
+    """The revision at which the cluster continues; null = `revision`."""
+    nodes: list[str]
+    set_aside: str
+    """The directory with the old stores."""
+    undo: str
+    """The command that brings their data back; "" = none of them was readable."""
+    warnings: list[str]
+    restarted: list[str]
+    """The services that were restarted because they cache the data."""
+
+
+class Recovery(TypedDict):
+    """The response to `recover`."""
+
+    schema: str
+    cluster: str
+    plan: RecoveryPlan | None
+    """null = an earlier recovery or restore was unfinished, and takes the place of a new one."""
+    result: Replaced | None
+    """null = nothing was changed."""
+
+
+def command_for(cluster: str, words: str) -> str:
+    """A command line for a hint. Without the name, it could reach another cluster."""
+    return f"conclave {words}" if cluster == "default" else f"conclave {words} -c {cluster}"

@@ -1,0 +1,115 @@
+"""The data that was set aside. It stays below `removed/` until the user deletes it.
+
+    n2-ID/db …                 a node that `remove` or `replace` took out
+    recover-TIME-…/n1/db …     the stores before a recovery, with the cluster's ID in aside.json
+    restore-TIME-…/n1/db …     the same for a restore
+
+`conclave snapshot restore DIRECTORY` brings any of them back.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import time
+from contextlib import suppress
+from itertools import chain, count
+from pathlib import Path
+from shlex import quote
+
+from conclave.cluster.host.log_file import size_of
+from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.host.places import read_json, write_json
+from conclave.cluster.model.names import NODE_NAME
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.store.directory import sync_path
+
+
+def new_place(paths: ClusterPaths, operation: str) -> Path:
+    """An unused path for the stores that an operation replaces."""
+    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    return paths.aside / f"{operation}-{now}-{os.urandom(3).hex()}"
+
+
+def create(place: Path, cluster_id: int) -> None:
+    """Create the directory for the stores of a cluster."""
+    inner_folder(place.parent)
+    inner_folder(place)
+    write_json(place / "aside.json", {"cluster_id": f"{cluster_id:x}"})
+    sync_path(place.parent)
+    sync_path(place.parent.parent)
+
+
+def undo_command(place: Path, cluster: str, *, bump: bool) -> str:
+    """The command that brings the data back. It sets the newer data aside in turn."""
+    option = " --bump-revision" if bump else ""
+    return f"conclave snapshot restore {quote(str(place))} -c {cluster}{option} --yes"
+
+
+def cluster_id_of(place: Path) -> int:
+    """The cluster whose stores a directory has; 0 = unknown."""
+    for name in ("aside.json", "cluster.json"):
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            return int(read_json(place / name)["cluster_id"], 16)
+    return 0
+
+
+def node_folders(place: Path) -> list[Path]:
+    """The directories of nodes in a directory, or else that directory itself."""
+    return sorted(path for path in place.iterdir() if NODE_NAME.fullmatch(path.name)) or [place]
+
+
+def sizes(paths: ClusterPaths) -> dict[Path, int]:
+    """Each directory that was set aside, with its size in bytes."""
+    places = sorted(paths.aside.glob("*/")) if os.path.exists(paths.config) else []
+    return {
+        place: sum(size_of(Path(at, name)) for at, _, names in os.walk(place) for name in names)
+        for place in places
+    }
+
+
+def set_aside(path: Path, folder: Path) -> None:
+    """Move a file or a directory into `folder`, if it exists. Nothing there is overwritten."""
+    if os.path.lexists(path):
+        inner_folder(folder)
+        sync_path(folder.parent)
+        names = chain([path.name], (f"{path.name}.{number}" for number in count(2)))
+        move(path, next(folder / name for name in names if not os.path.lexists(folder / name)))
+
+
+def move(source: Path, target: Path) -> None:
+    """Rename durably, also to another disk. After an interruption, each of the two paths is either
+    whole or absent, and at least one is whole."""
+    try:
+        os.rename(source, target)
+    except OSError as error:
+        if error.errno != errno.EXDEV:
+            raise
+        _move_by_copy(source, target)
+    sync_path(target.parent)
+    sync_path(source.parent)
+
+
+def sync_tree(root: Path) -> None:
+    """Make a file, or a directory with its content, survive a power cut."""
+    for path in (*root.rglob("*"), root):
+        sync_path(path)
+
+
+def _move_by_copy(source: Path, target: Path) -> None:
+    copy, old = (path.with_name(f"{path.name}.moving") for path in (target, source))
+    for left in (copy, old):
+        shutil.rmtree(left, ignore_errors=True)
+    if source.is_dir():
+        shutil.copytree(source, copy)
+    else:
+        shutil.copyfile(source, copy)
+    sync_tree(copy)
+    os.rename(copy, target)
+    sync_path(target.parent)
+    if source.is_dir():
+        os.rename(source, old)
+        shutil.rmtree(old, ignore_errors=True)
+    else:
+        source.unlink()

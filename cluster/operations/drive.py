@@ -1,0 +1,130 @@
+"""Recovers or restores a cluster from the user's process, whether the cluster runs or not.
+
+A running supervisor commits the new stores itself. For a stopped cluster, this process commits
+them and launches a supervisor, which installs them as it would after an interruption.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Final, TypeVar
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.launch import launch
+from conclave.cluster.directories.known_clusters import expect_down
+from conclave.cluster.directories.lock import claim
+from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning
+from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, RecoveryPlan, Replaced
+from conclave.cluster.operations import intent
+from conclave.cluster.operations.prepare import Bump, Source, prepare_recovery, prepare_restore
+from conclave.cluster.operations.scratch import Scratch
+from conclave.cluster.operations.site import Site
+from conclave.cluster.operations.survey import survey
+from conclave.cluster.operations.survivor import plan
+
+START_S: Final = 600.0
+T = TypeVar("T")
+
+
+class Driver:
+    """The operations on one cluster. All methods may raise `ClusterError`."""
+
+    def __init__(self, client: ClusterClient, conclave: Sequence[str] = ()) -> None:
+        """`conclave` is as for `launch`."""
+        self._client = client
+        self._conclave = conclave
+        self.has_begun = False
+        """The operation goes on if this process is interrupted."""
+
+    def site(self) -> Site:
+        """The cluster as it is now.
+
+        Raises:
+            NotRunning: it neither runs nor has data.
+        """
+        try:
+            status = self._client.status()
+        except NotRunning:
+            data = expect_down(self._client.name).directory
+            if not (data / "cluster.json").exists() or (site := Site(data)).config.ephemeral:
+                raise
+            return site
+        return Site(Path(status["directory"]), status, self._client.token())
+
+    def recover(self, *, dry_run: bool = False) -> Recovery:
+        """Recover a lost quorum, or complete an unfinished operation."""
+        site = self.site()
+        if has_old_supervisor(site):
+            raise BadRequest(
+                f"the supervisor of {self._client.name!r} is of an earlier version",
+                hint=f"{site.command('down')}, then {site.command('recover')}",
+            )
+        if site.status is not None:
+            self.has_begun = not dry_run
+            return self._client.recover(dry_run=dry_run)
+        made: RecoveryPlan | None = None
+        with site.explaining():
+            if intent.pending(site.paths) is None and dry_run:
+                made = plan(survey(site))
+            elif intent.pending(site.paths) is None:
+                made = self._commit(site, lambda folder: prepare_recovery(site, folder))
+        result = None if dry_run else self._complete(site)
+        name = self._client.name
+        return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": made, "result": result}
+
+    def restore(self, source: Source, bump: Bump) -> Replaced:
+        """Replace the data of all nodes. An unfinished operation is completed first."""
+        site = self.site()
+        if intent.pending(site.paths) is not None:
+            earlier = self._complete(site)
+            if _is_same(earlier, source, bump):
+                return earlier
+            site, self.has_begun = self.site(), False
+        with site.explaining():
+            self._commit(site, lambda folder: prepare_restore(site, source, bump, folder))
+        return self._complete(site)
+
+    def _commit(self, site: Site, prepare: Callable[[Path], T]) -> T:
+        """Prepare new stores in a scratch directory, and commit them."""
+        scratch = Scratch(site.paths)
+        try:
+            with scratch:
+                prepared = prepare(scratch.path)
+                if site.status is not None:
+                    self._client.install(scratch.path.name)
+                else:
+                    with closing(claim(site.paths.lock, site.paths.data)):
+                        intent.commit(site.paths, scratch.path)
+                return prepared
+        finally:
+            self.has_begun = scratch.was_taken
+
+    def _complete(self, site: Site) -> Replaced:
+        """Wait until the cluster serves with the stores that were committed last."""
+        self.has_begun = True
+        if site.status is None:
+            config = replace(site.config, name=self._client.name)
+            if config.directory:
+                config = replace(config, directory=str(site.paths.data))
+            try:
+                deque(launch(config, timeout_s=START_S, retain=True, conclave=self._conclave), 0)
+            except ClusterError as error:
+                error.message = f"the cluster does not start with its new data: {error.message}"
+                raise
+        return self._client.install()
+
+
+def has_old_supervisor(site: Site) -> bool:
+    """Whether the cluster runs under a version without these operations."""
+    return site.status is not None and "operation" not in site.status
+
+
+def _is_same(earlier: Replaced, source: Source, bump: Bump) -> bool:
+    """Whether an operation has done what this restore would do."""
+    jump = (earlier["bumped_to"] or earlier["revision"]) - earlier["revision"]
+    same_jump = jump > 0 if bump == "auto" else jump == bump
+    return earlier["sha256"] == source.summary.sha256 and same_jump

@@ -1,0 +1,86 @@
+"""Temporary directories below `saved/`, for copies of stores and for new stores.
+
+They are on the disk of the data, so that a rename moves a store into its place. Each is locked by
+the process that uses it. The next command or supervisor deletes those of killed processes.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Final, Self
+
+from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.settings.config import ClusterPaths
+
+PREFIX: Final = ".scratch-"
+
+
+class Scratch:
+    """A new directory for the time of a `with` block."""
+
+    def __init__(self, paths: ClusterPaths) -> None:
+        self._paths = paths
+        self._lock = ExitStack()
+        self.was_taken = False
+        """A commit has moved the directory. Valid after the block."""
+
+    def __enter__(self) -> Self:
+        saved = self._paths.saved
+        inner_folder(saved)
+        give_to_owner(self._paths, saved)
+        sweep(self._paths)
+        with _locked(saved, fcntl.LOCK_SH):
+            self.path = Path(tempfile.mkdtemp(prefix=PREFIX, dir=saved))
+            self._lock.enter_context(_locked(self.path, fcntl.LOCK_EX))
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self._lock:
+            self.was_taken = not discard(self.path)
+
+
+def discard(folder: Path) -> bool:
+    """Delete a directory below `saved/`; False = it does not exist.
+
+    It is renamed first. So a commit at the same moment gets all of it, or nothing.
+    """
+    doomed = folder.with_name(f"{PREFIX}{os.urandom(8).hex()}")
+    try:
+        os.rename(folder, doomed)
+    except FileNotFoundError:
+        return False
+    shutil.rmtree(doomed, ignore_errors=True)
+    return True
+
+
+def sweep(paths: ClusterPaths) -> None:
+    """Delete the directories that no process uses."""
+    found = []
+    with suppress(OSError), _locked(paths.saved, fcntl.LOCK_EX | fcntl.LOCK_NB):
+        found = list(paths.saved.glob(f"{PREFIX}*"))  # none is between its creation and its lock
+    for folder in found:
+        with suppress(OSError), _locked(folder, fcntl.LOCK_EX | fcntl.LOCK_NB):
+            discard(folder)
+
+
+def give_to_owner(paths: ClusterPaths, *files: Path) -> None:
+    """Let the supervisor use files that root has made for the cluster of another user."""
+    owner = paths.config.stat()
+    for path in files if os.geteuid() == 0 != owner.st_uid else ():
+        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+
+@contextmanager
+def _locked(folder: Path, how: int) -> Iterator[None]:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(descriptor, how)
+        yield
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,142 @@
+"""Finds out which data each node still has, in a running or a stopped cluster."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from conclave.cluster.engine.stores.interface import OF_THE_HOST, Changing, Contents
+from conclave.cluster.model.document import NodeDocument
+from conclave.cluster.model.state import State
+from conclave.cluster.operations.rescue import RESCUED, endangered_files
+from conclave.cluster.operations.scratch import Scratch
+from conclave.cluster.operations.site import Site
+from conclave.cluster.operations.survivor import READABLE, NodeFacts, Survey, choose
+from conclave.cluster.resources.served_nodes import read_served
+from conclave.node.client.etcd_client import ClientError
+from conclave.node.storage.snapshot_file import SnapshotFile
+
+STATUS_S: Final = 1.0
+IN_MEMORY: Final = "its files were deleted while it ran"
+
+
+def survey(site: Site) -> Survey:
+    """Read all stores. Those of the running nodes of a serving cluster are in use, and are
+    described by their status."""
+    status, ids = site.status, dict(site.identity.members)
+    serving = status is not None and status["state"] == "READY"
+    stores = {name: _examine(site, name, serving=serving) for name in ids}
+    members = _members(site, stores, serving=serving)
+    external = members.keys() - ids.values()
+    rows = status.get("external_members", ()) if status else ()
+    up = {int(row["id"], 16) for row in rows if row["up"]}
+    lost = [each.index for each in stores.values() if each.condition == "lost"]
+    return Survey(
+        cluster=site.config.name,
+        nodes=[
+            NodeFacts(name, contents, _state(site, name), members.get(ids[name], False))
+            for name, contents in stores.items()
+        ],
+        running=status is not None,
+        serving=serving,
+        has_faults=status is not None and any(f["kind"] != "pause" for f in status["faults"]),
+        external_voters=sum(not members[each] for each in external),
+        external_voters_up=sum(not members[each] for each in external & up),
+        external_members=len(external),
+        last_index=max([*lost, status["commit"] if status and not serving else 0]),
+        keeps_learners=site.config.engine == "conclave",
+    )
+
+
+def read_store(site: Site, folder: Path, cluster_id: int) -> Contents:
+    """Read the store in a node's directory. With a `cluster_id`, data of other clusters is lost.
+
+    Raises:
+        OSError, Changing: it cannot be copied.
+    """
+    database = _database_in(site, folder)
+    with Scratch(site.paths) as scratch:
+        try:
+            found = site.stores.read(database, scratch.path)
+        except OSError as error:
+            if error.errno in OF_THE_HOST:
+                raise
+            return Contents("lost", f"its files cannot be read: {error.strerror}")
+    if cluster_id and found.cluster_id not in (0, cluster_id):
+        return Contents("lost", f"its data belongs to another cluster ({found.cluster_id:x})")
+    if database.parent != folder and found.condition in ("intact", "unverified"):
+        return replace(found, condition="unverified", detail=IN_MEMORY)
+    return found
+
+
+def export_store(site: Site, folder: Path) -> SnapshotFile:
+    """Return a snapshot of the readable store in a node's directory, with its whole log."""
+    with Scratch(site.paths) as scratch:
+        site.stores.export(_database_in(site, folder), scratch.path, scratch.path / "exported.db")
+        return SnapshotFile.at(scratch.path / "exported.db")  # mapped, so it outlasts its name
+
+
+def _examine(site: Site, name: str, *, serving: bool) -> Contents:
+    node, folder = site.node(name), site.paths.folder(name)
+    if node is not None and node["pid"]:
+        if endangered_files(node["pid"], folder / "db"):
+            return replace(_in_use(site, node), condition="unverified", detail=IN_MEMORY)
+        if serving and node["state"] == "running" and site.stores.exists(folder / "db"):
+            return _in_use(site, node)
+    try:
+        found = read_store(site, folder, site.identity.cluster_id)
+    except Changing:
+        if node is None:
+            raise
+        return _in_use(site, node)
+    if found.condition not in READABLE:
+        served = read_served(site.paths.started)
+        is_new = served and name not in served and not found.index
+        return Contents("empty", "it has never run") if is_new else found
+    if found.condition == "intact" and found.member_id != site.identity.member_id(name):
+        return replace(found, condition="unverified", detail="its data belongs to another member")
+    return _with_verdict(found, node)
+
+
+def _in_use(site: Site, node: NodeDocument) -> Contents:
+    """Describe the store of a node by what its process reports."""
+    revision = None
+    if node["state"] == "running":
+        with suppress(ClientError), site.connect(node, STATUS_S) as client:
+            revision = client.status().header.revision
+    found = Contents("intact", "", node["term"] or 0, node["applied"] or 0, revision)
+    return _with_verdict(found, node)
+
+
+def _with_verdict(contents: Contents, node: NodeDocument | None) -> Contents:
+    """Add the result of the members' comparison of their states."""
+    if node is None or "corrupt" not in node["faults"]:
+        return contents
+    return replace(contents, condition="corrupt", detail="it differs from the other members")
+
+
+def _members(site: Site, stores: dict[str, Contents], *, serving: bool) -> dict[int, bool]:
+    """Whether each member is a learner, by ID. A supervisor knows that only with a quorum."""
+    newest = choose({name: each for name, each in stores.items() if each.voters})
+    if newest is not None and not serving:
+        found = stores[newest]
+        return dict.fromkeys(found.voters, False) | dict.fromkeys(found.learners, True)
+    if site.status is None:
+        return {}
+    health = site.status["health"]["members"]
+    learners = {member["name"] for member in health if not member["voter"]}
+    external = {int(row["id"], 16): row["learner"] for row in site.status["external_members"]}
+    return external | {member: name in learners for name, member in site.identity.members}
+
+
+def _state(site: Site, name: str) -> State:
+    node = site.node(name)
+    return State.STOPPED if node is None else State(node["state"])
+
+
+def _database_in(site: Site, folder: Path) -> Path:
+    usual, rescued = folder / "db", folder / RESCUED / "db"
+    return rescued if os.path.exists(rescued) and not site.stores.exists(usual) else usual

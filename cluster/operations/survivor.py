@@ -1,0 +1,165 @@
+"""Decides whether a cluster needs a recovery, and whose data it keeps. Pure.
+
+The *survivor* has the most up-to-date log: the highest last term, and then the highest last index
+(Raft paper, §5.4.1). Its log has every committed entry that any other remaining log has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from conclave.cluster.engine.stores.interface import Contents
+from conclave.cluster.model.recovery import NodeData, RecoveryPlan, command_for
+from conclave.cluster.model.state import LIVE, State
+
+READABLE: Final = frozenset({"intact", "unverified", "corrupt"})
+VOTING: Final = frozenset({"intact", "corrupt", "empty"})
+"""A node can start with such a store, and vote."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFacts:
+    """One node and its store."""
+
+    name: str
+    contents: Contents
+    state: State = State.STOPPED
+    learner: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Survey:
+    """The observations about a cluster."""
+
+    cluster: str
+    nodes: Sequence[NodeFacts]
+    running: bool = False
+    """Its supervisor runs."""
+    serving: bool = False
+    has_faults: bool = False
+    """Faults other than pauses are active."""
+    external_voters: int = 0
+    external_voters_up: int = 0
+    external_members: int = 0
+    """Members that conclave did not start. It cannot read their stores."""
+    last_index: int = 0
+    """The highest index that any member is known to have had."""
+    keeps_learners: bool = True
+    """New stores of this engine can have learners."""
+
+    @property
+    def stores(self) -> dict[str, Contents]:
+        return {node.name: node.contents for node in self.nodes}
+
+
+def choose(stores: Mapping[str, Contents]) -> str | None:
+    """The name of the survivor; None = no store is readable.
+
+    An unverified store is the last resort: it is taken only for writes that no intact one has. A
+    corrupt store may have wrong values, so it is taken only if there is no other.
+    """
+
+    def position(name: str) -> tuple[int, int]:
+        return stores[name].term, stores[name].index
+
+    def best(condition: str) -> str | None:
+        names = (name for name, each in stores.items() if each.condition == condition)
+        return max(names, key=position, default=None)
+
+    intact, unverified = best("intact"), best("unverified")
+    if intact and unverified and position(unverified) > position(intact):
+        digest = stores[intact].digest
+        return intact if digest and digest == stores[unverified].digest else unverified
+    return intact or unverified or best("corrupt")
+
+
+def plan(survey: Survey) -> RecoveryPlan:
+    """Decide what `conclave recover` does."""
+    voters = [node for node in survey.nodes if not node.learner]
+    total = len(voters) + survey.external_voters
+    able = sum(node.contents.condition in VOTING for node in voters) + survey.external_voters_up
+    needed = able <= total // 2
+    survivor = choose(survey.stores) if needed else None
+    if not needed:
+        instead = list(_repairs(survey))
+    else:
+        instead = [] if survivor else ["snapshot restore FILE --bump-revision"]
+    return {
+        "needed": needed,
+        "reason": f"{able} of {total} voters can still vote, and a quorum is {total // 2 + 1}",
+        "serving": survey.serving,
+        "nodes": [_row(node) for node in survey.nodes],
+        "survivor": survivor,
+        "why": _why(survey.stores[survivor]) if survivor else "",
+        "warnings": [*_losses(survey, survivor), *member_changes(survey)] if survivor else [],
+        "instead": [command_for(survey.cluster, words) for words in instead],
+    }
+
+
+def member_changes(survey: Survey) -> Iterator[str]:
+    """Warn of each difference between the old members and those of new stores."""
+    if survey.external_members:
+        yield (
+            f"the members that conclave did not start ({survey.external_members}) leave the "
+            "cluster, and their data is not read"
+        )
+    for node in survey.nodes:
+        if node.learner and not survey.keeps_learners:
+            yield f"the learner {node.name} becomes a voter, because etcdutl restores no learners"
+
+
+def doubt(name: str, contents: Contents) -> Iterator[str]:
+    """Warn if the chosen store is not intact."""
+    if contents.condition == "unverified":
+        yield f"{name} is the last resort, and may lack its latest writes: {contents.detail}"
+    elif contents.condition == "corrupt":
+        yield f"{name} is the last resort, and may have wrong values: {contents.detail}"
+
+
+def _why(contents: Contents) -> str:
+    among = "the intact stores" if contents.condition == "intact" else "all"
+    return f"its log is the most up to date of {among}"
+
+
+def _losses(survey: Survey, survivor: str) -> Iterator[str]:
+    contents = survey.stores[survivor]
+    yield from doubt(survivor, contents)
+    if survey.last_index > contents.index:
+        yield (
+            f"the log had reached index {survey.last_index}, and that of {survivor} ends at "
+            f"{contents.index}: writes in between are lost, even acknowledged ones"
+        )
+    else:
+        yield f"a write that never reached {survivor} may be lost, even an acknowledged one"
+
+
+def _repairs(survey: Survey) -> Iterator[str]:
+    """The commands that make a cluster with a quorum healthy."""
+    able = [node for node in survey.nodes if node.contents.condition in VOTING]
+    if survey.has_faults:
+        yield "heal"
+    elif paused := [node.name for node in survey.nodes if node.state is State.PAUSED]:
+        yield f"resume {' '.join(paused)}"
+    if not survey.running:
+        yield "up"
+    elif down := [node.name for node in able if node.state not in LIVE]:
+        yield f"start {' '.join(down)}"
+    sound = ("intact", "empty")
+    if broken := [node.name for node in survey.nodes if node.contents.condition not in sound]:
+        yield f"replace {' '.join(broken)}"
+
+
+def _row(node: NodeFacts) -> NodeData:
+    contents, readable = node.contents, node.contents.condition in READABLE
+    return {
+        "name": node.name,
+        "state": node.state.value,
+        "learner": node.learner,
+        "store": contents.condition,
+        "detail": contents.detail,
+        "term": contents.term if readable else None,
+        "index": contents.index if readable else None,
+        "revision": contents.revision,
+    }

@@ -1,0 +1,80 @@
+"""The plan of a recovery follows from the stores alone."""
+
+from dataclasses import replace
+
+import pytest
+
+from conclave.cluster.engine.stores.interface import Contents
+from conclave.cluster.model.state import State
+from conclave.cluster.operations.survivor import NodeFacts, Survey, plan
+
+LOST = Contents("lost")
+
+
+def log(term, index, condition="intact", digest=b""):
+    return Contents(condition, "why", term, index, digest=digest)
+
+
+def planned(stores, states=(), learners=(), **facts):
+    nodes = [NodeFacts(f"n{n}", each, learner=n in learners) for n, each in enumerate(stores, 1)]
+    for place, state in enumerate(states):
+        nodes[place] = replace(nodes[place], state=State(state))
+    return plan(Survey(nodes=nodes, running=bool(states), **{"cluster": "default", **facts}))
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "survivor", "last_resort"),
+    [
+        (log(2, 9), log(2, 10), "n2", False),
+        (log(2, 90), log(3, 10), "n2", False),
+        (log(2, 9, "unverified"), log(2, 9), "n2", False),
+        (log(2, 12, "unverified", b"same"), log(2, 9, digest=b"same"), "n2", False),
+        (log(2, 12, "unverified", b"more"), log(2, 9, digest=b"less"), "n1", True),
+        (log(2, 9, "unverified"), LOST, "n1", True),
+        (log(3, 90, "corrupt"), log(2, 9), "n2", False),
+        (log(3, 90, "corrupt"), Contents("empty"), "n1", True),
+        (LOST, Contents("empty"), None, False),
+    ],
+)
+def test_survivor_has_the_newest_log_that_can_be_trusted(first, second, survivor, last_resort):
+    made = planned([first, second, LOST, LOST, LOST])
+
+    assert (made["needed"], made["survivor"]) == (True, survivor)
+    assert any("last resort" in text for text in made["warnings"]) == last_resort
+
+
+def test_learner_has_data_but_no_vote():
+    made = planned([log(2, 5), LOST, LOST, log(2, 9)], learners=[4])
+
+    assert made["survivor"] == "n4"
+
+
+@pytest.mark.parametrize(
+    ("third", "states", "facts", "commands"),
+    [
+        (log(2, 5), ["running"] * 3, {}, []),
+        (log(2, 5), ["running"] * 3, {"has_faults": True}, ["heal"]),
+        (log(2, 5), ["running", "paused", "exited"], {}, ["resume n2", "start n3"]),
+        (LOST, ["running", "stopped", "failed"], {}, ["start n2", "replace n3"]),
+        (log(2, 5, "unverified"), [], {"cluster": "b"}, ["up -c b", "replace n3 -c b"]),
+    ],
+)
+def test_cluster_with_a_majority_gets_other_commands(third, states, facts, commands):
+    made = planned([log(2, 5), log(2, 5), third], states, **facts)
+
+    assert (made["needed"], made["survivor"]) == (False, None)
+    assert made["instead"] == [f"conclave {words}" for words in commands]
+
+
+@pytest.mark.parametrize(("up", "needed"), [(0, True), (1, False)])
+def test_external_voter_counts_while_it_is_up(up, needed):
+    made = planned([log(2, 5)], external_members=1, external_voters=1, external_voters_up=up)
+
+    assert made["needed"] == needed
+    assert any("leave the cluster" in text for text in made["warnings"]) == needed
+
+
+def test_known_loss_is_named():
+    (warning,) = planned([log(2, 5), LOST], last_index=12)["warnings"]
+
+    assert "reached index 12, and that of n1 ends at 5" in warning

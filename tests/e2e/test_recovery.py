@@ -1,0 +1,167 @@
+"""`conclave recover` brings back a cluster that has lost its majority, and deletes nothing."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from conclave import Cluster, Conflict, recover
+from conclave.cluster.model.recovery import BUMP
+from conclave.cluster.settings.config import ANY_PORTS
+from conclave.node.client.etcd_client import CallFailed
+from conclave.node.proto import rpc
+from tests.support.home import at_home
+from tests.support.recovery import (
+    BOTH_ENGINES,
+    client_of,
+    conclave,
+    document,
+    files_of,
+    follow,
+    keys,
+    lose_disks,
+    put,
+    shape_of,
+)
+
+pytestmark = pytest.mark.e2e
+
+
+@BOTH_ENGINES
+def test_write_that_is_only_in_the_survivors_log_is_kept(fresh, engine):
+    cluster = fresh(3, engine, "--election-timeout=3s")
+    leader, (survivor, other) = cluster.leader, cluster.followers
+    shape = shape_of(cluster)
+    cluster.client.stop([other])
+    cluster.client.link([f"{leader}:{survivor}"], delay_ms=500)
+    put(cluster, "paid")
+    cluster.client.kill([survivor])  # before it hears of the commit
+    lose_disks(cluster, leader, other)
+
+    refused = conclave(cluster, "start", leader, other).stderr
+    follow(cluster, f"{refused.partition('try:')[2].strip()} --yes")
+
+    assert (keys(cluster), shape_of(cluster)) == ({"paid"}, shape)
+    with client_of(cluster) as client:
+        assert client.put(rpc.PutRequest(key=b"new")).header.revision == BUMP + 3
+        with pytest.raises(CallFailed, match="compacted"):
+            client.range(rpc.RangeRequest(key=b"paid", revision=2))
+
+
+@BOTH_ENGINES
+def test_stopped_cluster_keeps_its_old_stores_and_shuts_them_out(fresh, engine):
+    cluster = fresh(3, engine)
+    data = cluster.data
+    put(cluster, "old")
+    cluster.client.wait("converged")
+    lose_disks(cluster, "n1", "n2")
+    cluster.down()
+    assert f"try: conclave recover -c {cluster.name}" in conclave(cluster, "up").stderr
+    before = files_of(data)
+
+    assert document(cluster, "recover", "--dry-run")["plan"]["survivor"] == "n3"
+    assert conclave(cluster, "recover").returncode == 2  # without --yes
+    assert (files_of(data), cluster.processes()) == (before, [])
+    place = Path(document(cluster, "recover", "--yes")["result"]["set_aside"])
+    assert files_of(place) == before
+
+    put(cluster, "new")
+    lose_disks(cluster, "n3")
+    shutil.copytree(place / "n3", data / "n3", dirs_exist_ok=True)
+    assert "the data belongs to" in conclave(cluster, "start", "n3").stderr
+    assert keys(cluster) == {"old", "new"}
+
+
+def test_commands_that_are_enough_are_named_and_nothing_changes(fresh):
+    cluster = fresh(3)
+    put(cluster, "k")
+    assert document(cluster, "recover", "--yes")["result"] is None
+    cluster.client.pause(["n1"])
+    cluster.client.stop(["n2"], timeout_ms=100)
+    lose_disks(cluster, "n3")
+    before = files_of(cluster.data)
+
+    with pytest.raises(Conflict, match="no recovery is needed") as refused:
+        cluster.client.recover()
+
+    assert conclave(cluster, "recover", "--yes").returncode == 7
+    assert files_of(cluster.data) == before
+    follow(cluster, refused.value.hint)
+    cluster.client.wait("healthy")
+    assert keys(cluster) == {"k"}
+
+
+def test_learner_survives_with_users_leases_and_its_role(fresh):
+    cluster = fresh(1)
+    cluster.client.add(learner=True)
+    with client_of(cluster) as client:
+        client.change_auth("UserAdd", rpc.AuthUserAddRequest(name="root", password="secret"))
+        client.change_auth("UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+        client.change_auth("AuthEnable", rpc.AuthEnableRequest())
+        lease = client.lease_grant(3_600)
+        client.put(rpc.PutRequest(key=b"leased", lease=lease))
+    cluster.client.wait("converged")
+    shape = shape_of(cluster)
+    lose_disks(cluster, "n1")
+
+    assert cluster.client.recover()["result"]["source"] == "n2"
+
+    assert shape_of(cluster) == shape
+    assert "user name is empty" in conclave(cluster, "kv", "get", "leased").stderr
+    assert document(cluster, "kv", "get", "leased", "--user=root:secret")["count"] == 1
+    with client_of(cluster) as client:
+        client.lease_revoke(lease)
+    assert keys(cluster) == set()
+
+
+def test_store_with_a_corrupt_table_is_passed_over_for_one_without_a_mark(fresh):
+    cluster = fresh(2)
+    put(cluster, "precious")
+    cluster.client.restart(["all"])  # LevelDB writes a table
+    cluster.down()
+    (cluster.data / "n2/db.mark").unlink()
+    for table in cluster.data.glob("n1/db/*.ldb"):
+        table.write_bytes(table.read_bytes().replace(b"precious", b"precioux"))
+
+    done = conclave(cluster, "recover", "--yes", "-q")
+
+    assert "warning: n2 is the last resort" in done.stderr
+    assert keys(cluster) == {"precious"}
+
+
+@BOTH_ENGINES
+def test_data_that_is_only_in_a_process_is_rescued(fresh, engine):
+    cluster = fresh(1, engine)
+    put(cluster, "k")
+    cluster.client.pause(["n1"])
+    shutil.rmtree(cluster.data / "n1")
+
+    document(cluster, "recover", "--yes")
+
+    assert keys(cluster) == {"k"}
+
+
+def test_two_commands_recover_once(fresh):
+    cluster = fresh(2)
+    lose_disks(cluster, "n1")
+
+    both = [cluster.home.start("-c", cluster.name, "recover", "--yes") for _ in range(2)]
+
+    outputs = [each.communicate(timeout=120) for each in both]
+    assert [each.returncode for each in both] == [0, 0], outputs
+    assert len(list(cluster.data.glob("removed/*"))) == 1
+
+
+def test_python_recovers_a_cluster_and_its_services(tmp_path):
+    with at_home(tmp_path), Cluster.up(2, name="api", port_base=ANY_PORTS) as cluster:
+        cluster.kv.put("k", "v")
+        cluster.service("idle", "sleep 600")
+        data = Path(cluster.status()["directory"])
+        cluster.down()
+        shutil.rmtree(data / "n1")
+
+        assert cluster.recover(dry_run=True)["plan"]["survivor"] == "n2"
+        assert recover("api")["result"]["keys"] == 1
+
+        assert cluster.kv.get("k") == b"v"
+        assert [each["state"] for each in cluster.status()["services"]] == ["running"]

@@ -1,0 +1,117 @@
+"""`conclave snapshot save` takes the newest data, and `restore` works in every state."""
+
+import gzip
+
+import pytest
+
+from conclave.cluster.model.recovery import BUMP
+from tests.support.recovery import (
+    BOTH_ENGINES,
+    conclave,
+    document,
+    follow,
+    keys,
+    lose_disks,
+    put,
+    shape_of,
+)
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture
+def file(tmp_path_factory):
+    return tmp_path_factory.mktemp("backups") / "backup.db"
+
+
+def test_save_takes_the_most_current_node(fresh, file):
+    cluster = fresh(3, "--leader=n2")
+    cluster.client.partition([["n1"]])
+    put(cluster, "a", "b")
+
+    def saved(*options):
+        found = document(cluster, "snapshot", "save", file, *options)
+        return found["keys"], found["quorum"]
+
+    assert saved() == saved("--endpoints", ",".join(cluster.endpoints)) == (2, True)
+    lose_disks(cluster, "n3")
+    cluster.client.wait("no-leader")
+    assert saved() == (2, False)
+    cluster.client.kill(["n2"])
+    told = conclave(cluster, "snapshot", "save", file)
+    assert "node n2, revision 3, 2 keys" in told.stdout
+    assert "warning: there is no quorum" in told.stderr
+
+
+@BOTH_ENGINES
+def test_restore_without_a_quorum_keeps_the_settings_and_can_be_undone(fresh, file, engine):
+    cluster = fresh(3, engine, "--tls", "--client-cert-auth", "--quota-backend-bytes=8GiB")
+    put(cluster, "saved")
+    document(cluster, "snapshot", "save", file)
+    put(cluster, "later")
+    cluster.assert_equal_contents()
+    shape = shape_of(cluster)
+    cluster.client.partition([["n1"], ["n2"]])
+    cluster.client.pause(["n2"])
+    lose_disks(cluster, "n3")
+
+    done = document(cluster, "snapshot", "restore", file, "--yes")
+
+    assert (keys(cluster), shape_of(cluster)) == ({"saved"}, shape)
+    assert document(cluster, "kv", "get", "saved")["header"]["revision"] == done["revision"] == 2
+    cluster.down()
+    follow(cluster, done["undo"])
+    assert (keys(cluster), shape_of(cluster)) == ({"saved", "later"}, shape)
+
+
+def test_bump_passes_an_earlier_one_after_all_disks_are_lost(fresh, file):
+    cluster = fresh(1)
+    put(cluster, "k")
+    follow(cluster, f"conclave snapshot save - | gzip > {file}")
+    restore = ("snapshot", "restore", file, "--yes")
+    assert "--bump-revision" in conclave(cluster, *restore).stderr
+    assert document(cluster, *restore, "--bump-revision", 5 * BUMP)["bumped_to"] == 5 * BUMP + 2
+    lose_disks(cluster, "n1")
+
+    refused = cluster.home.document("recover", "--yes")
+    follow(cluster, f"cat {file} | {refused['hint'].replace('FILE', '-')} --yes")
+
+    assert document(cluster, "kv", "get", "k")["header"]["revision"] == 6 * BUMP + 2
+    assert "too short" in conclave(cluster, *restore, "--bump-revision=9").stderr
+
+
+@BOTH_ENGINES
+def test_up_warns_of_a_newer_snapshot_until_it_is_restored(fresh, file, engine):
+    source = fresh(1)
+    put(source, "first")
+    document(source, "snapshot", "save", file)
+    file.write_bytes(gzip.compress(file.read_bytes()))
+    cluster, up = fresh(1, engine, f"--from-snapshot={file}"), ("up", "--from-snapshot", file)
+    assert "warnings" not in document(cluster, *up)
+    cluster.down()
+    put(source, "second")
+    document(source, "snapshot", "save", file)
+
+    (warning,) = document(cluster, *up)["warnings"]
+
+    assert keys(cluster) == {"first"}
+    follow(cluster, warning[warning.index("conclave snapshot restore") :] + " --yes")
+    assert keys(cluster) == {"first", "second"}
+    assert "warnings" not in document(cluster, *up)
+
+
+def test_doctor_lists_the_data_that_was_set_aside(fresh):
+    cluster = fresh(3)
+    put(cluster, "k")
+    cluster.assert_equal_contents()
+    cluster.client.replace(["n3"])
+    put(cluster, "later")
+    (removed,) = cluster.data.glob("removed/*")
+    document(cluster, "snapshot", "restore", removed, "--yes")
+
+    listed = [f for f in document(cluster, "doctor")["findings"] if f["check"] == "set aside"]
+
+    assert len(listed) == 2
+    for finding in listed:
+        follow(cluster, finding["fix"].partition(": ")[2])
+    assert (list(cluster.data.glob("removed/*")), keys(cluster)) == ([], {"k"})

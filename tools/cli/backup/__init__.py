@@ -1,0 +1,1 @@
+"""The parts of `conclave snapshot` and `conclave recover`."""

@@ -1,0 +1,88 @@
+"""Prints the plan, the progress and the result of a recovery or a restore."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
+from conclave.tools.cli.framework.session import Session, write_error
+from conclave.tools.settings.quantity import format_bytes
+from conclave.tools.terminal.progress_bar import ProgressBar
+from conclave.tools.terminal.signals import Terminated
+from conclave.tools.terminal.view.table import columns, printable
+
+if TYPE_CHECKING:
+    from conclave.cluster.operations.drive import Driver
+
+HEADINGS = ("NODE", "STATE", "TERM", "INDEX", "REVISION", "STORE")
+
+
+def contents_text(revision: int, keys: int, size_bytes: int) -> str:
+    """`revision 7, 5 keys, 52K`."""
+    return f"revision {revision}, {keys} key{'' if keys == 1 else 's'}, {format_bytes(size_bytes)}"
+
+
+def warn(session: Session, warnings: Iterable[str]) -> None:
+    """Print warnings about data, also with `-q`. A JSON document has them as a field."""
+    for text in () if session.json else warnings:
+        write_error(f"{session.err('warning:', 'yellow', 'bold')} {printable(text)}")
+
+
+def plan_lines(plan: RecoveryPlan) -> list[str]:
+    """The nodes, the verdict, and what follows from it."""
+    verdict = "The majority is lost" if plan["needed"] else "No recovery is needed"
+    lines = [*columns([HEADINGS, *map(_cells, plan["nodes"])]), f"{verdict}: {plan['reason']}."]
+    if plan["survivor"]:
+        lines += [
+            f"Plan: take {plan['survivor']}, because {plan['why']}.",
+            "  All nodes restart with its whole log applied. Their settings stay.",
+            "  The revision jumps ahead, and the history counts as compacted.",
+            "  The old stores are set aside. Nothing is deleted.",
+        ]
+    if plan["instead"]:
+        lines.append(f"  next: {', then '.join(plan['instead'])}")
+    return lines
+
+
+def _cells(node: NodeData) -> list[str]:
+    numbers = (node["term"], node["index"], node["revision"])
+    return [
+        node["name"],
+        node["state"] + (", learner" if node["learner"] else ""),
+        *("-" if number is None else str(number) for number in numbers),
+        printable(": ".join(filter(None, (node["store"], node["detail"])))),
+    ]
+
+
+def result_lines(cluster: str, result: Replaced) -> list[str]:
+    """The new data, and the place of the old."""
+    verb = "recovered" if result["operation"] == "recover" else "restored"
+    contents = contents_text(result["revision"], result["keys"], result["bytes"])
+    nodes = f"node{'s' if len(result['nodes']) > 1 else ''} {' '.join(result['nodes'])}"
+    lines = [f"{cluster} {verb} from {result['source']}", f"  {nodes}, {contents}"]
+    if result["bumped_to"]:
+        lines.append(f"  the revision is now {result['bumped_to']}, and the history is compacted")
+    if result["restarted"]:
+        lines.append(f"  restarted because they cache the data: {' '.join(result['restarted'])}")
+    lines.append(f"  the old stores were set aside in {result['set_aside']}")
+    if result["undo"] and result["operation"] == "restore":
+        lines.append(f"  to bring their data back: {result['undo']}")
+    return [*map(printable, lines)]
+
+
+@contextmanager
+def working(session: Session, driver: Driver, text: str) -> Iterator[None]:
+    """Show a progress bar. After an interruption, say whether the work goes on."""
+    try:
+        with ProgressBar(text, shown=session.draws, after_s=1.0):
+            yield
+    except (KeyboardInterrupt, Terminated):
+        session.note(
+            "interrupted after the work had begun. The same command completes it, unless the "
+            "supervisor has. conclave doctor lists the old stores."
+            if driver.has_begun
+            else "interrupted: no data was replaced"
+        )
+        raise
