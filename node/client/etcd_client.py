@@ -9,6 +9,7 @@ It has no threads and makes one call at a time. Requests and responses are the p
   may have been committed. After a timeout or "unavailable", the next call uses the next endpoint.
 - **A watch** continues at another endpoint from the revision after the last one seen, as in etcd's
   own client. It also leaves a member that is paused or has no leader, if another one has a leader.
+  Before it continues, it checks that the cluster still has the history that it has seen.
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, suppress
-from typing import Final, Self
+from functools import partial
+from typing import TYPE_CHECKING, Final, Self
 
 from google.protobuf.message import Message
 
@@ -36,12 +38,19 @@ from conclave.transport.errors import ConnectionLost
 from conclave.transport.grpc import CallEnded, MessageReceived, Status
 from conclave.transport.tls.files import ClientFiles
 
+if TYPE_CHECKING:
+    from conclave.node.client.position import Position, Read
+
 __all__ = ["Address", "AnswerLost", "CallFailed", "ClientError", "EtcdClient", "Unreachable"]
 
 _PAUSE_S: Final = 0.02
 """Pause between two attempts."""
 _STALE_TOKEN: Final = ("invalid auth token", "revision of auth store is old")
 _MEMBER_IS_STUCK: Final = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE)
+
+
+class _CannotCheck(Unreachable):
+    """A member has created a watch, but does not serve the reads that check its history."""
 
 
 class EtcdClient:
@@ -240,6 +249,7 @@ class EtcdClient:
         *,
         idle_s: float | None = None,
         on_check: Callable[[str | None], None] = lambda _: None,
+        position: Position | None = None,
     ) -> Generator[rpc.WatchResponse, None, None]:
         """Yield watch responses until the iterator is closed. Uses a connection of its own.
 
@@ -251,7 +261,14 @@ class EtcdClient:
                 if the connection is lost. The caller then decides how to go on, and when to move.
             on_check: called about once a second while there are no events. It receives why no
                 endpoint can deliver any; None = one can.
+            position: the position of a watch of `request`, for a caller that keeps it.
+
+        Raises:
+            HistoryChanged: the cluster was rolled back or replaced.
         """
+        from conclave.node.client.position import Position  # `kv get` starts faster without it
+
+        position = position or Position(request)
         resume = rpc.WatchCreateRequest()
         resume.CopyFrom(request)
         started = False
@@ -260,24 +277,31 @@ class EtcdClient:
             if started:
                 self._log_in_again(deadline)
             connection = self._reconnect(deadline) if started else self._connect(deadline)
+            resume.start_revision = position.next_revision
             responses = follow(connection, resume, deadline, idle_s)
             try:
-                for response in self._until_stuck(responses, self._preferred, on_check):
+                for response in _checked(
+                    self._until_stuck(responses, self._preferred, on_check),
+                    position,
+                    partial(self._range_at, self._preferred),
+                ):
                     if response.canceled or not (response.created and started):
                         yield response
                     if response.canceled:
                         return
                     started, deadline = True, 0.0
-                    resume.start_revision = _next_revision(resume, response)
+                deadline = time.monotonic() + self._timeout
+            except _CannotCheck as error:
+                if idle_s is not None:
+                    raise
+                if not self._leave_endpoint():
+                    on_check(str(error))
                 deadline = time.monotonic() + self._timeout
             except ConnectionLost as lost:
                 if idle_s is not None:
                     raise Unreachable("the connection was lost") from lost
-                # The next endpoint may be paused, and would hold a handshake or a login.
-                healthy = self._healthy_endpoint(self._preferred + 1)
-                self._preferred = self._preferred + 1 if healthy is None else healthy
+                self._leave_endpoint()
                 deadline = deadline or time.monotonic() + self._timeout
-                time.sleep(_PAUSE_S)
             finally:
                 connection.close()
 
@@ -289,6 +313,28 @@ class EtcdClient:
         request = rpc.SnapshotRequest().SerializeToString()
         for part in self._stream("Maintenance/Snapshot", request):
             yield rpc.SnapshotResponse.FromString(part).blob
+
+    def _range_at(
+        self, endpoint: int, request: rpc.RangeRequest, timeout_s: float
+    ) -> rpc.RangeResponse:
+        """Read from one endpoint, on a new connection."""
+        address = self._addresses[endpoint % len(self._addresses)]
+        deadline = time.monotonic() + timeout_s
+        try:
+            with closing(Connection(address, timeout_s, self._context, self.token)) as connection:
+                path = "/etcdserverpb.KV/Range"
+                answer = connection.call(path, request.SerializeToString(), deadline)
+        except OSError as error:
+            raise ConnectionLost from error
+        return rpc.RangeResponse.FromString(answer)
+
+    def _leave_endpoint(self) -> bool:
+        """Prefer another endpoint, and return whether it has a leader. The very next one may be
+        paused, and would hold a handshake or a login."""
+        healthy = self._healthy_endpoint(self._preferred + 1)
+        self._preferred = self._preferred + 1 if healthy is None else healthy
+        time.sleep(_PAUSE_S)
+        return healthy is not None
 
     def _until_stuck(
         self,
@@ -443,11 +489,23 @@ class EtcdClient:
                 time.sleep(_PAUSE_S)
 
 
-def _next_revision(request: rpc.WatchCreateRequest, response: rpc.WatchResponse) -> int:
-    """Return the revision from which the watch continues after a lost connection."""
-    seen = int(response.header.revision) + 1
-    if response.events:
-        return int(response.events[-1].kv.mod_revision) + (0 if response.fragment else 1)
-    if response.created and request.start_revision:
-        return int(request.start_revision)
-    return max(seen, int(request.start_revision))
+def _checked(
+    responses: Iterator[rpc.WatchResponse], position: Position, read: Read
+) -> Iterator[rpc.WatchResponse]:
+    """Yield the responses of one connection, and move the position with them. Ends early if the
+    watch can go on after compacted revisions."""
+    for response in responses:
+        try:
+            if response.canceled:
+                if response.compact_revision and position.skip_to(response.compact_revision, read):
+                    return
+            elif response.created:
+                position.check(response.header, read)
+            else:
+                position.advance(response)
+        except CallFailed as error:
+            # etcd may pass on the error of an expired context, which gRPC calls "unknown".
+            if error.status in (*_MEMBER_IS_STUCK, Status.CANCELLED, Status.UNKNOWN):
+                raise _CannotCheck(f"failed to read the watched keys: {error}") from error
+            raise
+        yield response

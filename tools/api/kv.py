@@ -151,7 +151,7 @@ class KeyValues:
         """
         first, end = _range_of(key, prefix)
         after = self.revision(timeout=_first_read_timeout_s(timeout)) if since is None else since
-        return Watcher(self._cluster, first, end, after, seconds(timeout))
+        return Watcher(self._cluster, first, end, after, seconds(timeout)).start()
 
     def wait(self, key: Text, value: Text | None, *, timeout: Duration = TIMEOUT_S) -> None:
         """Wait until a key has the given value or, with None, until it does not exist.

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from collections import deque
 from collections.abc import Generator
+from contextlib import suppress
 from dataclasses import dataclass
 from threading import Lock
 from typing import Final, Self
@@ -12,6 +14,7 @@ from typing import Final, Self
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect, serving_endpoints
 from conclave.cluster.model.errors import ClusterError, Conflict, Degraded, WaitTimeout
+from conclave.node.client.position import Fingerprint, HistoryChanged, Position, describe_skip
 from conclave.node.proto import rpc
 from conclave.tools.api.diagnostics import with_diagnostics
 
@@ -41,8 +44,10 @@ class Watcher:
     ) -> None:
         """Yield the changes after the revision `after`. `timeout_s` is for each."""
         self._cluster = cluster
-        self._range = key, range_end
-        self._after = after
+        self._request = rpc.WatchCreateRequest(
+            key=key, range_end=range_end, start_revision=after + 1
+        )
+        self._position = Position(self._request, Fingerprint(revision=after), _log_skip)
         self._timeout_s = timeout_s
         self._changes: deque[Change] = deque()
         self._closed = False
@@ -63,7 +68,7 @@ class Watcher:
             StopIteration: the watcher is closed.
             WaitTimeout: there was none in time.
             Conflict: the next changes are gone: they were compacted (data: `compact_revision`), or
-                the cluster was restored to an earlier revision (data: `revision`).
+                the cluster was restored or replaced (data: `revision`).
         """
         return self.next_until(time.monotonic() + self._timeout_s, "timed out waiting for a change")
 
@@ -72,6 +77,12 @@ class Watcher:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def start(self) -> Self:
+        """Connect now, to notice a restore before the first `next`. Errors are left to `next`."""
+        with self._reading, suppress(ClusterError):
+            self._read()
+        return self
 
     def close(self) -> None:
         """End the iteration."""
@@ -93,19 +104,13 @@ class Watcher:
     def _read(self) -> None:
         """Read one watch response. Return without one after POLL_S, or if no member answers."""
         try:
-            if self._responses is None:
-                self._connect()
-            assert self._responses is not None
-            with cluster_errors("watch"):
-                response = next(self._responses)
+            response = self._next_response()
         except Degraded:
-            self._disconnect()
             time.sleep(POLL_S)
             return
         for event in response.events:
             value = None if event.type == event.DELETE else bytes(event.kv.value)
-            self._after = int(event.kv.mod_revision)
-            self._changes.append(Change(bytes(event.kv.key), value, self._after))
+            self._changes.append(Change(bytes(event.kv.key), value, int(event.kv.mod_revision)))
         if response.canceled:
             self._disconnect()
             raise _refusal(response)
@@ -123,26 +128,26 @@ class Watcher:
         except Degraded:
             return False
 
-    def _connect(self) -> None:
-        """Watch from the revision after the last change.
+    def _next_response(self) -> rpc.WatchResponse:
+        with cluster_errors("watch"):
+            responses, self._responses = self._responses or self._connect(), None
+            try:
+                response = next(responses)
+            except HistoryChanged as error:
+                raise Conflict(
+                    f"{error}; the cluster may have been restored",
+                    hint="read the keys again, and start a new watch",
+                    data={"revision": error.revision},
+                ) from error
+        self._responses = responses  # not after an error, which has ended the generator
+        return response
 
-        Raises:
-            Conflict: that revision is gone, because it was compacted or an earlier state restored.
-        """
+    def _connect(self) -> Generator[rpc.WatchResponse, None, None]:
+        """Watch from the revision after the last change."""
         status = self._cluster.status()
         self._endpoint, self._look_at = serving_endpoints(status)[0], time.monotonic() + SILENCE_S
-        key, range_end = self._range
-        request = rpc.WatchCreateRequest(
-            key=key, range_end=range_end, start_revision=self._after + 1
-        )
-        with cluster_errors("watch"), connect(status, self._cluster.token(), CALL_S) as client:
-            self._responses = client.watch(request, idle_s=POLL_S)
-            created = next(self._responses)
-            # Read after the watch exists: a later restore closes its connection, so none is missed.
-            newest = int(client.range(rpc.RangeRequest(key=b"\0")).header.revision)
-        if created.canceled or newest < self._after:
-            self._disconnect()
-            raise _refusal(created) if created.canceled else _not_reached(self._after, newest)
+        with connect(status, self._cluster.token(), CALL_S) as client:
+            return client.watch(self._request, idle_s=POLL_S, position=self._position)
 
     def _disconnect(self) -> None:
         responses, self._responses = self._responses, None
@@ -161,10 +166,5 @@ def _refusal(response: rpc.WatchResponse) -> ClusterError:
     return ClusterError(f"the cluster canceled the watch: {response.cancel_reason}")
 
 
-def _not_reached(after: int, newest: int) -> ClusterError:
-    return Conflict(
-        f"revision {after} does not exist (the latest is {newest}); the cluster may have been"
-        " restored",
-        hint="read the keys again, and start a new watch",
-        data={"revision": newest},
-    )
+def _log_skip(first: int, last: int) -> None:
+    logging.getLogger("conclave").warning(describe_skip(first, last))

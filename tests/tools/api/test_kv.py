@@ -139,6 +139,35 @@ def test_watcher_waits_for_a_change_until_it_is_closed(c: Cluster) -> None:
     assert [change.value for change in found] == [b"v"]
 
 
+def test_watcher_notices_a_restore_that_has_passed_its_revision(c: Cluster) -> None:
+    c.save("before")
+    c.kv.put("k", "undone")
+    with c.kv.watch("k", timeout="1m") as changes:
+        c.restore("before")
+        c.kv.put("k", "missed")
+        revision = c.kv.put("k", "later")
+
+        for _ in range(2):
+            with pytest.raises(Conflict, match="restored") as refused:
+                next(changes)
+
+    assert refused.value.data["revision"] == revision
+
+
+def test_idle_watcher_outlasts_a_compaction_and_a_rolling_restart(
+    c: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    with c.kv.watch("k", timeout="1m") as changes:
+        for value in "123":
+            c.kv.put("other", value)
+        c.compact()
+        c.restart("all", rolling=True)
+        c.kv.put("k", "later")
+
+        assert next(changes).value == b"later"
+    assert "are compacted" in caplog.text
+
+
 def test_wait_for_a_value(c: Cluster) -> None:
     c.kv.put("state", "new")
     worker = Thread(target=lambda: (c.kv.put("state", "busy"), c.kv.put("state", "done")))

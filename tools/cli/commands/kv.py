@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.node.client.position import HistoryChanged, Position, describe_skip
 from conclave.node.proto import rpc
 from conclave.tools.cli import kv_output
 from conclave.tools.cli.framework.command import Command, CommandGroup, option_group
@@ -170,7 +171,11 @@ def del_command(session: Session, /, **options: Any) -> None:
 @connection_options
 @pass_session
 def watch_command(session: Session, /, **options: Any) -> None:
-    """Print changes as they happen, until interrupted. With --json, print one event per line."""
+    """Print changes as they happen, until interrupted. With --json, print one event per line.
+
+    The watch resumes after a lost connection. It exits with code 7 if the cluster was rolled back
+    or replaced, or if changes that it has not printed were compacted.
+    """
     key, range_end = one_range(options)
     request = rpc.WatchCreateRequest(
         key=key,
@@ -180,8 +185,10 @@ def watch_command(session: Session, /, **options: Any) -> None:
         progress_notify=options["progress_notify"],
     )
     form = form_of(session, options)
+    position = Position(request, on_skip=lambda *gap: session.note(f"note: {describe_skip(*gap)}"))
+    on_check = trouble_printer(session)
     with connected(session, options) as client:
-        for answer in watch_responses(client, request, options["count"], trouble_printer(session)):
+        for answer in watch_responses(client, request, options["count"], on_check, position):
             show_changes(session, answer, form, in_hex=options["in_hex"])
 
 
@@ -205,23 +212,34 @@ def watch_responses(
     request: WatchCreateRequest,
     events_max: int | None,
     on_check: Callable[[str | None], None] = lambda _: None,
+    position: Position | None = None,
 ) -> Iterator[WatchResponse]:
     """Yield the responses of a watch, up to a number of events.
 
     Raises:
-        Failure: the server ended the watch.
+        Failure: the server ended the watch, or has another history.
     """
     left = events_max or inf
-    for answer in client.watch(request, on_check=on_check):
-        if answer.created and not answer.canceled:
-            continue
-        del answer.events[int(min(left, len(answer.events))) :]
-        left -= len(answer.events)
-        yield answer
-        if answer.canceled:
-            raise watch_failure(answer.cancel_reason, answer.compact_revision)
-        if left <= 0:
-            return
+    try:
+        for answer in client.watch(request, on_check=on_check, position=position):
+            if answer.created and not answer.canceled:
+                continue
+            del answer.events[int(min(left, len(answer.events))) :]
+            left -= len(answer.events)
+            yield answer
+            if answer.canceled:
+                raise watch_failure(answer.cancel_reason, answer.compact_revision)
+            if left <= 0:
+                return
+    except HistoryChanged as error:
+        now = error.revision
+        raise Failure(
+            "the watch cannot resume: the cluster was restored or replaced",
+            code=Exit.CONFLICT,
+            cause=str(error),
+            hint=f"read the keys again with `kv get --rev {now}`, then watch with --rev {now + 1}",
+            data={"revision": now},
+        ) from error
 
 
 def show_changes(session: Session, answer: WatchResponse, form: str, *, in_hex: bool) -> None:
@@ -249,7 +267,7 @@ def watch_failure(reason: str, compact_revision: int) -> Failure:
         return Failure(
             f"{WATCH_ENDED}: revisions before {compact_revision} have been compacted",
             code=Exit.CONFLICT,
-            cause=reason,
+            cause=reason or "a compaction, a recovery or a restore has removed that history",
             hint=f"--rev {compact_revision}",
             data={"compact_revision": compact_revision},
         )

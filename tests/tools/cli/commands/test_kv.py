@@ -15,7 +15,7 @@ from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.config import Limits
 from conclave.node.proto import rpc
 from conclave.tools.cli.commands.kv import show_changes, trouble_printer, watch_responses
-from conclave.tools.cli.framework.exit import Exit
+from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.command import RunConclave, document_of, error_of
@@ -194,6 +194,19 @@ def test_watch_says_that_it_waits_for_a_leader_and_outlasts_that(
     waits, continues = capsys.readouterr().err.splitlines()
     assert waits.endswith(f"has a leader ({served.address}: etcdserver: no leader)")
     assert continues == "note: the watch continues"
+
+
+def test_watch_fails_if_the_cluster_was_rolled_back(filled: Kv, served: ServedMember) -> None:
+    request = rpc.WatchCreateRequest(key=b"b", start_revision=1)
+    with ServedMember(ApiMember()) as empty, EtcdClient([served.address, empty.address]) as client:
+        responses = watch_responses(client, request, None)
+        next(responses)
+        served.close(0.0)
+
+        with pytest.raises(Failure, match="restored or replaced") as failed:
+            list(responses)
+
+    assert failed.value.hint.endswith("watch with --rev 2")
 
 
 def test_watch_before_a_compaction_names_the_revision_to_take(
