@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import random
+import shlex
 import sys
 import threading
 from collections import defaultdict
@@ -14,11 +15,13 @@ from typing import Any
 
 import pytest
 
+from conclave import Cluster
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import kv_pb2, rpc
 from conclave.tools.cli.framework.exit import Exit
-from conclave.tools.mirror.plan import RESERVED, prefix_end
+from conclave.tools.mirror.plan import RESERVED, Checkpoint, prefix_end
 from tests.support.dropin import CONCLAVE, ETCD, Fixture, Seat, Started, Trio, put
+from tests.support.home import at_home
 from tests.support.live_cluster import LiveCluster
 from tests.support.polling import until
 
@@ -329,6 +332,84 @@ def test_history_that_is_gone_ends_the_mirror_or_begins_the_copy_anew(
     assert "has compacted revision" in failed["message"]
     assert "--on-compaction restart" in failed["hint"]
     until(lambda: state(dest) == {b"b": b"1", b"c": b"1"})
+
+
+@pytest.fixture
+def restorable(clusters: None, tmp_path: Path) -> Iterator[Cluster]:
+    with at_home(tmp_path), Cluster.up(1, ephemeral=True, ready_timeout="5m") as cluster:
+        yield cluster
+
+
+@pytest.mark.e2e
+def test_restored_source_ends_the_mirror_until_it_copies_again(
+    ground: Ground, restorable: Cluster
+) -> None:
+    seat = ground.single(CONCLAVE)
+    dest, addresses = ground.client(seat), (restorable.endpoints[0], seat.endpoint)
+    restorable.save("empty")
+    running = ground.mirror(*addresses, "--delete-extras", "--on-compaction=restart").follows()
+    restorable.kv.put("undone", "1")
+    until(lambda: state(dest))
+
+    restorable.restore("empty")
+    assert running.failure()["exit"] == Exit.CONFLICT
+    for key in ("a", "b"):
+        restorable.kv.put(key, "1")
+    failed = ground.mirror(*addresses).failure()
+
+    assert "the keys at revision 2 differ" in failed["message"]
+    assert state(dest) == {b"undone": b"1"}
+    _, backup, rest = failed["hint"].split("`")
+    assert ground.fixture(MIRROR[:-1]).run(*shlex.split(backup)[1:]).returncode == Exit.DONE
+    ground.mirror(*addresses, *rest.partition(" with ")[2].split())
+    until(lambda: state(dest) == {b"a": b"1", b"b": b"1"})
+
+
+@pytest.mark.e2e
+def test_restored_destination_ends_an_idle_mirror(ground: Ground, restorable: Cluster) -> None:
+    seat = ground.single(CONCLAVE)
+    addresses = seat.endpoint, restorable.endpoints[0]
+    mirror = ground.mirror(*addresses).follows()
+    restorable.save("empty")
+    put(ground.client(seat), "a", "1")
+    until(lambda: mirror.steps()[-1]["puts"])
+
+    restorable.restore("empty")
+
+    assert "the destination was reset" in mirror.failure()["message"]
+    ground.mirror(*addresses)
+    restorable.kv.wait("a", "1", timeout="1m")
+
+
+def test_stopped_mirror_resumes_after_a_compaction_of_other_keys(
+    ground: Ground, ends: tuple[Seat, Seat]
+) -> None:
+    source, dest = (ground.client(seat) for seat in ends)
+    put(source, "a/1", "1")
+    words = ends[0].endpoint, ends[1].endpoint, "--prefix=a/"
+    ground.mirror(*words).follows().started.kill()
+    for value in "123":
+        put(source, "other", value)
+    source.compact(int(source.status().header.revision))
+    put(source, "a/2", "2")
+
+    ground.mirror(*words)
+
+    until(lambda: state(dest) == {b"a/1": b"1", b"a/2": b"2"})
+
+
+def test_checkpoint_without_a_fingerprint_is_resumed(ground: Ground) -> None:
+    seat = ground.single(CONCLAVE)
+    client = ground.client(seat)
+    for key in ("a/before", "a/after"):
+        put(client, key, "1")
+    old = Checkpoint(client.status().header.cluster_id, b"a/", "follow", 2).encode()
+    assert b"seen" not in old
+    client.put(rpc.PutRequest(key=RESERVED + b"z/", value=old))
+
+    ground.mirror(seat.endpoint, seat.endpoint, "--prefix=a/", "--dest-prefix=z/")
+
+    until(lambda: state(client, b"z/") == {b"after": b"1"})
 
 
 def test_second_mirror_to_the_same_place_ends_one_of_them(

@@ -24,6 +24,14 @@ class CheckpointConflict(MirrorError):
     """The checkpoint in the destination belongs to another mirror."""
 
 
+class SourceChanged(CheckpointConflict):
+    """The source does not have the history that the destination was copied from."""
+
+
+class DestinationChanged(CheckpointConflict):
+    """The destination has lost transactions of this mirror."""
+
+
 class SameKeys(MirrorError):
     """Source and destination have common keys, so the mirror would copy its own writes forever."""
 

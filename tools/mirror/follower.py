@@ -3,7 +3,8 @@
 In the phase `copy`, the mirror reads all keys at one revision, page by page. In the phase `follow`,
 it watches the changes after that revision. A key in the destination, the *checkpoint*, records the
 progress, so a new run continues there. If the source has compacted the needed revision, the mirror
-fails, or copies again (`Options.on_compaction`).
+fails, or copies again (`Options.on_compaction`). It also fails if either end was rolled back or
+replaced, because only the user knows which end has the data to keep.
 
 Any request may be repeated: the checkpoint protects each transaction (`plan`), reads change
 nothing, and a watch resumes after the last revision in the destination. If an endpoint cannot be
@@ -16,14 +17,23 @@ other.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Literal, TypeVar
 
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
+from conclave.node.client.position import COMPACTED, Fingerprint, HistoryChanged, Position
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv_pb2, rpc
-from conclave.tools.mirror.errors import CheckpointConflict, Compacted, SameKeys, WatchEnded
+from conclave.tools.mirror.errors import (
+    CheckpointConflict,
+    Compacted,
+    DestinationChanged,
+    SameKeys,
+    SourceChanged,
+    WatchEnded,
+)
 from conclave.tools.mirror.plan import (
     Checkpoint,
     Names,
@@ -40,7 +50,6 @@ PAGE_KEYS_MAX = 4_096
 PAGE_BYTES = 1 << 20
 """Target size of a page. The number of keys is derived from the size of earlier pages."""
 PAUSE_S = 0.05
-COMPACTED = "required revision has been compacted"
 PASSING = (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED)
 """gRPC statuses after which a call is repeated, as it is after "too many requests"."""
 Answer = TypeVar("Answer")
@@ -59,6 +68,8 @@ class Options:
     """Delete keys that only the destination has."""
     on_compaction: Literal["error", "restart"] = "error"
     patience_s: float = 60.0
+    recopy: bool = False
+    """Begin with a copy, whatever the checkpoint and `revision` say."""
 
 
 @dataclass(slots=True)
@@ -96,6 +107,8 @@ class Mirror:
         self._progress = Progress("start", 0)
         self._expected: bytes | None = None
         """The value of the checkpoint in the destination."""
+        self._written_at = 0
+        """The mod_revision of that value."""
         self._checkpoint = Checkpoint(0, names.prefix, "copy", 0)
         self._failing_since = 0.0
         """Since when all attempts have failed; 0 = the last one succeeded."""
@@ -105,6 +118,7 @@ class Mirror:
 
         Raises:
             Compacted: the next revision was compacted. CheckpointConflict: there is another mirror.
+            SourceChanged, DestinationChanged: an end was rolled back or replaced.
             SameKeys, WatchEnded. ClientError: an endpoint could not be reached for too long.
         """
         self._checkpoint = self._load_checkpoint()
@@ -116,22 +130,27 @@ class Mirror:
             except Compacted:
                 if self._options.on_compaction == "error":
                     raise
-                self._checkpoint = replace(
-                    self._checkpoint, phase="copy", revision=0, key=b"", part=0
+                self._checkpoint = Checkpoint(
+                    self._checkpoint.source, self._names.prefix, "copy", 0
                 )
+            except HistoryChanged as error:
+                raise SourceChanged(f"the source was reset: {error}") from error
             except ClientError as error:
                 self._wait(error)
 
     def _load_checkpoint(self) -> Checkpoint:
         look = rpc.RangeRequest(key=self._names.checkpoint)
-        there = self._repeat_until_answered(lambda: self._source.range(look)).header
+        there = self._repeat_until_answered(self._source_header)
         source = int(there.cluster_id)
         response = self._repeat_until_answered(lambda: self._dest.range(look))
         if int(response.header.cluster_id) == source:
             self._refuse_overlap()
         if response.kvs:
             self._expected = bytes(response.kvs[0].value)
+            self._written_at = int(response.kvs[0].mod_revision)
         prefix = self._names.prefix
+        if self._options.recopy:
+            return Checkpoint(source, prefix, "copy", 0)
         at = None if self._expected is None else Checkpoint.decode(self._expected)
         first = self._options.revision
         if first and (at is None or not at.has_reached(source, prefix, first)):
@@ -139,16 +158,22 @@ class Mirror:
         if at is None:
             return Checkpoint(source, prefix, "copy", 0)
         if (at.source, at.prefix) != (source, prefix):
-            raise CheckpointConflict(
+            conflict = SourceChanged if at.prefix == prefix else CheckpointConflict
+            raise conflict(
                 f"the checkpoint belongs to {describe_prefix(at.prefix)} of cluster {at.source:x}, "
                 f"not to {describe_prefix(prefix)} of cluster {source:x}"
             )
         if at.revision > there.revision:
-            raise CheckpointConflict(
+            raise SourceChanged(
                 f"the source was reset: it is at revision {there.revision}, "
                 f"but the destination already has revision {at.revision}"
             )
         return at
+
+    def _source_header(self) -> rpc.ResponseHeader:
+        """Read a key that a user of the prefix may read."""
+        request = rpc.RangeRequest(key=self._names.prefix or b"\0", count_only=True)
+        return self._source.range(request).header
 
     def _refuse_overlap(self) -> None:
         one, other = self._names.prefix, self._names.dest_prefix
@@ -160,11 +185,12 @@ class Mirror:
 
     def _copy(self) -> None:
         limit = PAGE_KEYS
+        latest = int(self._source_header().revision)
+        self._checkpoint = replace(self._checkpoint, revision=self._checkpoint.revision or latest)
+        self._check_source()
         while self._checkpoint.phase == "copy":
-            page = self._page(self._checkpoint, limit)
-            at = replace(
-                self._checkpoint, revision=self._checkpoint.revision or int(page.header.revision)
-            )
+            at = self._checkpoint
+            page = self._page(at, limit)
             last = bytes(page.kvs[-1].key) if page.more else b""
             window = self._names.dest_window(at.key, last)
             changes, extras = difference(
@@ -176,8 +202,15 @@ class Mirror:
             self._progress.extras += extras
             for step in copy_steps(changes, at, last, self._options.operations_max):
                 self._execute_step(step)
+            if not last:
+                self._check_source()
             self._report_progress()
             limit = next_limit(page)
+
+    def _check_source(self) -> None:
+        """Compare the source with the checkpoint's fingerprint, or take the first one."""
+        with closing(self._watch()) as responses:
+            next(responses)
 
     def _page(self, at: Checkpoint, limit: int) -> rpc.RangeResponse:
         key, range_end = self._names.source_range(at.key)
@@ -187,6 +220,9 @@ class Mirror:
         except CallFailed as error:
             if COMPACTED in error.text:
                 raise Compacted(at.revision, 0) from error
+            if error.status == Status.OUT_OF_RANGE:
+                reason = f"the source was reset: revision {at.revision} does not exist"
+                raise SourceChanged(reason) from error
             raise
 
     def _dest_keys(self, key: bytes, range_end: bytes) -> Iterator[kv_pb2.KeyValue]:
@@ -203,7 +239,8 @@ class Mirror:
 
     # Follow.
 
-    def _follow(self) -> None:
+    def _watch(self) -> Generator[rpc.WatchResponse, None, None]:
+        """Watch from the checkpoint on, and keep its fingerprint up to date."""
         key = self._names.prefix or b"\0"
         first = self._checkpoint.revision + 1
         request = rpc.WatchCreateRequest(
@@ -213,8 +250,16 @@ class Mirror:
             progress_notify=True,
             fragment=True,
         )
+        position = Position(request, self._checkpoint.seen or Fingerprint(self._checkpoint.source))
+        responses = self._source.watch(request, on_check=self._on_source_checked, position=position)
+        for response in responses:
+            self._checkpoint = replace(self._checkpoint, seen=position.fingerprint)
+            yield response
+
+    def _follow(self) -> None:
+        self._source_header()  # renews the token, which a new watch does not
         events: list[kv_pb2.Event] = []
-        for answer in self._source.watch(request, on_check=self._on_source_checked):
+        for answer in self._watch():
             if answer.canceled:
                 if answer.compact_revision:
                     raise Compacted(self._checkpoint.revision + 1, int(answer.compact_revision))
@@ -232,8 +277,20 @@ class Mirror:
         """A watch for which no endpoint has a leader waits as long as a call would."""
         if trouble is None:
             self._failing_since = 0.0
+            self._check_destination()
         else:
             self._wait(Unreachable(f"no endpoint of the source has a leader ({trouble})"))
+
+    def _check_destination(self) -> None:
+        """Notice a restored destination while there is nothing to write. An outage can wait."""
+        with suppress(ClientError):
+            self._refuse_rollback(self._dest.range(rpc.RangeRequest(key=self._names.checkpoint)))
+
+    def _refuse_rollback(self, found: rpc.RangeResponse) -> None:
+        """Another mirror leaves a newer checkpoint. A restore leaves an older one, or none."""
+        if (found.kvs[0].mod_revision if found.kvs else 0) < self._written_at:
+            state = "is older than the last one written" if found.kvs else "is gone"
+            raise DestinationChanged(f"the destination was reset: its checkpoint {state}")
 
     def _apply_events(self, events: list[kv_pb2.Event], revision: int) -> None:
         """Apply the events of whole revisions. Only a response without events proves that there
@@ -262,13 +319,17 @@ class Mirror:
             return self._dest.txn(request)
 
         answer = self._repeat_until_answered(attempt)
+        written_at = answer.header.revision
         if not answer.succeeded:
+            self._refuse_rollback(answer.responses[0].response_range)
             kvs = answer.responses[0].response_range.kvs
             stored = bytes(kvs[0].value) if kvs else None
             if stored != value or attempts == 1:
                 raise CheckpointConflict(
                     "another process updated the checkpoint: is a second mirror running?"
                 )
+            written_at = kvs[0].mod_revision
+        self._written_at = int(written_at)
         self._expected, self._checkpoint = value, step.checkpoint
         self._progress.transactions += 1
         gone = sum(change.value is None for change in step.changes)

@@ -10,7 +10,8 @@ again if its answer was lost, and neither a late duplicate nor a second mirror c
 destination back.
 
     checkpoint     {"source": "<cluster id>", "prefix": "<hex>", "phase": "copy" | "follow",
-                    "revision": R, "key": "<hex, copy: everything below is done>", "part": n}
+                    "revision": R, "key": "<hex, copy: everything below is done>", "part": n,
+                    "seen": {the fingerprint of the source's keys; optional}}
 
 Keys below RESERVED are neither copied nor deleted, so that mirrors can be chained.
 """
@@ -20,8 +21,9 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import Any, Literal
 
+from conclave.node.client.position import Fingerprint
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv_pb2, rpc
 from conclave.tools.mirror.errors import CheckpointConflict
@@ -80,6 +82,8 @@ class Checkpoint:
     """copy: all keys of the source up to this one are copied; b"" = none."""
     part: int = 0
     """Completed transactions of the next window or revision, if it needs several."""
+    seen: Fingerprint | None = None
+    """Identifies the source's history. Its revision is ahead within a batch of events."""
 
     def has_reached(self, source: int, prefix: bytes, revision: int) -> bool:
         """Return whether the destination already has `revision` of this source."""
@@ -88,7 +92,7 @@ class Checkpoint:
 
     def encode(self) -> bytes:
         """Return the value of the checkpoint's key."""
-        document = {
+        document: dict[str, object] = {
             "source": f"{self.source:x}",
             "prefix": self.prefix.hex(),
             "phase": self.phase,
@@ -96,6 +100,14 @@ class Checkpoint:
             "key": self.key.hex(),
             "part": self.part,
         }
+        if seen := self.seen:
+            document["seen"] = {
+                "revision": seen.revision,
+                "count": seen.count,
+                "since": seen.since,
+                "key": seen.key.hex(),
+                "checksum": seen.checksum,
+            }
         return json.dumps(document, separators=(",", ":")).encode()
 
     @classmethod
@@ -112,13 +124,15 @@ class Checkpoint:
                 raise ValueError(f"phase {phase!r}")
             if not (type(revision) is int and revision >= 0 and type(part) is int and part >= 0):
                 raise ValueError("invalid revision or part number")
+            source = int(document["source"], 16)
             return cls(
-                int(document["source"], 16),
+                source,
                 bytes.fromhex(document["prefix"]),
                 phase,
                 revision,
                 bytes.fromhex(document["key"]),
                 part,
+                _fingerprint(source, document["seen"]) if "seen" in document else None,
             )
         except (ValueError, KeyError, TypeError) as error:
             raise CheckpointConflict(f"failed to read the checkpoint: {error}") from error
@@ -249,6 +263,16 @@ def transaction(names: Names, step: Step, expected: bytes | None) -> rpc.TxnRequ
         success=[*map(_operation, step.changes), rpc.RequestOp(request_put=own)],
         failure=[look],
     )
+
+
+def _fingerprint(source: int, seen: dict[str, Any]) -> Fingerprint:
+    revision, count, since, checksum = (
+        seen[name] for name in ("revision", "count", "since", "checksum")
+    )
+    numbers = revision, 0 if count is None else count, since, checksum
+    if not all(type(number) is int and number >= 0 for number in numbers):
+        raise ValueError("invalid fingerprint")
+    return Fingerprint(source, revision, count, since, bytes.fromhex(seen["key"]), checksum)
 
 
 def _revisions(

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
-from shlex import quote
+from shlex import join
 from threading import Timer
-from time import monotonic
+from time import monotonic, strftime
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -91,6 +91,12 @@ def end_options(side: str) -> Callable[[Function], Function]:
 )
 @click.option("--delete-extras", is_flag=True, help="Delete keys that exist only in DEST.")
 @click.option(
+    "--recopy",
+    is_flag=True,
+    help="Ignore the checkpoint and --rev, and begin with a full copy. Use it after a restore of "
+    "SOURCE.",
+)
+@click.option(
     "--on-compaction",
     type=click.Choice(["error", "restart"]),
     default="error",
@@ -113,7 +119,8 @@ def mirror_command(session: Session, /, **options: Any) -> None:
 
     SOURCE and DEST are cluster names or etcd endpoints (HOST:PORT,…). A checkpoint is stored in
     DEST under conclave.mirror/, so running the command again resumes the mirror. Leases are not
-    copied. Keys that exist only in DEST are kept unless --delete-extras is set.
+    copied. Keys that exist only in DEST are kept unless --delete-extras is set. The mirror exits
+    with code 7 if SOURCE or DEST was rolled back or replaced.
     """
     from conclave.tools.mirror.follower import Mirror
 
@@ -161,6 +168,7 @@ def options_of(options: Mapping[str, Any]) -> Options:
         revision=options["rev"],
         delete_extras=options["delete_extras"],
         on_compaction=options["on_compaction"],
+        recopy=options["recopy"],
         patience_s=options["timeout"] / 1_000,
     )
 
@@ -228,7 +236,7 @@ def connected(session: Session, options: Mapping[str, Any], side: str) -> Iterat
     files = client_files(certificates, status)
     given = {"user": options[f"{side}_user"], "password": options[f"{side}_password"]}
     login = read_login(given, password_variable(side))
-    with client_for(status, endpoints, tls=files, timeout_s=CALL_S) as client:
+    with client_for(status, endpoints, tls=files, timeout_s=CALL_S, login=login) as client:
         if login is not None:
             client.log_in(*login)
         yield client
@@ -246,30 +254,63 @@ def status_of(session: Session) -> StatusDocument:
         raise failure_from(error, session) from error
 
 
+def rerun_hint(options: Mapping[str, Any]) -> str:
+    """Advise a new run. It may overwrite keys of the destination, so a backup comes first."""
+    dest = options["dest"]
+    words = ["conclave", "snapshot", "save", strftime("mirror-dest-%Y%m%d-%H%M%S.db")]
+    words += ["--endpoints" if ":" in dest else "-c", dest]
+    for name in ("cacert", "cert", "key"):
+        if path := options[f"dest_{name}"]:
+            words += [f"--{name}", str(path)]
+    if options["dest_user"] and ":" in dest:
+        words += ["--user", "root"]  # a snapshot needs the root role
+    return f"back up the destination with `{join(words)}`, then rerun the mirror"
+
+
 @contextmanager
 def explained(options: Mapping[str, Any]) -> Iterator[None]:
     """Turn the errors of a mirror into failures with a next step."""
     from conclave.node.client.etcd_client import CallFailed, ClientError
-    from conclave.tools.mirror.errors import CheckpointConflict, Compacted, MirrorError
-    from conclave.tools.mirror.plan import RESERVED
+    from conclave.tools.mirror.errors import (
+        CheckpointConflict,
+        Compacted,
+        DestinationChanged,
+        MirrorError,
+        SourceChanged,
+    )
 
     try:
         yield
+    except SourceChanged as error:
+        raise Failure(
+            str(error),
+            code=Exit.CONFLICT,
+            cause="the source was restored or replaced, so the destination may have the only copy "
+            "of some writes",
+            hint=f"{rerun_hint(options)} with --recopy --delete-extras",
+        ) from error
+    except DestinationChanged as error:
+        raise Failure(
+            str(error),
+            code=Exit.CONFLICT,
+            cause="the destination was restored or replaced, or the checkpoint was deleted",
+            hint=rerun_hint(options),
+        ) from error
     except Compacted as error:
         raise Failure(
             str(error),
             code=Exit.CONFLICT,
-            cause="the mirror was stopped for longer than the source keeps its history",
-            hint="rerun the command with --delete-extras --on-compaction restart",
+            cause="the mirror was stopped for longer than the source keeps its history, or the "
+            "source was recovered or restored",
+            hint=f"{rerun_hint(options)} with --delete-extras --on-compaction restart",
             data={"revision": error.revision, "compact_revision": error.compact_revision},
         ) from error
     except CheckpointConflict as error:
-        shown = (RESERVED + names_of(options).dest_prefix).decode(errors="replace")
         raise Failure(
             str(error),
             code=Exit.CONFLICT,
             cause="another mirror writes to this destination, or did so in the past",
-            hint=f"use a different --dest-prefix, or start over: etcdctl del {quote(shown)}",
+            hint=f"use a different --dest-prefix, or {rerun_hint(options)} with --recopy",
         ) from error
     except MirrorError as error:
         raise Failure(str(error), code=Exit.CONFLICT) from error
