@@ -247,6 +247,38 @@ def test_watch_of_a_prefix_leaves_a_leader_that_is_paused(page: Page, cluster: L
     expect(page.locator("#changes li")).to_have_count(2)
 
 
+def test_watch_of_a_prefix_marks_a_restore_and_a_compaction_and_goes_on(
+    browser: Browser, fresh: Callable[..., LiveCluster]
+) -> None:
+    cluster = fresh(1)
+    cluster.client.save("empty")
+    with visit(browser) as guest:
+        page = guest.open(cluster)
+        changes = page.locator("#changes")
+        put(cluster, b"a/k", b"zero")
+        page.get_by_role("link", name="Keys").click()
+        with page.expect_response("**/v3/watch"):
+            page.get_by_role("button", name="Watch").nth(1).click()
+        put(cluster, b"a/k", b"undone")
+        expect(changes).to_contain_text("a/k undone")
+
+        cluster.client.restore("empty")
+        for _ in range(3):
+            put(cluster, b"other", b"")
+        expect(changes).to_contain_text("restored or replaced")
+        put(cluster, b"a/k", b"restored")
+        expect(changes).to_contain_text("a/k restored")
+
+        for _ in range(3):
+            put(cluster, b"other", b"")
+        cluster.client.compact()
+        cluster.client.restart(["all"])
+        put(cluster, b"a/k", b"later")
+        expect(changes).to_contain_text("a/k later")
+        expect(changes).to_contain_text("is compacted")
+        guest.complaints[:] = [text for text in guest.complaints if "Failed to load" not in text]
+
+
 def test_open_page_reconnects_after_a_restart_of_the_cluster(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:

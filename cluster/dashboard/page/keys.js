@@ -194,7 +194,8 @@ function makeChanges(keyspace, choose, failed) {
     const { signal } = abort;
     list.replaceChildren();
     write(title, `Live changes to ${shown(prefix) || "all keys"}, newest first`);
-    keyspace.watch(prefix, signal, add).catch((error) => signal.aborted || (write(title, `The watch was closed: ${error.message}`), failed(error)));
+    const addGap = (reason) => signal.aborted || list.prepend(make("li", {}, make("time", {}, clock(Date.now())), make("span.type", { "data-kind": "bad" }, "gap"), make("span"), make("span.facts", {}, reason)));
+    keyspace.watch(prefix, signal, add, addGap).catch((error) => signal.aborted || (write(title, `The watch was closed: ${error.message}`), failed(error)));
   }
 
   function add({ type, key, value, revision }) {

@@ -6,6 +6,7 @@ import { endOf, fromBase64, toBase64 } from "./binary.js";
 const BATCH = 200;
 const RESUME_MS = 500;
 const UNAVAILABLE = 14; // a gRPC status
+const BAD_REQUEST = 400; // the HTTP status of a read at a compacted revision
 
 export class Keyspace {
   #session;
@@ -81,16 +82,41 @@ export class Keyspace {
   }
 
   // Call `listener({ type, key, value, revision })` for every change below a prefix, until aborted.
-  async watch(prefix, signal, listener) {
-    const create_request = { key: toBase64(prefix || "\0"), range_end: toBase64(endOf(prefix)) };
+  // If changes may be missing or undone, call `onGap(reason)` and go on.
+  async watch(prefix, signal, listener, onGap) {
+    const range = { key: toBase64(prefix || "\0"), range_end: toBase64(endOf(prefix)) };
+    const position = {}; // the `cluster` ID, the `next` revision, and the `last` event's key-value pair
     for (;;) {
-      await this.#follow(create_request, signal, listener);
+      const connection = new AbortController();
+      try {
+        await this.#follow(range, position, AbortSignal.any([signal, connection.signal]), listener, onGap);
+      } catch (error) {
+        if (!(position.cluster && error.status >= 500)) throw error; // otherwise a member is restarting
+      } finally {
+        connection.abort();
+      }
       await new Promise((resume) => setTimeout(resume, RESUME_MS));
     }
   }
 
-  // Follow a watch until its member is lost or replaced. `start_revision` stays at the next change.
-  async #follow(create_request, signal, listener) {
+  // Whether the cluster has the history that a watch has seen. This is the rule of
+  // node/client/position.py for large ranges. Reads are linearizable, so a member that lags passes.
+  async #hasHistory(key, { cluster, next, last }) {
+    const { header } = await this.#ask("kv/range", { key, count_only: true });
+    if (header.cluster_id !== cluster || Number(header.revision) < next - 1) return false;
+    if (!last) return true;
+    try {
+      const { kvs: [found] = [] } = await this.#ask("kv/range", { key: last.key, revision: last.mod_revision });
+      return last.version ? found?.mod_revision === last.mod_revision && found.value === last.value : !found;
+    } catch (error) {
+      if (error.status === BAD_REQUEST) return true;
+      throw error;
+    }
+  }
+
+  // Follow a watch until its member is lost or replaced, or until it has to start at another revision.
+  async #follow(range, position, signal, listener, onGap) {
+    const create_request = { ...range, start_revision: position.next };
     const answer = await this.#session.ask("/v3/watch", { method: "POST", body: JSON.stringify({ create_request }), signal });
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
@@ -102,14 +128,22 @@ export class Keyspace {
       for (const line of lines.filter(Boolean)) {
         const { result = {}, error } = JSON.parse(line);
         if (error && error.code !== UNAVAILABLE) throw new Error(error.message);
-        if (result.canceled) throw new Error(result.cancel_reason || "the next changes have been compacted");
+        if (result.compact_revision) {
+          Object.assign(position, { next: Number(result.compact_revision), last: null });
+          return onGap(`The history before revision ${position.next} is compacted. Changes may be missing or undone here.`);
+        }
+        if (result.canceled) throw new Error(result.cancel_reason || "the member canceled it");
         if (result.created) {
-          const next = Number(result.header.revision) + 1;
-          create_request.start_revision ??= next;
-          if (next < create_request.start_revision) throw new Error("the cluster is at an earlier revision; it may have been restored");
+          const present = { cluster: result.header.cluster_id, next: Number(result.header.revision) + 1, last: null };
+          if (!position.cluster) Object.assign(position, present);
+          else if (!(await this.#hasHistory(range.key, position))) {
+            Object.assign(position, present);
+            return onGap(`The cluster was restored or replaced. The watch starts again at revision ${position.next}.`);
+          }
+          signal.throwIfAborted();
         }
         for (const { type = "PUT", kv } of result.events ?? []) {
-          create_request.start_revision = Number(kv.mod_revision) + 1;
+          Object.assign(position, { next: Number(kv.mod_revision) + 1, last: kv });
           listener({ type, key: fromBase64(kv.key), value: fromBase64(kv.value), revision: Number(kv.mod_revision) });
         }
       }
