@@ -127,7 +127,8 @@ def _build(
     has_voter = not all(node.learner for node in found.nodes)
     learners = [n.name for n in found.nodes if n.learner and has_voter and found.keeps_learners]
     # A store that is not set aside here may return, and win an election with its old log. New IDs
-    # keep it out. Otherwise the IDs stay, so that saved states and faults remain valid.
+    # keep it out. With a bump, they tell clients that this is more than a compaction. Otherwise
+    # the IDs stay, so that saved states and faults remain valid.
     all_here = all(each.condition == "intact" for each in stores) and not found.external_members
     identity = site.stores.create(
         source.snapshot,
@@ -135,7 +136,7 @@ def _build(
         site.identity,
         learners=learners,
         bump_to=bump_to,
-        may_keep_ids=all_here,
+        may_keep_ids=all_here and not bump_to,
     )
     config, place = site.config, aside.new_place(site.paths, operation)
     is_seed = os.path.realpath(source.name) == config.seed_path

@@ -143,7 +143,7 @@ def test_doctor_names_a_stale_cluster_with_its_fix(run: RunConclave, home: Path)
     result = run("doctor")
 
     assert "supervisor exited unexpectedly: left" in result.stdout
-    assert "conclave rm -c left" in result.stdout
+    assert "conclave up -c left" in result.stdout
 
 
 def test_doctor_reads_what_the_next_up_will_read(run: RunConclave, home: Path) -> None:
