@@ -181,6 +181,9 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
         skip_syncs()
     faulthandler.enable(STDERR)  # logs the stacks of all threads after a crash in native code
     store = open_store_when_free(config, reporter)
+    if config.store_uuid not in ("", store.image.meta.uuid.hex()):
+        store.close()
+        raise Quarantined("the data is from before a restore of the cluster")
     check_not_removed(store, config.member_id)
     book = AddressBook(
         config.cluster_id, config.members, HostNames() if config.peers_on_network else None

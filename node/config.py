@@ -214,6 +214,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Do not sync files (`node.unsynced`)."""
     campaign_first: bool = False
     """Start an election at once, so that a new cluster does not wait for an election timeout."""
+    store_uuid: str = ""
+    """The UUID that the store must have, as hex; "" = any."""
     state_compared: bool = False
     """All members start with copies of states that were compared before the copy was made. So this
     member does not wait for another comparison before it serves."""

@@ -7,12 +7,11 @@ disconnects. No node can start while its store is read or moved.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
-from conclave.cluster.host.refusal import refusal
 from conclave.cluster.management.caches import restart_caches
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.params import Install, Recover
@@ -118,8 +117,9 @@ class RecoveryCommands:
         async def locked() -> T | ClusterError:
             try:
                 async with self._lock:
-                    with self._explaining():
-                        return await work()
+                    return await work()
+            except OSError as error:
+                return scratch.disk_refusal(error, self._paths)
             except ClusterError as error:
                 return error  # an exception would end the supervisor if the client has left
 
@@ -127,15 +127,6 @@ class RecoveryCommands:
         if isinstance(outcome, ClusterError):
             raise outcome
         return outcome
-
-    @contextmanager
-    def _explaining(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            failure = refusal(error, self._paths.data)
-            failure.hint += ", then run the command again"
-            raise failure from error
 
     async def _work(self, job: worker.Job, folder: Path | None = None) -> RecoveryPlan:
         return await worker.run(self._fork, job, self._status(), self._token, folder)
@@ -241,3 +232,8 @@ class RecoveryCommands:
             raise
         finally:
             await services.resume_all()
+        result["warnings"] += [
+            f"service {each.name} is {each.state.value}; see conclave logs {each.name}"
+            for each in services
+            if each.state is not State.RUNNING and (each.live or each.starts)
+        ]

@@ -22,6 +22,7 @@ from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.model.document import ReachDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.names import node_number
+from conclave.cluster.resources import restored_stores
 from conclave.cluster.resources.node_config import NodeResources
 from conclave.cluster.resources.ports import Reservation, remember
 from conclave.cluster.resources.served_nodes import ServedNodes
@@ -36,6 +37,7 @@ from conclave.cluster.settings.config import (
 )
 from conclave.cluster.settings.reach import LOCAL, Reach
 from conclave.cluster.supervisor.table import Node
+from conclave.node.config import NodeConfig
 from conclave.node.metrics.status_page import StatusPageReader, create_page
 from conclave.transport.shared_memory.document import create_document
 from conclave.transport.tls import ServerFiles
@@ -167,8 +169,12 @@ class NodeRegistry:
             campaign_first=name == self.config.first_leader and not any_node_serves,
             tls=self._tls,
         )
-        if self._stores_are_equal and self.config.engine == "conclave":
-            process_config = msgspec.structs.replace(process_config, state_compared=True)
+        if isinstance(process_config, NodeConfig):
+            process_config = msgspec.structs.replace(
+                process_config,
+                state_compared=self._stores_are_equal,
+                store_uuid=restored_stores.expected_uuid(self._paths, process_config.member_id),
+            )
         return msgspec.msgpack.encode(process_config)
 
     def reach_document(self) -> ReachDocument | None:

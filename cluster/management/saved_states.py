@@ -36,6 +36,7 @@ from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
+from conclave.cluster.resources import restored_stores
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.store.directory import sync_path
@@ -253,6 +254,7 @@ class SavedStates:
 
         for folder in self._committed.iterdir():
             place_member(folder / "db", self._paths.database(folder.name))
+        restored_stores.record(self._paths, {})
         shutil.rmtree(self._committed)
 
     def _find(self, name: str) -> Mapping[str, Any]:

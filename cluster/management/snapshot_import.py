@@ -12,9 +12,9 @@ from pathlib import Path
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.management.saved_states import IMPORTED, describe
-from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations import aside
+from conclave.cluster.operations.drive import old_supervisor_error
 from conclave.cluster.operations.prepare import Bump, Source, prepare_restore
 from conclave.cluster.operations.scratch import Scratch, give_to_owner
 from conclave.cluster.operations.site import Site
@@ -33,10 +33,7 @@ def restore_as_saved_state(
     with site.explaining(), Scratch(paths) as scratch:
         wanted = prepare_restore(site, source, bump, scratch.path)
         if wanted.new != wanted.old:
-            raise Conflict(
-                f"the supervisor of {client.name!r} is of an earlier version",
-                hint=f"{site.command('down')}, then run the command again",
-            )
+            raise old_supervisor_error(site)
         for name in wanted.new.names:
             settle(scratch.path / name / "db")
         describe(scratch.path, dict(wanted.new.members), changed_at=0)

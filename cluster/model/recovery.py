@@ -7,7 +7,7 @@ from typing import Final, Literal, TypeAlias, TypedDict
 RECOVER_SCHEMA: Final = "conclave/recover.v1"
 BUMP: Final = 1_000_000_000
 """The usual jump of the revision: more than a week of 1,500 writes per second."""
-Condition: TypeAlias = Literal["intact", "unverified", "corrupt", "empty", "lost"]
+Condition: TypeAlias = Literal["intact", "unverified", "corrupt", "foreign", "empty", "lost"]
 OperationName: TypeAlias = Literal["recover", "restore"]
 
 
@@ -20,7 +20,8 @@ class NodeData(TypedDict):
     learner: bool
     store: Condition
     """`unverified`: readable, but it may lack writes. `corrupt`: readable, but it differs from the
-    other members. `empty`: the node has never had data."""
+    other members. `foreign`: of another cluster, or from before a recovery or a restore.
+    `empty`: the node has never had data."""
     detail: str
     """The reason, if the store is not intact."""
     term: int | None

@@ -17,10 +17,11 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.known_clusters import expect_down
 from conclave.cluster.directories.lock import claim
-from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning
+from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, RecoveryPlan, Replaced
 from conclave.cluster.operations import intent
 from conclave.cluster.operations.prepare import Bump, Source, prepare_recovery, prepare_restore
+from conclave.cluster.operations.rescue import endangered_files
 from conclave.cluster.operations.scratch import Scratch
 from conclave.cluster.operations.site import Site
 from conclave.cluster.operations.survey import survey
@@ -59,10 +60,7 @@ class Driver:
         """Recover a lost quorum, or complete an unfinished operation."""
         site = self.site()
         if has_old_supervisor(site):
-            raise BadRequest(
-                f"the supervisor of {self._client.name!r} is of an earlier version",
-                hint=f"{site.command('down')}, then {site.command('recover')}",
-            )
+            raise old_supervisor_error(site)
         if site.status is not None:
             self.has_begun = not dry_run
             return self._client.recover(dry_run=dry_run)
@@ -121,6 +119,19 @@ class Driver:
 def has_old_supervisor(site: Site) -> bool:
     """Whether the cluster runs under a version without these operations."""
     return site.status is not None and "operation" not in site.status
+
+
+def old_supervisor_error(site: Site) -> ClusterError:
+    """Advise to stop such a supervisor, unless data would end with it."""
+    nodes = site.status["nodes"] if site.status else ()
+    hint = f"{site.command('down')}, then run the command again with -c {site.config.name}"
+    if site.config.ephemeral or any(
+        endangered_files(node["pid"], site.paths.database(node["name"]))
+        for node in nodes
+        if node["pid"]
+    ):
+        hint = f"{site.command('snapshot save FILE')}, then conclave up -c NEW --from-snapshot FILE"
+    return Conflict(f"the supervisor of {site.config.name!r} is of an earlier version", hint=hint)
 
 
 def _is_same(earlier: Replaced, source: Source, bump: Bump) -> bool:

@@ -28,6 +28,7 @@ from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations import aside
 from conclave.cluster.operations.rescue import RESCUED
 from conclave.cluster.operations.scratch import discard
+from conclave.cluster.resources import restored_stores
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.store.directory import DataDirectory
@@ -47,6 +48,8 @@ class Intent(msgspec.Struct, frozen=True, kw_only=True):
     learners: list[str]
     seed_digest: str
     result: Replaced
+    uuids: dict[str, str] = {}
+    """Of the new stores by node, if the IDs stay."""
 
 
 def write(folder: Path, intent: Intent) -> None:
@@ -92,6 +95,7 @@ def install(paths: ClusterPaths, intent: Intent) -> None:
                 aside.set_aside(folder / "db.mark", place / name)
                 aside.move(new / "db.mark", folder / "db.mark")
             aside.move(new / "db", folder / "db")
+    restored_stores.record(paths, {intent.new.member_id(n): u for n, u in intent.uuids.items()})
     if (revision := intent.result["bumped_to"] or 0) > highest_bump(paths):
         write_json(_bumped(paths), {"revision": revision})
     stored = configuration.load(paths.config)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
@@ -19,6 +20,7 @@ from conclave.cluster.operations.site import Site
 from conclave.cluster.operations.survey import export_store, read_store, survey
 from conclave.cluster.operations.survivor import Survey, choose, doubt, member_changes, plan
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
+from conclave.store.mark import Mark
 
 REVISION_MAX: Final = 1 << 62
 """Leaves half of etcd's revisions for later writes."""
@@ -63,7 +65,7 @@ def check_plan(made: RecoveryPlan) -> None:
     """
     hint, data = ", then ".join(made["instead"]), {"plan": made}
     if made["needed"] and made["survivor"] is None:
-        text = "no node has readable data, so only a backup can bring the cluster back"
+        text = "no node has readable data of this cluster, so it needs a restore"
         raise Degraded(text, hint=hint, data=data)
     if not made["needed"] and not made["serving"] and hint:
         raise Conflict("no recovery is needed, and nothing was changed", hint=hint, data=data)
@@ -108,6 +110,11 @@ def prepare_restore(site: Site, source: Source, bump: Bump, folder: Path) -> int
 
 
 def _check_site(site: Site) -> None:
+    if (site.paths.saved / ".restore").exists():  # the next start would overwrite the new stores
+        raise Conflict(
+            "the restore of a saved state is unfinished",
+            hint=f"{site.command('down')}, then {site.command('up')}",
+        )
     site.stores.check()
     intent.check_movable(site.paths, site.identity.names)
 
@@ -126,9 +133,8 @@ def _build(
         )
     has_voter = not all(node.learner for node in found.nodes)
     learners = [n.name for n in found.nodes if n.learner and has_voter and found.keeps_learners]
-    # A store that is not set aside here may return, and win an election with its old log. New IDs
-    # keep it out. With a bump, they tell clients that this is more than a compaction. Otherwise
-    # the IDs stay, so that saved states and faults remain valid.
+    # Like etcdutl, a plain restore keeps the IDs, so that saved states and faults remain valid. New
+    # IDs shut out members elsewhere, and tell clients that a bump is more than a compaction.
     all_here = all(each.condition == "intact" for each in stores) and not found.external_members
     identity = site.stores.create(
         source.snapshot,
@@ -146,6 +152,7 @@ def _build(
         new=identity,
         learners=learners,
         seed_digest=summary.sha256 if is_seed else config.seed_digest,
+        uuids={name: _uuid(folder / name) for name in identity.names if identity == site.identity},
         result={
             "operation": operation,
             "source": source.name,
@@ -165,6 +172,11 @@ def _build(
     intent.write(folder, record)
     give_to_owner(site.paths, *folder.rglob("*"), folder)
     return record
+
+
+def _uuid(node_folder: Path) -> str:
+    with closing(Mark(node_folder / "db.mark")) as mark:
+        return mark.figures.uuid.hex()
 
 
 def _bumped(revision: int, seen: int, bump: Bump) -> int:

@@ -46,8 +46,6 @@ def rescue(paths: ClusterPaths, node: str, pid: int) -> None:
         for name, link in files.items():
             (copy / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(link, copy / name)
-        if manifest := max(copy.glob("MANIFEST-*"), default=None):
-            (copy / "CURRENT").write_text(f"{manifest.name}\n")
         aside.sync_tree(copy.parent)
         inner_folder(paths.folder(node))
         # The process is further than the copy of an earlier attempt.

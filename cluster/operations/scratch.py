@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import Final, Self
 
 from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.host.refusal import FULL, refusal
+from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import ClusterPaths
 
 PREFIX: Final = ".scratch-"
@@ -67,6 +69,18 @@ def sweep(paths: ClusterPaths) -> None:
     for folder in found:
         with suppress(OSError), _locked(folder, fcntl.LOCK_EX | fcntl.LOCK_NB):
             discard(folder)
+
+
+def disk_refusal(error: OSError, paths: ClusterPaths) -> ClusterError:
+    """The error of an operation for an error of the file system."""
+    failure = refusal(error, paths.data)
+    if error.errno in FULL:
+        failure.hint = (
+            f"free as much space on the disk of {paths.data} as the stores of all nodes and two "
+            "more need (conclave doctor lists old data)"
+        )
+    failure.hint += ", then run the command again"
+    return failure
 
 
 def give_to_owner(paths: ClusterPaths, *files: Path) -> None:

@@ -10,11 +10,11 @@ from pathlib import Path
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.engine.stores.interface import Changing, Stores
 from conclave.cluster.host.accounts import is_trusted
-from conclave.cluster.host.refusal import refusal
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.recovery import command_for
+from conclave.cluster.operations.scratch import disk_refusal
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterPaths, load
 from conclave.node.client.etcd_client import EtcdClient
@@ -89,4 +89,4 @@ class Site:
         except StoreError as error:
             raise Conflict(str(error), hint=self.command("doctor")) from error
         except OSError as error:
-            raise refusal(error, self.paths.data) from error
+            raise disk_refusal(error, self.paths) from error

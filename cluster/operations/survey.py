@@ -15,6 +15,7 @@ from conclave.cluster.operations.rescue import RESCUED, endangered_files
 from conclave.cluster.operations.scratch import Scratch
 from conclave.cluster.operations.site import Site
 from conclave.cluster.operations.survivor import READABLE, NodeFacts, Survey, choose
+from conclave.cluster.resources.restored_stores import expected_uuid
 from conclave.cluster.resources.served_nodes import read_served
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -40,6 +41,8 @@ def survey(site: Site) -> Survey:
             NodeFacts(name, contents, _state(site, name), members.get(ids[name], False))
             for name, contents in stores.items()
         ],
+        directory=site.paths.data,
+        has_set_aside=any(site.paths.aside.glob("*/")),
         running=status is not None,
         serving=serving,
         has_faults=status is not None and any(f["kind"] != "pause" for f in status["faults"]),
@@ -52,7 +55,7 @@ def survey(site: Site) -> Survey:
 
 
 def read_store(site: Site, folder: Path, cluster_id: int) -> Contents:
-    """Read the store in a node's directory. With a `cluster_id`, data of other clusters is lost.
+    """Read the store in a node's directory. Without a `cluster_id`, no store is foreign.
 
     Raises:
         OSError, Changing: it cannot be copied.
@@ -66,7 +69,10 @@ def read_store(site: Site, folder: Path, cluster_id: int) -> Contents:
                 raise
             return Contents("lost", f"its files cannot be read: {error.strerror}")
     if cluster_id and found.cluster_id not in (0, cluster_id):
-        return Contents("lost", f"its data belongs to another cluster ({found.cluster_id:x})")
+        return replace(found, condition="foreign", detail=f"of cluster {found.cluster_id:x}")
+    is_current = cluster_id and folder.parent == site.paths.data
+    if is_current and expected_uuid(site.paths, found.member_id) not in ("", found.uuid):
+        return replace(found, condition="foreign", detail="from before a restore")
     if database.parent != folder and found.condition in ("intact", "unverified"):
         return replace(found, condition="unverified", detail=IN_MEMORY)
     return found
@@ -124,11 +130,12 @@ def _members(site: Site, stores: dict[str, Contents], *, serving: bool) -> dict[
     if newest is not None and not serving:
         found = stores[newest]
         return dict.fromkeys(found.voters, False) | dict.fromkeys(found.learners, True)
-    if site.status is None:
+    if site.status is None or "health" not in site.status:  # a supervisor of an early version
         return {}
     health = site.status["health"]["members"]
     learners = {member["name"] for member in health if not member["voter"]}
-    external = {int(row["id"], 16): row["learner"] for row in site.status["external_members"]}
+    rows = site.status.get("external_members", ())
+    external = {int(row["id"], 16): row["learner"] for row in rows}
     return external | {member: name in learners for name, member in site.identity.members}
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
+from shlex import quote
 from typing import Final
 
 from conclave.cluster.engine.stores.interface import Contents
@@ -35,6 +37,8 @@ class Survey:
 
     cluster: str
     nodes: Sequence[NodeFacts]
+    directory: Path = Path()
+    has_set_aside: bool = False
     running: bool = False
     """Its supervisor runs."""
     serving: bool = False
@@ -80,20 +84,29 @@ def plan(survey: Survey) -> RecoveryPlan:
     voters = [node for node in survey.nodes if not node.learner]
     total = len(voters) + survey.external_voters
     able = sum(node.contents.condition in VOTING for node in voters) + survey.external_voters_up
+    reason = f"{able} of {total} voters can still vote, and a quorum is {total // 2 + 1}"
     needed = able <= total // 2
+    conditions = {node.contents.condition for node in survey.nodes}
+    if not needed and "corrupt" in conditions and "intact" not in conditions:
+        needed, reason = True, "no store is intact, so no node can be replaced"
     survivor = choose(survey.stores) if needed else None
-    if not needed:
-        instead = list(_repairs(survey))
+    instead, warnings = [], []
+    if survivor:
+        warnings = [*_losses(survey, survivor), *member_changes(survey)]
+    elif needed:
+        instead = [f"snapshot restore {_other_data(survey)} --bump-revision"]
+        if survey.has_set_aside:
+            warnings = ["without a backup, restore the older data that conclave doctor lists"]
     else:
-        instead = [] if survivor else ["snapshot restore FILE --bump-revision"]
+        instead = list(_repairs(survey))
     return {
         "needed": needed,
-        "reason": f"{able} of {total} voters can still vote, and a quorum is {total // 2 + 1}",
+        "reason": reason,
         "serving": survey.serving,
         "nodes": [_row(node) for node in survey.nodes],
         "survivor": survivor,
         "why": _why(survey.stores[survivor]) if survivor else "",
-        "warnings": [*_losses(survey, survivor), *member_changes(survey)] if survivor else [],
+        "warnings": warnings,
         "instead": [command_for(survey.cluster, words) for words in instead],
     }
 
@@ -116,6 +129,13 @@ def doubt(name: str, contents: Contents) -> Iterator[str]:
         yield f"{name} is the last resort, and may lack its latest writes: {contents.detail}"
     elif contents.condition == "corrupt":
         yield f"{name} is the last resort, and may have wrong values: {contents.detail}"
+
+
+def _other_data(survey: Survey) -> str:
+    """The directory of the newest foreign store, or else a placeholder for a backup."""
+    foreign = [node for node in survey.nodes if node.contents.condition == "foreign"]
+    newest = max(foreign, key=lambda node: (node.contents.term, node.contents.index), default=None)
+    return quote(str(survey.directory / newest.name)) if newest else "FILE"
 
 
 def _why(contents: Contents) -> str:
@@ -152,7 +172,7 @@ def _repairs(survey: Survey) -> Iterator[str]:
 
 
 def _row(node: NodeFacts) -> NodeData:
-    contents, readable = node.contents, node.contents.condition in READABLE
+    contents, readable = node.contents, node.contents.condition in {*READABLE, "foreign"}
     return {
         "name": node.name,
         "state": node.state.value,

@@ -13,7 +13,7 @@ import gzip
 import mmap
 import zlib
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from itertools import chain
@@ -65,12 +65,12 @@ class SnapshotFile:
         self.name = name
         self._content = content = _map(file, name)
         extra = len(content) % PAGE_BYTES_MIN
-        self.has_checksum = extra == DIGEST_BYTES
-        digest = sha256(content[: len(content) - extra])
-        ending = content[len(content) - extra :]
-        if self.has_checksum and digest.digest() != ending:
+        end = len(content) - extra if extra == DIGEST_BYTES else _padded_checksum_at(content)
+        self.has_checksum = end < len(content)
+        digest = sha256(content[:end])
+        if self.has_checksum and digest.digest() != content[end : end + DIGEST_BYTES]:
             raise ConfigError(f"{name} is corrupt: SHA-256 checksum mismatch")
-        digest.update(ending)
+        digest.update(content[end:])
         self.digest = digest.hexdigest()
         """The SHA-256 of the whole file, without compression."""
         try:
@@ -164,6 +164,19 @@ def write_snapshot(path: Path, buckets: Buckets) -> None:
         while piece := file.read(PIECE_BYTES):
             digest.update(piece)
         file.write(digest.digest())
+
+
+def _padded_checksum_at(content: memoryview) -> int:
+    """The offset of a checksum that zeros follow, as after a copy in blocks; else the size.
+
+    A database may have unused pages there. Each is empty, or begins with its number.
+    """
+    with suppress(Damaged):
+        end = BoltReader(content).used_bytes
+        rest = content[end : end + PAGE_BYTES_MIN]
+        if len(rest) == PAGE_BYTES_MIN and any(rest[4:8]) and not any(rest[DIGEST_BYTES:]):
+            return end
+    return len(content)
 
 
 def _map(file: IO[bytes], name: str) -> memoryview:

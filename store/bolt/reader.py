@@ -48,6 +48,8 @@ class BoltReader:
                 f"{meta.pages * meta.page_bytes} bytes"
             )
         self._meta = meta
+        self.used_bytes = meta.pages * meta.page_bytes
+        """The end of the last page in use."""
 
     def buckets(self) -> list[bytes]:
         """The names of all buckets, in order.

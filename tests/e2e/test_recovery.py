@@ -165,3 +165,36 @@ def test_python_recovers_a_cluster_and_its_services(tmp_path):
 
         assert cluster.kv.get("k") == b"v"
         assert [each["state"] for each in cluster.status()["services"]] == ["running"]
+
+
+def test_store_is_read_up_to_its_first_corrupt_write(fresh):
+    cluster = fresh(1)
+    put(cluster, "early" * 9_000, "middle", "last")  # the first one spans two blocks
+    cluster.down()
+    (cluster.data / "n1/db/CURRENT").unlink()
+    (log,) = cluster.data.glob("n1/db/*.log")
+    log.write_bytes(log.read_bytes().replace(b"middle", b"muddle", 1))
+
+    assert "last resort" in document(cluster, "recover", "--yes")["result"]["warnings"][0]
+    assert keys(cluster) == {"early" * 9_000}
+
+
+def test_hint_leads_to_stores_that_have_lost_their_cluster_file(fresh):
+    cluster = fresh(1)
+    put(cluster, "k")
+    cluster.down()
+    (cluster.data / "cluster.json").unlink()
+    assert "conclave recover" in cluster.home(*cluster.up_command).stderr
+
+    refused = cluster.home.document("-c", cluster.name, "recover", "--yes")
+
+    follow(cluster, f"{refused['hint']} --yes")
+    assert keys(cluster) == {"k"}
+
+
+def test_promoted_etcd_counts_as_a_voter(fresh):
+    cluster = fresh(1, "--engine=etcd")
+    cluster.client.add()
+    cluster.down()
+
+    assert document(cluster, "recover", "--dry-run")["plan"]["reason"].startswith("2 of 2 voters")

@@ -1,6 +1,8 @@
 """`conclave snapshot save` takes the newest data, and `restore` works in every state."""
 
 import gzip
+import shutil
+from pathlib import Path
 
 import pytest
 
@@ -41,6 +43,10 @@ def test_save_takes_the_most_current_node(fresh, file):
     told = conclave(cluster, "snapshot", "save", file)
     assert "node n2, revision 3, 2 keys" in told.stdout
     assert "warning: there is no quorum" in told.stderr
+
+    lose_disks(cluster, "n2")  # the file is now the last copy
+    assert saved() == (0, False)
+    assert document(cluster, "snapshot", "status", f"{file}.revision-3")["keys"] == 2
 
 
 @BOTH_ENGINES
@@ -115,3 +121,29 @@ def test_doctor_lists_the_data_that_was_set_aside(fresh):
     for finding in listed:
         follow(cluster, finding["fix"].partition(": ")[2])
     assert (list(cluster.data.glob("removed/*")), keys(cluster)) == ([], {"k"})
+
+
+def test_store_from_before_a_restore_cannot_return_alone(fresh, file):
+    cluster = fresh(3)
+    document(cluster, "snapshot", "save", file)
+    cluster.client.transfer()  # the old stores have the higher term
+    put(cluster, "undone")
+    place = Path(document(cluster, "snapshot", "restore", file, "--yes")["set_aside"])
+    lose_disks(cluster, "n1")
+    shutil.copytree(place / "n1", cluster.data / "n1", dirs_exist_ok=True)
+
+    assert "from before a restore" in conclave(cluster, "start", "n1").stderr
+    assert cluster.client.recover(dry_run=True)["plan"]["nodes"][0]["store"] == "foreign"
+    assert keys(cluster) == set()
+
+
+def test_saved_state_outlasts_a_restore(fresh, file):
+    cluster = fresh(1)
+    document(cluster, "snapshot", "save", file)
+    put(cluster, "k")
+    cluster.client.save("state")
+    document(cluster, "snapshot", "restore", file, "--yes")
+
+    cluster.client.restore("state")
+
+    assert keys(cluster) == {"k"}

@@ -464,7 +464,6 @@ def examine(
         check_stale(stale),
         *check_supervisors(running),
         *check_files(data),
-        *check_set_aside(data),
         *of_cluster,
         check_etcdctl(find_program("etcdctl")),
     ]

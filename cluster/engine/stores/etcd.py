@@ -68,27 +68,25 @@ class EtcdStores:
 
     def read(self, database: Path, scratch: Path) -> Contents:
         try:
-            state, log = _open_copy(database, scratch)
-            revision = state.summary().revision
-            members = [json.loads(each) for _, each in state.items(b"members")]
+            state, revision, log = _open_copy(database, scratch)
+            voters, learners = _members(state)
         except (ConfigError, ValueError) as error:
-            return Contents("lost", str(error).replace(f"{scratch}/", ""))
+            return Contents("lost", str(error))
         cluster, member = read_ids(scratch / "db")
-        doubt = log.damage if (database / DATABASE).exists() else "only its WAL is left"
         return Contents(
-            "unverified" if doubt else "intact",
-            doubt,
+            "unverified" if log.damage else "intact",
+            log.damage,
             term=log.term,
             index=log.index,
             revision=None if _requests(log) else revision,
             cluster_id=cluster,
             member_id=member,
-            voters=frozenset(each["id"] for each in members if not each.get("isLearner")),
-            learners=frozenset(each["id"] for each in members if each.get("isLearner")),
+            voters=voters,
+            learners=learners,
         )
 
     def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
-        state, log = _open_copy(database, scratch)
+        state, _, log = _open_copy(database, scratch)
         if requests := _requests(log):
             state = self._apply(state, requests, scratch)
         _rewrite(state, snapshot)
@@ -169,8 +167,8 @@ def _applied_index(directory: Path) -> int:
     return 0
 
 
-def _open_copy(directory: Path, scratch: Path) -> tuple[SnapshotFile, Log]:
-    """Return the newest database of a data directory, and the log after it.
+def _open_copy(directory: Path, scratch: Path) -> tuple[SnapshotFile, int, Log]:
+    """Return the newest readable database of a data directory, its revision, and the log after it.
 
     Raises:
         ConfigError: there is no readable data.
@@ -180,16 +178,32 @@ def _open_copy(directory: Path, scratch: Path) -> tuple[SnapshotFile, Log]:
     copy = scratch / "db"
     copy_unchanged(directory, copy, _version)
     # The leader's snapshot is in INDEX.snap.db until the member has installed it.
-    files = [*copy.glob(str(DATABASE)), *copy.glob("member/snap/*.snap.db")]
-    if not files:  # the log may still begin with the first entry
-        files = [scratch / "empty.db"]
-        write_snapshot(files[0], [(b"key", ()), (b"meta", ())])
-    state = max(map(SnapshotFile.at, files), key=lambda each: each.position()[1])
+    readable, damage = [], "" if (copy / DATABASE).exists() else "its database is missing"
+    for file in (*copy.glob(str(DATABASE)), *copy.glob("member/snap/*.snap.db")):
+        try:
+            state = SnapshotFile.at(file)
+            readable.append((state, state.summary().revision))
+        except ConfigError as error:
+            damage = str(error).replace(f"{copy}/", "")
+    if not readable:  # the log may still begin with the first entry
+        write_snapshot(scratch / "empty.db", [(b"key", ()), (b"meta", ())])
+        readable.append((SnapshotFile.at(scratch / "empty.db"), 1))
+    state, revision = max(readable, key=lambda each: each[0].position()[1])
     log = read_log(copy, *state.position())
-    was_restored = any(copy.glob("member/snap/*.snap")) and not state.position()[1]
-    if not log.index or was_restored:
-        raise ConfigError("its database is missing")
-    return state, log
+    if not log.index or (not state.position()[1] and log.began_with_data):
+        raise ConfigError(damage or "its database is empty")
+    log.damage = damage or log.damage
+    return state, revision, log
+
+
+def _members(state: SnapshotFile) -> tuple[frozenset[int], frozenset[int]]:
+    """The voters and the learners. Early releases of 3.5 record a promotion only in `confState`,
+    and etcdutl leaves the old members there."""
+    conf = json.loads(dict(state.items(b"meta")).get(b"confState", b"{}"))
+    members = [json.loads(each) for _, each in state.items(b"members")]
+    learners = frozenset(each["id"] for each in members if each.get("isLearner"))
+    learners -= set(conf.get("voters") or ())
+    return frozenset(each["id"] for each in members) - learners, learners
 
 
 def _version(directory: Path) -> object:

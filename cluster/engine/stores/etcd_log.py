@@ -57,6 +57,8 @@ class Log:
     """The data of the entries that the database lacks; b"" for a membership change."""
     damage: str = ""
     """Why the log could not be read to its end; "" = it could."""
+    began_with_data: bool = False
+    """It has a snapshot of term 1, which only etcdutl writes. Its entries are not all the data."""
 
 
 def log_files(directory: Path) -> list[Path]:
@@ -90,8 +92,10 @@ def read_log(directory: Path, term: int, applied: int) -> Log:
     log, reaches_database = Log(term, applied), False
     try:
         for record in _records(directory):
-            if record.kind == SNAPSHOT and Fields(record.data).number(1) == applied:
-                reaches_database = True
+            if record.kind == SNAPSHOT:
+                snapshot = Fields(record.data)
+                reaches_database = reaches_database or snapshot.number(1) == applied
+                log.began_with_data = log.began_with_data or snapshot.number(2) == 1
             if record.kind != ENTRY:
                 continue
             entry = Fields(record.data)

@@ -44,11 +44,12 @@ class Contents:
     """The revision after that entry; None = unknown."""
     digest: bytes = b""
     """Equal for stores with the same keys, leases and users; b"" = unknown."""
+    uuid: str = ""
     cluster_id: int = 0
     member_id: int = 0
     voters: frozenset[int] = frozenset()
     learners: frozenset[int] = frozenset()
-    """0 and empty sets mean that the store does not tell."""
+    """Zeros and empty values mean that the store does not tell."""
 
 
 class Changing(Exception):

@@ -26,6 +26,7 @@ from conclave.store.errors import Damaged, DiskFailed, Quarantined
 from conclave.store.leveldb import LevelDBEngine, describe_failure
 from conclave.store.mark import Mark, MarkFigures
 from conclave.store.record import Position
+from conclave.store.repair import repair_copy
 
 BATCH_RECORDS: Final = 1_000
 WRITE_FAILURES: Final[tuple[type[Exception], ...]] = (DiskFailed, *LevelDBEngine.failures)
@@ -38,18 +39,18 @@ class OwnStores:
         """No programs are needed."""
 
     def exists(self, database: Path) -> bool:
-        return (database / "CURRENT").exists()
+        return any(database.glob("MANIFEST-*"))
 
     def read(self, database: Path, scratch: Path) -> Contents:
         mark = _read_mark(database, scratch)  # first: it is never ahead of a later copy
         try:
-            with _salvaged(database, scratch) as salvaged:
-                return _describe(salvaged, mark)
+            with _salvaged(database, scratch) as (salvaged, repaired):
+                return _describe(salvaged, mark, repaired)
         except Damaged as damage:
             return Contents("lost", damage.what, index=mark.last_index if mark else 0)
 
     def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
-        with _salvaged(database, scratch) as salvaged:
+        with _salvaged(database, scratch) as (salvaged, _):
             salvaged.export(snapshot)
 
     def create(
@@ -110,8 +111,8 @@ def _read_mark(database: Path, scratch: Path) -> MarkFigures | None:
 
 
 @contextmanager
-def _salvaged(database: Path, scratch: Path) -> Iterator[Salvaged]:
-    """Open a copy of a database.
+def _salvaged(database: Path, scratch: Path) -> Iterator[tuple[Salvaged, str]]:
+    """Open a copy of a database. Also yields the damage that was repaired in the copy.
 
     Raises:
         Damaged: it is missing or corrupt.
@@ -120,9 +121,10 @@ def _salvaged(database: Path, scratch: Path) -> Iterator[Salvaged]:
         raise Damaged("its database is missing")
     copy = scratch / "db"
     copy_unchanged(database, copy, _version)
+    repaired = repair_copy(copy)
     try:
         with closing(LevelDBEngine(copy, StoreConfig())) as engine:
-            yield Salvaged(engine)
+            yield Salvaged(engine), repaired
     except LevelDBEngine.failures as error:
         reason = describe_failure(error)
         raise_host_error(reason, copy)
@@ -138,7 +140,7 @@ def _version(database: Path) -> object:
     }
 
 
-def _describe(salvaged: Salvaged, mark: MarkFigures | None) -> Contents:
+def _describe(salvaged: Salvaged, mark: MarkFigures | None, repaired: str) -> Contents:
     image, conf = salvaged.image, salvaged.conf
     if not conf.voters or (mark is not None and not mark.write_seq and image.write_seq == 1):
         return Contents("empty", "it has not received its data yet")
@@ -148,6 +150,7 @@ def _describe(salvaged: Salvaged, mark: MarkFigures | None) -> Contents:
         index=image.last.index,
         revision=salvaged.machine.revision,
         digest=salvaged.verify(),
+        uuid=image.meta.uuid.hex(),
         cluster_id=image.meta.cluster_id,
         member_id=image.meta.member_id,
         voters=frozenset(conf.voters),
@@ -155,6 +158,8 @@ def _describe(salvaged: Salvaged, mark: MarkFigures | None) -> Contents:
     )
     if salvaged.machine.corrupt:
         return replace(found, condition="corrupt", detail="it has a CORRUPT alarm")
+    if repaired:
+        return replace(found, condition="unverified", detail=repaired)
     if mark is None:
         return replace(found, condition="unverified", detail="its mark is missing or corrupt")
     try:

@@ -532,7 +532,7 @@ def test_start_of_a_quarantined_node_names_the_repair(daemon: Daemon) -> None:
 
 
 @pytest.mark.e2e
-def test_majority_in_quarantine_names_the_snapshot(tmp_path: Path) -> None:
+def test_majority_in_quarantine_names_the_recovery(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         daemon.client.stop(["n1", "n2"])
         for name in ("n1", "n2"):
@@ -544,7 +544,7 @@ def test_majority_in_quarantine_names_the_snapshot(tmp_path: Path) -> None:
             daemon.client.replace(["n1"])
 
     assert start.value.hint == replacement.value.hint
-    assert "conclave snapshot save FILE" in start.value.hint
+    assert start.value.hint == "conclave recover"
 
 
 def test_start_that_fails_for_some_is_partly_done(daemon: Daemon) -> None:

@@ -1,5 +1,6 @@
 """The data directory of a real etcd is read as far as it is intact."""
 
+import os
 import shutil
 
 import pytest
@@ -45,8 +46,9 @@ def in_log(change):
         (in_log(lambda log: log.replace(b"third", b"thirx", 1)), "unverified", 2),
         (lambda directory: shutil.rmtree(directory / "member/wal"), "unverified", 1),
         (lambda directory: (directory / DATABASE).unlink(), "unverified", 3),
+        (lambda directory: os.truncate(directory / DATABASE, 9_000), "unverified", 3),
     ],
-    ids=["whole", "torn", "flipped", "no-log", "no-database"],
+    ids=["whole", "torn", "flipped", "no-log", "no-database", "cut-database"],
 )
 def test_export_has_each_readable_entry(behind, tmp_path_factory, damage, condition, keys):
     folder = tmp_path_factory.mktemp("store")

@@ -78,3 +78,7 @@ def test_known_loss_is_named():
     (warning,) = planned([log(2, 5), LOST], last_index=12)["warnings"]
 
     assert "reached index 12, and that of n1 ends at 5" in warning
+
+
+def test_corrupt_majority_cannot_replace_itself():
+    assert planned([log(2, 5, "corrupt"), log(2, 6, "corrupt"), LOST])["survivor"] == "n2"

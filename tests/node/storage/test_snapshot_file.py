@@ -39,6 +39,7 @@ def test_summary_counts_the_keys_that_exist(file, change, has_checksum):
     ("change", "reason"),
     [
         (bytes, "checksum mismatch"),
+        (lambda content: content + bytes(4096 - 32), "checksum mismatch"),
         (lambda content: content[:-1], "bytes are missing"),
         (lambda content: content[:-31], "bytes are missing"),
         (lambda content: content + b"\n", "or were added"),

@@ -7,7 +7,7 @@ import glob
 import os
 import sys
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from shlex import quote
@@ -70,7 +70,9 @@ def _stdin_is_empty() -> bool:
     return sys.stdin.isatty() or not sys.stdin.buffer.peek(1)  # type: ignore[union-attr]
 
 
-def save(pieces: Iterable[bytes], path: Path) -> Summary:
+def save(
+    pieces: Iterable[bytes], path: Path, before_rename: Callable[[Summary], object] = lambda _: None
+) -> Summary:
     """Write a snapshot to a new file beside `path`, check it, and rename it to `path`.
 
     Raises:
@@ -90,6 +92,7 @@ def save(pieces: Iterable[bytes], path: Path) -> Summary:
                 fcntl.flock(file, fcntl.LOCK_EX)
             _, summary = _receive(pieces, file)
             os.fsync(descriptor)
+            before_rename(summary)
             os.replace(unfinished, path)
     except OSError as error:
         raise _write_failure(path, error, "rerun with a different FILE") from error
@@ -99,6 +102,22 @@ def save(pieces: Iterable[bytes], path: Path) -> Summary:
     with suppress(OSError):  # a directory may be writable, and not readable
         sync_path(path.parent)
     return summary
+
+
+def keep_if_newer(path: Path, new: Summary) -> Iterator[str]:
+    """Copy the snapshot at `path` to another name if it is ahead of `new`, and yield a warning. It
+    may have the last copy of its writes."""
+    try:
+        old = SnapshotFile.at(path)
+        revision = old.summary().revision
+    except ConfigError:
+        return
+    if revision > new.revision:
+        kept = path.with_name(f"{path.name}.revision-{revision}")
+        if kept.exists():
+            kept = kept.with_name(f"{kept.name}-{old.digest[:16]}")
+        save(old.pieces(), kept)
+        yield f"the previous file had the higher revision {revision}, and was kept as {kept}"
 
 
 def save_to_stdout(pieces: Iterable[bytes]) -> Summary:

@@ -7,22 +7,28 @@ conclave's, the stores count too: a stopped node may be ahead, and a log ahead o
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from conclave.cluster.client.permission import client_for
+from conclave.cluster.host.log_file import size_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError
 from conclave.cluster.model.node_choice import serving_first
-from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
+from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.node.proto import rpc
 from conclave.tools.cli.framework.chosen_cluster import status_after_election
+from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.options.connection import connected, load_token
 from conclave.tools.cli.options.tls_options import destination
+from conclave.tools.settings.quantity import format_bytes
 from conclave.transport.grpc import Status
+
+SNAPSHOT_BYTES_MIN = 1 << 20
 
 
 class Newest(NamedTuple):
@@ -62,7 +68,25 @@ def newest(session: Session, options: Mapping[str, Any]) -> Iterator[Newest]:
         chosen = chosen or endpoints[0]  # its error explains the failure
         with connect(chosen) as client:
             name = nodes[chosen]["name"] if chosen in nodes else chosen
-            yield Newest(name, has_quorum, client.snapshot())
+            try:
+                yield Newest(name, has_quorum, client.snapshot())
+            except Unreachable as error:
+                if status and status["engine"] == "conclave":
+                    _check_space(Path(status["directory"], name), error)
+                raise
+
+
+def _check_space(folder: Path, error: Unreachable) -> None:
+    """Explain a lost connection, if the node had no room to build its snapshot."""
+    with suppress(OSError):
+        needed = SNAPSHOT_BYTES_MIN + sum(map(size_of, folder.glob("db/*")))
+        if shutil.disk_usage(folder).free < needed:
+            raise Failure(
+                f"{folder.name} has not sent its snapshot: {error}",
+                code=Exit.NOT_RUNNING,
+                cause=f"the node builds it in {folder}, whose disk is nearly full",
+                hint=f"free {format_bytes(needed)} there, then rerun the command",
+            ) from error
 
 
 def _most_current(

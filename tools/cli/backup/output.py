@@ -6,7 +6,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
+from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, write_error
 from conclave.tools.settings.quantity import format_bytes
 from conclave.tools.terminal.progress_bar import ProgressBar
@@ -78,6 +80,14 @@ def working(session: Session, driver: Driver, text: str) -> Iterator[None]:
     try:
         with ProgressBar(text, shown=session.draws, after_s=1.0):
             yield
+    except NotRunning as error:
+        if not driver.has_begun:
+            raise
+        raise Failure(
+            "the supervisor has exited before the work was complete",
+            code=Exit.NOT_RUNNING,
+            hint="run the same command again",
+        ) from error
     except (KeyboardInterrupt, Terminated):
         session.note(
             "interrupted after the work had begun. The same command completes it, unless the "

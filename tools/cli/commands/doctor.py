@@ -35,12 +35,12 @@ MARKS: Mapping[str, tuple[str, str]] = {
 def doctor_command(session: Session, data: str | None) -> None:
     """Check Python, packages, limits, ports, memory, directories, disk and running supervisors.
 
-    This command makes no changes.
+    It also lists the data that was set aside. This command makes no changes.
     """
     from conclave.cluster.client.client import known_clusters
     from conclave.cluster.directories.known_clusters import describe
     from conclave.cluster.host.places import runtime_root
-    from conclave.tools.cli.machine_check import examine
+    from conclave.tools.cli.machine_check import check_set_aside, examine
 
     name = created_name(session)
     clusters = known_clusters()
@@ -48,6 +48,9 @@ def doctor_command(session: Session, data: str | None) -> None:
     running = [known for known in clusters if known.state == "running"]
     place = Path(data) if data else describe(name).directory
     findings = examine(runtime_root() / name, place, stale, stored_config(place), running)
+    others = [] if data or session.cluster else [known.directory for known in clusters]
+    for directory in dict.fromkeys([place, *others]):
+        findings += check_set_aside(directory)
     failed = [finding.check for finding in findings if finding.level == "fail"]
     document = {
         "schema": "conclave/doctor.v1",

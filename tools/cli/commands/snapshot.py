@@ -58,7 +58,7 @@ def save_command(session: Session, /, **options: Any) -> None:
     An existing FILE is replaced only after the snapshot is complete. Use `-` to write to stdout. If
     stdout is a terminal or --json is set, `-` is treated as a file name.
     """
-    from conclave.tools.cli.backup.files import save, save_to_stdout
+    from conclave.tools.cli.backup.files import keep_if_newer, save, save_to_stdout
     from conclave.tools.cli.backup.newest import newest
 
     path, to_stdout = Path(options["file"]), options["file"] in STDOUT
@@ -72,9 +72,17 @@ def save_command(session: Session, /, **options: Any) -> None:
             code=Exit.USAGE,
             hint="conclave snapshot save FILE, or conclave snapshot save - | gzip > FILE.gz",
         )
+    warnings: list[str] = []
+
+    def note_quorum(new: Summary) -> None:
+        if not member.has_quorum:
+            warnings.extend([NO_QUORUM, *(() if to_stdout else keep_if_newer(path, new))])
+
     with newest(session, options) as member:
-        summary = save_to_stdout(member.pieces) if to_stdout else save(member.pieces, path)
-    warnings = [] if member.has_quorum else [NO_QUORUM]
+        if to_stdout:
+            note_quorum(summary := save_to_stdout(member.pieces))
+        else:
+            summary = save(member.pieces, path, before_rename=note_quorum)
     contents = f"node {member.node}, {summary_text(summary)}"
     if to_stdout:
         session.note(f"Snapshot of {contents}")
