@@ -13,8 +13,8 @@ Verification reads the whole log once: checksums, gaps, terms that go back, and 
 indices. It also detects a write that is missing between two others (`store.commit`, group markers).
 State records are verified when they are read, by LevelDB's block checksums.
 
-Nothing is repaired. LevelDB's repair keeps what it can read and drops the rest, and a Raft member
-must not lose entries silently.
+A start repairs nothing. LevelDB's repair keeps what it can read and drops the rest, and a Raft
+member must not lose entries silently.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

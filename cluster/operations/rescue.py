@@ -48,6 +48,6 @@ def rescue(paths: ClusterPaths, node: str, pid: int) -> None:
             shutil.copyfile(link, copy / name)
         aside.sync_tree(copy.parent)
         inner_folder(paths.folder(node))
-        # The process is further than the copy of an earlier attempt.
+        # The process has newer data than the copy of an earlier attempt.
         shutil.rmtree(paths.folder(node) / RESCUED, ignore_errors=True)
         aside.move(copy.parent, paths.folder(node) / RESCUED)
