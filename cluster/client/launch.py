@@ -196,8 +196,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
     if paths.data != usual and os.path.exists(usual / "cluster.json"):
         raise Conflict(
             f"cluster {config.name!r} already has its data in {usual}",
-            hint="choose another name (-c), or delete that cluster first: "
-            f"conclave rm {config.name}",
+            hint="choose another name (-c), or leave out --data",
         )
     if found := own_paths(paths.data):
         raise Conflict(

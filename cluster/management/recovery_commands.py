@@ -99,6 +99,8 @@ class RecoveryCommands:
             result = await self._alone(recover)
         elif self.unfinished is None:
             made = await self._work("plan")
+            if self._is_preparing or self._intent is not None or self._last is not before:
+                made = None  # another command has changed the stores meanwhile
         name = self._supervisor.config.name
         return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": made, "result": result}
 

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -18,7 +19,7 @@ from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.known_clusters import expect_down
 from conclave.cluster.directories.lock import claim
 from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
-from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, RecoveryPlan, Replaced
+from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
 from conclave.cluster.operations import intent
 from conclave.cluster.operations.prepare import Bump, Source, prepare_recovery, prepare_restore
 from conclave.cluster.operations.rescue import endangered_files
@@ -64,13 +65,14 @@ class Driver:
         if site.status is not None:
             self.has_begun = not dry_run
             return self._client.recover(dry_run=dry_run)
-        made: RecoveryPlan | None = None
-        with site.explaining():
-            if intent.pending(site.paths) is None and dry_run:
+        made, result = None, None
+        if intent.pending(site.paths) is not None:
+            result = None if dry_run else self._complete(site)
+        elif dry_run:
+            with site.explaining():
                 made = plan(survey(site))
-            elif intent.pending(site.paths) is None:
-                made = self._commit(site, lambda folder: prepare_recovery(site, folder))
-        result = None if dry_run else self._complete(site)
+        else:
+            made, result = self._replace(site, partial(prepare_recovery, site))
         name = self._client.name
         return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": made, "result": result}
 
@@ -82,24 +84,21 @@ class Driver:
             if _is_same(earlier, source, bump):
                 return earlier
             site, self.has_begun = self.site(), False
-        with site.explaining():
-            self._commit(site, lambda folder: prepare_restore(site, source, bump, folder))
-        return self._complete(site)
+        return self._replace(site, partial(prepare_restore, site, source, bump))[1]
 
-    def _commit(self, site: Site, prepare: Callable[[Path], T]) -> T:
-        """Prepare new stores in a scratch directory, and commit them."""
+    def _replace(self, site: Site, prepare: Callable[[Path], T]) -> tuple[T, Replaced]:
+        """Prepare new stores in a scratch directory, commit them, and wait until they serve."""
         scratch = Scratch(site.paths)
         try:
-            with scratch:
+            with site.explaining(), scratch:
                 prepared = prepare(scratch.path)
                 if site.status is not None:
-                    self._client.install(scratch.path.name)
-                else:
-                    with closing(claim(site.paths.lock, site.paths.data)):
-                        intent.commit(site.paths, scratch.path)
-                return prepared
+                    return prepared, self._client.install(scratch.path.name)
+                with closing(claim(site.paths.lock, site.paths.data)):
+                    intent.commit(site.paths, scratch.path)
         finally:
             self.has_begun = scratch.was_taken
+        return prepared, self._complete(site)
 
     def _complete(self, site: Site) -> Replaced:
         """Wait until the cluster serves with the stores that were committed last."""

@@ -30,7 +30,7 @@ def survey(site: Site) -> Survey:
     status, ids = site.status, dict(site.identity.members)
     serving = status is not None and status["state"] == "READY"
     stores = {name: _examine(site, name, serving=serving) for name in ids}
-    members = _members(site, stores, serving=serving)
+    members = _members(site, stores)
     external = members.keys() - ids.values()
     rows = status.get("external_members", ()) if status else ()
     up = {int(row["id"], 16) for row in rows if row["up"]}
@@ -124,19 +124,26 @@ def _with_verdict(contents: Contents, node: NodeDocument | None) -> Contents:
     return replace(contents, condition="corrupt", detail="it differs from the other members")
 
 
-def _members(site: Site, stores: dict[str, Contents], *, serving: bool) -> dict[int, bool]:
-    """Whether each member is a learner, by ID. A supervisor knows that only with a quorum."""
-    newest = choose({name: each for name, each in stores.items() if each.voters})
-    if newest is not None and not serving:
+def _members(site: Site, stores: dict[str, Contents]) -> dict[int, bool]:
+    """Whether each member is a learner, by ID. Even the newest store may have missed changes. A
+    supervisor knows them if it has seen a leader, and the node has run."""
+    members, status = {}, site.status
+    if newest := choose({name: each for name, each in stores.items() if each.voters}):
         found = stores[newest]
-        return dict.fromkeys(found.voters, False) | dict.fromkeys(found.learners, True)
-    if site.status is None or "health" not in site.status:  # a supervisor of an early version
-        return {}
-    health = site.status["health"]["members"]
-    learners = {member["name"] for member in health if not member["voter"]}
-    rows = site.status.get("external_members", ())
-    external = {int(row["id"], 16): row["learner"] for row in rows}
-    return external | {member: name in learners for name, member in site.identity.members}
+        members = {
+            member: member in found.learners
+            for member in found.voters | found.learners
+            if not any(site.paths.aside.glob(site.paths.removed("*", member).name))
+        }
+    if status is None or not status["elections"] or "health" not in status:
+        return members
+    learners = {each["name"] for each in status["health"]["members"] if not each["voter"]}
+    have_run = {node["name"] for node in status["nodes"] if node["applied"]}
+    external = {int(row["id"], 16): row["learner"] for row in status.get("external_members", ())}
+    return external | {
+        member: name in learners or (name not in have_run and members.get(member, False))
+        for name, member in site.identity.members
+    }
 
 
 def _state(site: Site, name: str) -> State:

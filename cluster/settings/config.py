@@ -527,7 +527,7 @@ def check_beginning(wanted: ClusterConfig, stored: ClusterConfig) -> None:
     if wanted.engine != stored.engine:
         raise Conflict(
             f"cluster {stored.name!r} uses the engine {stored.engine}, not {wanted.engine}",
-            hint=f"use another name (-c), or delete it: conclave rm {stored.name}",
+            hint=f"use another name (-c), or --engine {stored.engine}",
         )
     if wanted.seed_path != stored.seed_path:
         raise Conflict(

@@ -198,3 +198,17 @@ def test_promoted_etcd_counts_as_a_voter(fresh):
     cluster.down()
 
     assert document(cluster, "recover", "--dry-run")["plan"]["reason"].startswith("2 of 2 voters")
+
+
+def test_survivor_that_has_missed_a_promotion_does_not_undo_it(fresh):
+    cluster = fresh(3)
+    cluster.client.add(learner=True)
+    cluster.client.wait("converged")
+    cluster.client.stop(["n3"])
+    cluster.client.promote(["n4"])
+    shape = shape_of(cluster)
+    lose_disks(cluster, "n1", "n2", "n4")
+
+    cluster.client.recover()
+
+    assert shape_of(cluster) == shape

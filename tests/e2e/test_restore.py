@@ -1,6 +1,7 @@
 """`conclave snapshot save` takes the newest data, and `restore` works in every state."""
 
 import gzip
+import json
 import shutil
 from pathlib import Path
 
@@ -147,3 +148,16 @@ def test_saved_state_outlasts_a_restore(fresh, file):
     cluster.client.restore("state")
 
     assert keys(cluster) == {"k"}
+
+
+def test_each_of_two_restores_names_the_data_that_it_has_replaced(fresh, file):
+    cluster = fresh(1)
+    files = [file, file.with_name("other.db")]
+    for each in files:
+        put(cluster, each.name)
+        document(cluster, "snapshot", "save", each)
+
+    both = [cluster.home.start("snapshot", "restore", str(f), "--yes", "--json") for f in files]
+
+    results = [json.loads(each.communicate(timeout=120)[0]) for each in both]
+    assert [result["keys"] for result in results] == [1, 2]

@@ -12,10 +12,11 @@ import mmap
 import os
 import secrets
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -245,22 +246,27 @@ def _run(
         ClusterError: it has failed.
     """
     log, deadline = directory / "program.log", time.monotonic() + PROGRAM_S
-    with open(log, "wb") as output:
-        process = subprocess.Popen(
-            command,
-            cwd=directory,
-            env={name: value for name, value in os.environ.items() if not name.startswith("ETCD")},
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            preexec_fn=syscalls.die_with_parent,
-        )
-    try:
+    with open(log, "wb") as output, ExitStack() as ending:
+        # Python would lose a Ctrl-C in the hooks that it runs around this fork.
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM})
+        try:
+            process = subprocess.Popen(
+                command,
+                cwd=directory,
+                env={
+                    name: text for name, text in os.environ.items() if not name.startswith("ETCD")
+                },
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                preexec_fn=syscalls.die_with_parent,
+            )
+            ending.callback(process.wait)
+            ending.callback(process.kill)
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         while process.poll() is None and time.monotonic() < deadline and not until():
             time.sleep(POLL_S)
-    finally:
-        process.kill()
-        process.wait()
     if process.returncode and not until():
         raise ClusterError(
             f"{command[0]} failed with status {process.returncode}",
