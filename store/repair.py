@@ -12,7 +12,7 @@ from pathlib import Path
 from struct import Struct
 from typing import Final
 
-import google_crc32c
+from fastcrc.crc32 import iscsi as crc32c
 
 _BLOCK_BYTES: Final = 32 << 10
 _HEADER: Final = Struct("<IHB")
@@ -55,7 +55,7 @@ def _first_corrupt(log: Path) -> int | None:
                 end = at + _HEADER.size + length
                 if len(block) < end <= _BLOCK_BYTES:
                     return None
-                crc = google_crc32c.value(block[at + _HEADER.size - 1 : end])
+                crc = crc32c(block[at + _HEADER.size - 1 : end])
                 if stored != ((crc >> 15 | crc << 17) + _MASK_DELTA) & 0xFFFF_FFFF:
                     offset = file.tell() - len(block) + at
                     return offset if any(block[at:]) or any(file.read()) else None

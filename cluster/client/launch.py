@@ -196,7 +196,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
     if paths.data != usual and os.path.exists(usual / "cluster.json"):
         raise Conflict(
             f"cluster {config.name!r} already has its data in {usual}",
-            hint="choose another name (-c), or leave out --data",
+            hint=f"choose another name (-c), or start that cluster: conclave up -c {config.name}",
         )
     if found := own_paths(paths.data):
         raise Conflict(

@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NamedTuple
 
-import google_crc32c
+from fastcrc.crc32 import iscsi as crc32c
 
 from conclave.cluster.traffic.kubernetes.protobuf import Fields
 from conclave.node.machine import wire
@@ -126,7 +126,7 @@ def append_entries(directory: Path, entries: Sequence[bytes]) -> int:
         file.seek(last.end)
         for index, data in enumerate(entries, log.index + 1):
             entry = _numbers(NORMAL, log.term, index) + wire.field(4, data)
-            crc = google_crc32c.extend(crc, entry)
+            crc = crc32c(entry, crc)
             record = _numbers(ENTRY, crc) + wire.field(3, entry)
             padding = -len(record) % WORD_BYTES
             file.write(len(record).to_bytes(7, "little") + bytes([padding and 0x80 + padding]))
@@ -170,7 +170,7 @@ def _decode(encoded: bytes, crc: int, end: int) -> Record | None:
         return None
     record = Record(fields.number(1), fields.number(2), bytes(fields.raw(3)), end)
     is_first = record.kind == CRC and not crc
-    is_valid = is_first or record.crc == google_crc32c.extend(crc, record.data)
+    is_valid = is_first or record.crc == crc32c(record.data, crc)
     return record if is_valid and METADATA <= record.kind <= SNAPSHOT else None
 
 
