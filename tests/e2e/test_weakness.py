@@ -33,7 +33,8 @@ from tests.support.weakness import (
     drill,
 )
 
-pytestmark = pytest.mark.e2e
+# A drill is inconclusive if other tests keep the members from serving for 2.5 s.
+pytestmark = [pytest.mark.e2e, pytest.mark.quiet]
 
 IMPATIENT = ("--probe", URL, "--probe-timeout", "1s")
 
@@ -113,16 +114,16 @@ def test_replay_looks_for_the_same_weakness(cluster: LiveCluster) -> None:
 
     def run(*arguments: str) -> tuple[int, str]:
         process = cluster.home.start("drill", *arguments)
-        _, errors = process.communicate(timeout=300)
-        return process.returncode, errors
+        output = "".join(process.communicate(timeout=300))
+        return process.returncode, output
 
     with service(CASES["endpoint"].command, *PROBE):
-        found, _ = run("service", "web", "--faults", "kill", "--allowed", "1s")
+        found, table = run("service", "web", "--faults", "kill", "--allowed", "1s")
         again, reason = run("replay", "service-kill")
     with service(WORKER, *FRESH):
         _, refusal = run("replay", "service-kill")
 
-    assert (found, again) == (Exit.BUDGET, Exit.BUDGET)
+    assert (found, again) == (Exit.BUDGET, Exit.BUDGET), table + reason
     assert "web has a weakness" in reason
     assert "service web no longer has probe" in refusal
 
