@@ -28,7 +28,13 @@ from conclave.cluster.directories.known_clusters import (
     holder,
     own_socket,
 )
-from conclave.cluster.directories.removal import holds_cluster, own_paths, remove_data
+from conclave.cluster.directories.missing import check_location, check_no_stores
+from conclave.cluster.directories.removal import (
+    holds_cluster,
+    is_half_wiped,
+    own_paths,
+    remove_data,
+)
 from conclave.cluster.host.accounts import is_trusted, user_name
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.ownership import make_folder, open_log, private_folder
@@ -165,7 +171,13 @@ def _launch(
 
 def with_absolute_directory(config: ClusterConfig) -> ClusterConfig:
     """The configuration with an absolute data directory, because the supervisor runs in another
-    directory."""
+    directory.
+
+    Raises:
+        Conflict: the cluster's data is missing.
+    """
+    if not config.ephemeral:
+        check_location(config.name, Path(config.directory) if config.directory else None)
     directory = config.directory or (None if config.ephemeral else custom_directory(config.name))
     return replace(config, directory=str(Path(directory).absolute())) if directory else config
 
@@ -190,6 +202,8 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
         )
     if not (paths.data / "cluster.json").exists():
         refuse_etcd(paths.data)
+        if not (config.ephemeral or is_half_wiped(paths.data)):
+            check_no_stores(paths.data, seeded=bool(config.seed_path))
     usual = data_root() / config.name
     if config.ephemeral or holds_cluster(paths.data):
         return
@@ -231,7 +245,7 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: float) -> 
     if stored is not None:
         check_beginning(config, stored[0])
         _check_tls(config, stored[0])
-    if config.nodes != len(status["nodes"]):
+    if config.nodes != len(status["nodes"]) and not status.get("operation"):
         raise Conflict(
             f"cluster {config.name!r} is running with {len(status['nodes'])} nodes, not "
             f"{config.nodes}",

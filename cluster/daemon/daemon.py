@@ -41,7 +41,9 @@ from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
-from conclave.cluster.management.member_commands import MemberCommands
+from conclave.cluster.management.members.commands import MemberCommands
+from conclave.cluster.management.members.controller import Controller
+from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.management.params import Params
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
@@ -59,7 +61,9 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import LIVE
-from conclave.cluster.operations import intent
+from conclave.cluster.operations import intent, miscount
+from conclave.cluster.operations.change import Changes
+from conclave.cluster.operations.turns import Turns
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
@@ -175,19 +179,24 @@ class Daemon:
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
-        self._member_commands = MemberCommands(self._commands, self._registry, self._load_members)
-        SavedStates(
-            self.supervisor, self._registry, paths, self._commands, self._member_commands.lock
+        self._turns = Turns()
+        requests = Requests(self.supervisor, self._load_members)
+        controller = Controller(self.supervisor, self._registry, paths, requests)
+        self._member_commands = MemberCommands(
+            self._commands, self._registry, requests, controller, self._turns
         )
-        self._recovery = RecoveryCommands(
+        SavedStates(self.supervisor, self._registry, paths, self._commands, self._turns)
+        recovery = RecoveryCommands(
             self._commands,
             self._registry,
             paths,
-            self._member_commands.lock,
+            self._turns,
             self._forker.fork,
             self.status,
             own_token,
         )
+        self._turns.reconcilers += [recovery, controller]
+        self.supervisor.health.unfinished = lambda: [each.text for each in self._turns.unfinished()]
         self._commands.register(token=self._own_credential, history=self._history)
         self._meter = Meter()
         self._orphans = Orphans()
@@ -236,7 +245,7 @@ class Daemon:
             asyncio.create_task(self._forker.watch()),
             asyncio.create_task(self._engine.work(self._forker.fork, self._registry.faults_path)),
             asyncio.create_task(self._taps.proxy.work()),
-            asyncio.create_task(self._start(progress, launched_at)),
+            asyncio.create_task(self._start_and_reconcile(progress, launched_at)),
             asyncio.create_task(self._sample_forever()),
             asyncio.create_task(dashboard.reopen()),
             asyncio.create_task(linked.keep_linked()),
@@ -255,6 +264,10 @@ class Daemon:
         self._registry.close()
         self.events.close()
 
+    async def _start_and_reconcile(self, progress: ProgressPipe, launched_at: float) -> None:
+        await self._start(progress, launched_at)
+        await self._turns.keep_trying()
+
     async def _start(self, progress: ProgressPipe, launched_at: float) -> None:
         startup = Startup(
             self.supervisor, progress, self._paths.log, launched_at, self._member_commands.missing
@@ -270,14 +283,13 @@ class Daemon:
         except ClusterError as error:
             progress.fail(error)
             self.events.append("cluster.start_failed", reason=error.message)
-            await self._recovery.resume()
+            await self._turns.attempt()
             return
         finally:
             progress.close()
             self.supervisor.health.record(not self.supervisor.closing)
-        with suppress(ClusterError):
-            await self._member_commands.compare()
-        await self._recovery.resume()
+        await self._member_commands.compare()
+        await self._turns.attempt()
         await self._services.resume_all()
 
     async def _sample_forever(self) -> None:
@@ -419,7 +431,7 @@ class Daemon:
             services,
             self._registry.reach_document(),
         )
-        document["operation"] = self._recovery.unfinished
+        document["operation"] = next((each.name for each in self._turns.unfinished()), None)
         document["groups"] = self._services.group_documents()
         return self._taps.for_programs(self._engine.for_programs(document))
 
@@ -634,10 +646,11 @@ def _run_locked(
     try:
         if unfinished := intent.pending(paths):
             intent.install(paths, unfinished)
-        config, identity, new_base = _resolve_config(wanted, paths)
+        changes = Changes(paths)
+        config, identity, new_base = _resolve_config(wanted, paths, changes)
         reach = reach_of(config)
         credentials = _credentials(config, paths, reach)
-        names = [name for name, _ in identity.members] if identity else config.names
+        names = [*identity.names, *changes.by_node] if identity else config.names
         places = max(node_number(name) for name in names)  # removed nodes leave gaps
         reservation = choose(
             paths.ports, config.host, places, new_base, paths.peer_ports, reach.addresses
@@ -649,6 +662,7 @@ def _run_locked(
             if config.seed_path:
                 identity = engine.seed(Path(config.seed_path), identity)
         configuration.save(paths.config, config, identity)
+        directories.record_location()
         daemon = Daemon(
             config, identity, paths, reservation, zygote, program, engine, credentials, reach
         )
@@ -673,13 +687,17 @@ def _credentials(config: ClusterConfig, paths: ClusterPaths, reach: Reach) -> Cr
 
 
 def _resolve_config(
-    wanted: ClusterConfig, paths: ClusterPaths
+    wanted: ClusterConfig, paths: ClusterPaths, changes: Changes
 ) -> tuple[ClusterConfig, Identity | None, int]:
     """The configuration to run, the stored identity (None = new cluster), and the first port to
     choose from (0 = keep the ports, ANY_PORTS = any)."""
     stored, identity = configuration.load(paths.config) or (None, None)
     if stored is None and wanted.seed_path:
         wanted = replace(wanted, seed_digest=_digest_of(wanted.seed_path))
+    if identity is not None:
+        if wanted.nodes in changes.sizes(identity.names):
+            wanted = wanted.resized(len(identity.names))
+        identity = miscount.repaired(paths, identity, changes)
     config = configuration.settle(wanted, stored)
     if config.port_base == ANY_PORTS:
         return replace(config, port_base=0), identity, ANY_PORTS

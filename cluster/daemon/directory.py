@@ -17,9 +17,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from conclave.cluster.client.launch import make_data_folder
-from conclave.cluster.directories.known_clusters import holder
+from conclave.cluster.directories import missing, removal
+from conclave.cluster.directories.known_clusters import WIPED, holder
 from conclave.cluster.directories.lock import claim
-from conclave.cluster.directories.removal import remove_data, remove_location_file, remove_runtime
+from conclave.cluster.directories.removal import (
+    is_half_wiped,
+    remove_data,
+    remove_location_file,
+    remove_runtime,
+)
 from conclave.cluster.directories.socket_link import locked, remove_stale_links
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.ownership import make_folder, private_folder
@@ -65,13 +71,12 @@ class ClaimedDirectories:
             sys.stderr.write(f"the previous supervisor exited: {reason}\n")
         sweep(paths.runtime.parent)
         _delete_files(paths.runtime, keep=paths.pid.name)
-        if config.ephemeral:  # data of a killed ephemeral cluster
+        if config.ephemeral or is_half_wiped(paths.data):
             remove_data(paths.data, keep=(paths.lock.name, paths.supervisor_log.name))
-        post = (
-            ephemeral_location_file(config.name) if config.ephemeral else location_file(config.name)
-        )
-        if paths.data != post.parent:
+        (paths.data / WIPED).unlink(missing_ok=True)
+        if config.ephemeral:
             with suppress(OSError):  # only needed to find the directory again
+                post = ephemeral_location_file(config.name)
                 make_folder(post.parent)
                 write_json(post, {"directory": str(paths.data)})
         pointer = {"directory": str(paths.data), "ephemeral": config.ephemeral}
@@ -87,6 +92,12 @@ class ClaimedDirectories:
         """The paths, with short aliases below /proc that are valid while the directories are
         locked."""
 
+    def record_location(self) -> None:
+        """Let later commands find a directory that was chosen with `--data`."""
+        if not self._ephemeral and self._paths.data != location_file(self._name).parent:
+            with suppress(OSError):  # the home directory may be read-only
+                missing.record_location(self._name, self._paths.data)
+
     def leave(self, *, wipe: bool) -> None:
         """Delete the sockets, and with `wipe` the data too, then release the locks."""
         while self._held:  # first, because deletions need descriptors
@@ -94,8 +105,7 @@ class ClaimedDirectories:
         shutil.rmtree(self._paths.sockets, ignore_errors=True)
         if wipe:
             with suppress(ClusterError):  # the caller checks whether anything is left
-                remove_data(self._paths.data)
-                remove_location_file(self._name, ephemeral=self._ephemeral)
+                removal.wipe(self._name, self._paths.data, ephemeral=self._ephemeral)
         if holder(self._paths.pid) == os.getpid():  # else another cluster has taken the name
             shutil.rmtree(self._paths.runtime, ignore_errors=True)
         self._runtime_claim.close()

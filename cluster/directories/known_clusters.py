@@ -26,6 +26,8 @@ from conclave.cluster.host.places import (
 )
 from conclave.cluster.model.errors import Held
 
+WIPED = "cluster.wiped"
+"""The name of `cluster.json` while the data is being deleted."""
 POLL_S = 0.02
 EXIT_TIMEOUT_S = 2.0
 """Time for a supervisor to exit after it has stopped answering."""
@@ -46,6 +48,7 @@ class KnownCluster(NamedTuple):
 def known_clusters() -> list[KnownCluster]:
     """All clusters of this user, from the runtime directories and the default data folder."""
     names = {path.parent.name for path in data_root().glob("*/cluster.json")}
+    names |= {path.parent.name for path in data_root().glob(f"*/{WIPED}")}
     files = data_root().glob("*/elsewhere.json")
     names |= {file.parent.name for file in files if custom_directory(file.parent.name)}
     files = data_root().glob("*/ephemeral.json")
@@ -128,13 +131,19 @@ def expect_down(name: str, patience_s: float = EXIT_TIMEOUT_S) -> KnownCluster:
     return known
 
 
-def custom_directory(name: str) -> Path | None:
-    """The data directory that `up --data` chose. None if it was deleted, or if the default
+def recorded_directory(name: str) -> Path | None:
+    """The data directory that `up --data` chose, whether it exists or not. None also if the default
     directory has a cluster of this name."""
     if os.path.exists(data_root() / name / "cluster.json"):
         return None
-    directory = _read_location(location_file(name))
-    return directory if directory and os.path.exists(directory / "cluster.json") else None
+    return _read_location(location_file(name))
+
+
+def custom_directory(name: str) -> Path | None:
+    """The recorded directory, if a cluster is in it."""
+    directory = recorded_directory(name)
+    files = ("cluster.json", WIPED)
+    return directory if directory and any(os.path.exists(directory / f) for f in files) else None
 
 
 def ephemeral_directory(name: str) -> Path | None:

@@ -1,16 +1,21 @@
-"""Deletes the files of stopped clusters, and no other files that a user has beside them."""
+"""Deletes the files of stopped clusters, and no other files that a user has beside them.
+
+A deletion begins with one rename, of `cluster.json`. Before it, the data is whole. After it, no
+cluster starts on the remains, and the next `up` or `rm` completes the deletion.
+"""
 
 from __future__ import annotations
 
+import fcntl
 import os
 import re
 import stat
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 
-from conclave.cluster.directories.known_clusters import belongs_to, expect_down, holder
-from conclave.cluster.host.ownership import is_foreign
+from conclave.cluster.directories.known_clusters import WIPED, belongs_to, expect_down, holder
+from conclave.cluster.host.ownership import SAFE, is_foreign
 from conclave.cluster.host.places import (
     data_root,
     ephemeral_location_file,
@@ -23,12 +28,14 @@ from conclave.cluster.host.reports import keep_reports
 from conclave.cluster.model.errors import ClusterError, Held
 
 CLUSTER_FOLDERS = re.compile(r"n\d+|removed|saved|(tls|kube)(\.new)?|sockets|services|\.load-\w+")
-IDENTIFYING_FILES = ("cluster.json", "supervisor.lock", "supervisor.log")
+IDENTIFYING_FILES = ("cluster.json", "supervisor.log", WIPED, "supervisor.lock")
+"""In the order of their deletion."""
 DOCUMENTS = ("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services")
 CLUSTER_FILES = frozenset(
     {
         *(f"{name}.json" for name in DOCUMENTS),
         *(f"{name}.new" for name in DOCUMENTS),  # left by `write_json` when it was killed
+        WIPED,
         "supervisor.lock",
         "supervisor.log",
         "events.jsonl",
@@ -49,17 +56,50 @@ def remove(name: str) -> bool:
     known = expect_down(name)
     chosen = known.directory != data_root() / name
     taken = chosen and not belongs_to(known.directory, name)
-    if not taken and (pid := holder(known.directory / "supervisor.lock")):
-        raise Held(
-            f"{known.directory} is in use by supervisor {pid}",
-            hint="conclave ls",
-            data={"directory": str(known.directory), "pid": pid},
-        )
-    if not is_foreign(runtime_root()):
-        remove_runtime(runtime_root() / name)
-    found = taken or remove_data(known.directory)
+    with nullcontext() if taken else _without_supervisor(known.directory):
+        if not is_foreign(runtime_root()):
+            remove_runtime(runtime_root() / name)
+        if not taken:
+            return wipe(name, known.directory)
     remove_location_file(name)
+    return True
+
+
+def wipe(name: str, directory: Path, *, ephemeral: bool = False) -> bool:
+    """Delete a cluster's data and the record of its place; False if `directory` holds no cluster.
+
+    Raises:
+        ClusterError: a file cannot be deleted.
+    """
+    # In this order, an interruption leaves neither unknown data nor a record of missing data.
+    found = remove_data(directory, keep=IDENTIFYING_FILES)
+    remove_location_file(name, ephemeral=ephemeral)
+    remove_data(directory)
     return found
+
+
+@contextmanager
+def _without_supervisor(directory: Path) -> Iterator[None]:
+    """Keep a supervisor from starting in a directory. This needs no free disk space.
+
+    Raises:
+        Held: one runs there.
+    """
+    lock = directory / "supervisor.lock"
+    with ExitStack() as stack:
+        try:
+            file = stack.enter_context(open(os.open(lock, os.O_RDONLY | SAFE), "rb"))
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            pid = holder(lock)
+            raise Held(
+                f"{directory} is in use by supervisor {pid or 'unknown'}",
+                hint="conclave ls",
+                data={"directory": str(directory), "pid": pid},
+            ) from None
+        except OSError:
+            pass  # no supervisor has used it, or the deletion reports the reason
+        yield
 
 
 def remove_runtime(runtime: Path) -> None:
@@ -94,18 +134,20 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
             f"cannot save the drill reports in {directory}: {error.strerror or error}",
             hint="make the directory writable, then conclave rm",
         ) from error
-    ours = [path for path in own_paths(directory) if path.name not in keep]
-    for path in sorted(ours, key=lambda path: path.name in IDENTIFYING_FILES):
-        try:
+    order = {name: rank for rank, name in enumerate(IDENTIFYING_FILES, 1)}
+    try:
+        with suppress(FileNotFoundError):
+            os.replace(directory / "cluster.json", directory / WIPED)
+        for path in sorted(own_paths(directory), key=lambda path: order.get(path.name, 0)):
             if path.is_dir():
                 shutil.rmtree(path)
-            else:
+            elif path.name not in keep:
                 path.unlink(missing_ok=True)
-        except OSError as error:
-            raise ClusterError(
-                f"cannot delete {error.filename or path}: {error.strerror}",
-                hint="make the directory writable, then conclave rm",
-            ) from error
+    except OSError as error:
+        raise ClusterError(
+            f"cannot delete {error.filename or directory}: {error.strerror}",
+            hint="make the directory writable, then conclave rm",
+        ) from error
     with suppress(OSError):  # not empty: other files are the user's
         directory.rmdir()
     return True
@@ -138,6 +180,11 @@ def own_paths(directory: Path) -> list[Path]:
     ]
 
 
+def is_half_wiped(directory: Path) -> bool:
+    """Whether a deletion was interrupted. A `cluster.json` beside its mark is of newer data."""
+    return os.path.exists(directory / WIPED) and not os.path.exists(directory / "cluster.json")
+
+
 def holds_cluster(directory: Path) -> bool:
     return any(os.path.exists(directory / name) for name in IDENTIFYING_FILES)
 
@@ -146,6 +193,7 @@ def remove_location_file(name: str, *, ephemeral: bool = False) -> None:
     """Delete the file that names a cluster's data directory."""
     file = ephemeral_location_file(name) if ephemeral else location_file(name)
     with suppress(OSError):
+        file.with_suffix(".link").unlink(missing_ok=True)
         file.unlink(missing_ok=True)
     with suppress(OSError):
         file.parent.rmdir()

@@ -9,9 +9,10 @@ also accepted while the NOSPACE alarm is on.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
-from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
+from conclave.cluster.model.errors import AS_ROOT, USER_NAME_EMPTY, ClusterError, Degraded, NotReady
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
@@ -20,6 +21,8 @@ from conclave.transport.tls import ClientFiles
 NO_LEASE = 0
 """The one ID that no lease can have."""
 PROBE_TIMEOUT_S = 1.0
+NO_AUTH = "authentication is not enabled"
+BAD_LOGIN = "invalid user ID or password"
 TAKEN = "Peer URLs already exists"
 """etcd's error for a second member at the same address."""
 
@@ -40,8 +43,30 @@ class Members:
         self._tls = tls
         self._token = token
         self._login = login
+        self._user: tuple[str, str] | None = None
 
-    def commit_write(self, endpoint: str) -> None:
+    def as_user(self, login: tuple[str, str]) -> Members:
+        """A client that logs in with this user and password, for as long as etcd accepts them."""
+        members = Members(self._tls, self._token)
+        members._user = login
+        return members
+
+    def check_login(
+        self, endpoints: Sequence[str], login: tuple[str, str], timeout_s: float
+    ) -> None:
+        """Check a user and a password, if authentication is enabled.
+
+        Raises:
+            Degraded, ClusterError: as for `add_learner`.
+        """
+        try:
+            with self._client(endpoints, timeout_s) as client:
+                client.log_in(*login)
+        except ClientError as error:
+            if not str(error).endswith(NO_AUTH):
+                raise _refusal(f"log in as {login[0]}", error, repeatable=True) from error
+
+    def commit_write(self, endpoint: str, timeout_s: float = PROBE_TIMEOUT_S) -> None:
         """Commit a write through a member.
 
         With users, etcd 3.7 refuses it before it reaches the log. A linearizable read then takes
@@ -52,7 +77,7 @@ class Members:
             ClusterError: the write was not committed, or its result is unknown.
         """
         try:
-            with self._client([endpoint], PROBE_TIMEOUT_S) as client:
+            with self._client([endpoint], timeout_s) as client:
                 try:
                     client.lease_revoke(NO_LEASE)
                 except CallFailed as error:
@@ -117,6 +142,21 @@ class Members:
         except ClientError as error:
             raise _refusal("list the members", error, repeatable=True) from error
 
+    def membership(
+        self, endpoints: Sequence[str], peer_url: str, timeout_s: float
+    ) -> tuple[dict[int, bool], int]:
+        """The result of `learners`, and the ID of an unstarted member at this address, or 0.
+
+        Raises:
+            Degraded, ClusterError: as for `add_learner`.
+        """
+        try:
+            with self._client(endpoints, timeout_s) as client:
+                found = client.members()
+        except ClientError as error:
+            raise _refusal("list the members", error, repeatable=True) from error
+        return {member.ID: member.isLearner for member in found}, _unstarted(found, peer_url)
+
     def add_learner(self, endpoints: Sequence[str], peer_url: str, timeout_s: float) -> int:
         """Add a member without a vote; returns its ID.
 
@@ -132,9 +172,9 @@ class Members:
                 try:
                     return client.member_add([peer_url], learner=True)
                 except CallFailed as error:
-                    for member in client.members() if error.text.endswith(TAKEN) else ():
-                        if peer_url in member.peerURLs and not member.name:
-                            return int(member.ID)
+                    others = client.members() if error.text.endswith(TAKEN) else []
+                    if earlier := _unstarted(others, peer_url):
+                        return earlier
                     raise
         except ClientError as error:
             raise _refusal("add a member", error, repeatable=True) from error
@@ -168,10 +208,22 @@ class Members:
                 return
             raise _refusal(f"remove member {member_id:x}", error, repeatable=True) from error
 
-    def _client(self, endpoints: Sequence[str], timeout_s: float) -> EtcdClient:
-        return EtcdClient(
+    @contextmanager
+    def _client(self, endpoints: Sequence[str], timeout_s: float) -> Iterator[EtcdClient]:
+        with EtcdClient(
             endpoints, timeout_s=timeout_s, tls=self._tls, token=self._token, login=self._login
-        )
+        ) as client:
+            try:
+                if self._user is not None:
+                    client.log_in(*self._user)
+            except CallFailed as error:
+                if not error.text.endswith((NO_AUTH, BAD_LOGIN)):
+                    raise
+            yield client
+
+
+def _unstarted(members: Sequence[rpc.Member], peer_url: str) -> int:
+    return next((each.ID for each in members if peer_url in each.peerURLs and not each.name), 0)
 
 
 def _needs_user(error: ClientError) -> bool:
@@ -197,12 +249,10 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
         if error.text.endswith("not supported for learner"):
             # It was promoted a moment ago and does not know it yet.
             return Degraded(text, hint="conclave status")
-        if error.text.endswith(USER_NAME_EMPTY):
-            # A real etcd does not accept the supervisor's token.
-            return ClusterError(
-                text,
-                hint="this request is sent without an etcd user; to allow it: etcdctl auth disable",
-            )
+        if _needs_user(error) or error.status == Status.PERMISSION_DENIED:
+            return ClusterError(text, hint=AS_ROOT)  # a real etcd knows no supervisor
+        if error.text.endswith(BAD_LOGIN):
+            return ClusterError(text, hint="check the user and the password")
         if "too many learner" in error.text:
             return ClusterError(text, hint="promote or remove the other learner first")
     return ClusterError(text, hint="conclave status")

@@ -157,6 +157,16 @@ class Defrag(OnNodes, frozen=True):
     """Time out after this duration."""
 
 
+class Login(Params, frozen=True):
+    """Set the etcd user for membership changes and `defrag`. Only a real etcd with authentication
+    needs one. The supervisor keeps it in memory until it stops."""
+
+    user: str
+    """A user with the role `root`."""
+    password: str
+    """The user's password."""
+
+
 class Add(Params, frozen=True):
     """Add a node to the cluster."""
 

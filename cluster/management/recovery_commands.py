@@ -16,11 +16,10 @@ from conclave.cluster.management.caches import restart_caches
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.params import Install, Recover
 from conclave.cluster.management.registry import NodeRegistry
-from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.document import Operation, StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
 from conclave.cluster.model.recovery import (
     RECOVER_SCHEMA,
-    OperationName,
     Recovery,
     RecoveryPlan,
     Replaced,
@@ -30,6 +29,7 @@ from conclave.cluster.model.state import State
 from conclave.cluster.operations import intent, scratch, worker
 from conclave.cluster.operations.intent import Intent
 from conclave.cluster.operations.rescue import rescue
+from conclave.cluster.operations.turns import Turns, Unfinished
 from conclave.cluster.process.forker import Fork
 from conclave.cluster.settings.config import ClusterPaths
 
@@ -47,17 +47,17 @@ class RecoveryCommands:
         commands: Commands,
         registry: NodeRegistry,
         paths: ClusterPaths,
-        lock: asyncio.Lock,
+        turns: Turns,
         fork: Fork,
         status: Callable[[], StatusDocument],
         token: str,
     ) -> None:
-        """Register the commands. `lock` is held during changes of the membership."""
+        """Register the commands."""
         self._commands = commands
         self._supervisor = commands.supervisor
         self._registry = registry
         self._paths = paths
-        self._lock = lock
+        self._turns = turns
         self._fork = fork
         self._status = status
         self._token = token
@@ -69,18 +69,16 @@ class RecoveryCommands:
         scratch.sweep(paths)
         commands.register(recover=self._recover, install=self._install)
 
-    @property
-    def unfinished(self) -> OperationName | None:
-        """The operation that has begun and not ended."""
-        if self._intent is not None:
-            return self._intent.result["operation"]
-        return "recover" if self._is_preparing else None
+    def unfinished(self) -> list[Unfinished]:
+        if self._intent is None and not self._is_preparing:
+            return []
+        name: Operation = self._intent.result["operation"] if self._intent else "recover"
+        command = command_for(self._supervisor.config.name, "recover")
+        return [Unfinished(name, f"'{name}' is unfinished; next: {command}")]
 
-    async def resume(self) -> None:
-        """Finish the operation of an earlier run, after the start of the nodes."""
+    async def attempt(self) -> None:
         if self._intent is not None:
-            with suppress(ClusterError):
-                await self._alone(self._complete)
+            await self._complete()
 
     async def _recover(self, params: Recover) -> Recovery:
         made: RecoveryPlan | None = None
@@ -96,8 +94,8 @@ class RecoveryCommands:
             return await self._complete()
 
         if not params.dry_run:
-            result = await self._alone(recover)
-        elif self.unfinished is None:
+            result = await self._alone("recover", recover)
+        elif not self.unfinished():
             made = await self._work("plan")
             if self._is_preparing or self._intent is not None or self._last is not before:
                 made = None  # another command has changed the stores meanwhile
@@ -113,22 +111,13 @@ class RecoveryCommands:
                 self._commit(self._paths.saved / params.name)
             return await self._complete()
 
-        return await self._alone(install)
+        return await self._alone("snapshot restore", install)
 
-    async def _alone(self, work: Callable[[], Awaitable[T]]) -> T:
-        async def locked() -> T | ClusterError:
-            try:
-                async with self._lock:
-                    return await work()
-            except OSError as error:
-                return scratch.disk_refusal(error, self._paths)
-            except ClusterError as error:
-                return error  # an exception would end the supervisor if the client has left
-
-        outcome = await asyncio.shield(asyncio.create_task(locked()))
-        if isinstance(outcome, ClusterError):
-            raise outcome
-        return outcome
+    async def _alone(self, name: str, work: Callable[[], Awaitable[T]]) -> T:
+        try:
+            return await self._turns.run(name, work)
+        except OSError as error:
+            raise scratch.disk_refusal(error, self._paths) from error
 
     async def _work(self, job: worker.Job, folder: Path | None = None) -> RecoveryPlan:
         return await worker.run(self._fork, job, self._status(), self._token, folder)
@@ -205,6 +194,9 @@ class RecoveryCommands:
         def serves() -> bool:
             return supervisor.health.ready() and all(n.state is not State.STARTING for n in nodes)
 
+        def is_healthy() -> bool:
+            return all(each["code"] == "unfinished" for each in supervisor.health.look()["reasons"])
+
         def has_failed() -> bool:
             return nodes.lacks_quorum and all(node.starts for node in nodes)
 
@@ -218,9 +210,7 @@ class RecoveryCommands:
             )
         if not list(supervisor.faults):
             with suppress(WaitTimeout):
-                await supervisor.until(
-                    lambda: supervisor.health.look()["state"] == "healthy", HEALTHY_MS, "health"
-                )
+                await supervisor.until(is_healthy, HEALTHY_MS, "health")
         result["warnings"] += [f"{node.name} has not started" for node in nodes if not node.live]
 
     async def _start_services(self, result: Replaced, *, restart_caching: bool) -> None:

@@ -2,18 +2,15 @@
 its entry in cluster.json.
 
 The files are written in an order that keeps the cluster usable if the supervisor is killed between
-two writes. A port without a node is a spare one. A member without a node is shown by `etcdctl
-member list` as unstarted.
+two writes. A port without a node is a spare one. The next supervisor finds a member without a node
+by the record of its change (`cluster.operations.change`).
 """
 
 from __future__ import annotations
 
-import os
-import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
-from pathlib import Path
 
 import msgspec
 
@@ -22,6 +19,7 @@ from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.model.document import ReachDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.names import node_number
+from conclave.cluster.operations import aside
 from conclave.cluster.resources import restored_stores
 from conclave.cluster.resources.node_config import NodeResources
 from conclave.cluster.resources.ports import Reservation, remember
@@ -121,24 +119,28 @@ class NodeRegistry:
         Raises:
             StartFailed: there is not enough memory.
         """
-        self._resources[name] = self._allocate_resources(name)
+        if name not in self._resources:  # else an earlier attempt has failed to write
+            self._resources[name] = self._allocate_resources(name)
         self._served.forget(name)
         self._save_identity(self._identity.add(name, member_id))
         return self._make_row(name, member_id, learner=True)
 
-    def remove(self, node: Node) -> None:
-        """Remove a node whose process has ended. Its data directory is moved, not deleted."""
+    def member_id(self, name: str) -> int:
+        """The ID that cluster.json has for a name; 0 = none."""
+        return dict(self._identity.members).get(name, 0)
+
+    def remove(self, name: str) -> None:
+        """Remove a node whose process has ended. Its data directory is moved, not deleted.
+
+        Raises:
+            OSError: the disk has failed. The call can be repeated.
+        """
         # The files first, because the next node of this name would find them.
-        archive = self._paths.removed(node.name, node.member_id)
-        archive.parent.mkdir(exist_ok=True, mode=0o700)
-        if archive.exists():  # a supervisor that was killed here let the node start again
-            archive = Path(tempfile.mkdtemp(prefix=f"{archive.name}-", dir=archive.parent))
-        with suppress(FileNotFoundError):
-            os.replace(self._paths.database(node.name).parent, archive)
-        self._save_identity(self._identity.remove(node.name))
-        self._served.forget(node.name)
-        del self._resources[node.name]
-        self._shared_memory.drop(node.name)
+        aside.retire(self._paths.folder(name), self._paths.removed(name, self.member_id(name)))
+        self._save_identity(self._identity.remove(name))
+        del self._resources[name]
+        self._shared_memory.drop(name)
+        self._served.forget(name)
 
     def adopt(self, identity: Identity, seed_digest: str) -> None:
         """Use the values that a recovery or a restore has written to cluster.json."""
@@ -202,12 +204,10 @@ class NodeRegistry:
         self._shared_memory.close()
 
     def _save_identity(self, identity: Identity) -> None:
-        """Adopt a changed member list, and write it to cluster.json with the matching settings."""
-        self._identity = identity
-        size, first = len(identity.members), self.config.first_leader
-        first = first if node_number(first) <= size else "n1"
-        self.config = replace(self.config, nodes=size, first_leader=first)
-        configuration.save(self._paths.config, self.config, identity)
+        """Write a changed member list to cluster.json with the matching settings, and adopt it."""
+        config = self.config.resized(len(identity.members))
+        configuration.save(self._paths.config, config, identity)
+        self.config, self._identity = config, identity
 
     def _allocate_resources(self, name: str) -> NodeResources:
         """Return the node's reserved port and a new status page."""

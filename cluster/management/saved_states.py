@@ -36,6 +36,7 @@ from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
+from conclave.cluster.operations.turns import Turns
 from conclave.cluster.resources import restored_stores
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -113,12 +114,9 @@ class SavedStates:
         registry: NodeRegistry,
         paths: ClusterPaths,
         commands: Commands,
-        lock: asyncio.Lock,
+        turns: Turns,
     ) -> None:
         """Complete an interrupted restore, and register the commands. No node runs yet.
-
-        Args:
-            lock: held during changes of the membership.
 
         Raises:
             StartFailed: the restore cannot be completed.
@@ -127,7 +125,7 @@ class SavedStates:
         self._registry = registry
         self._paths = paths
         self._commands = commands
-        self._lock = lock
+        self._turns = turns
         self._next = paths.saved / ".next"
         self._replaced = paths.saved / ".replaced"
         self._committed = paths.saved / ".restore"
@@ -136,26 +134,27 @@ class SavedStates:
             for left in (self._next, *(file.parent for file in paths.saved.glob(f"*/{IMPORTED}"))):
                 shutil.rmtree(left, ignore_errors=True)
             self._finish_restore()
-        commands.register(save=self._run(self._save), restore=self._run(self._restore))
+        commands.register(
+            save=self._run("save", self._save), restore=self._run("restore", self._restore)
+        )
 
-    def _run(self, act: Callable[[str], Any]) -> Callable[[SavedState], Any]:
-        """Make a handler that holds the lock, and continues if its client disconnects."""
+    def _run(self, command: str, act: Callable[[str], Any]) -> Callable[[SavedState], Any]:
+        """Make a handler that runs in its turn."""
 
         async def alone(name: str) -> Mapping[str, Any]:
-            async with self._lock:
-                began_ms = self._supervisor.events.now_ms()
-                self._check_all_members()
-                try:
-                    await act(name)
-                finally:
-                    shutil.rmtree(self._next, ignore_errors=True)
-                ms = round(self._supervisor.events.now_ms() - began_ms, 3)
-                return {"name": name, "ms": ms}
+            began_ms = self._supervisor.events.now_ms()
+            self._check_all_members()
+            try:
+                await act(name)
+            finally:
+                shutil.rmtree(self._next, ignore_errors=True)
+            ms = round(self._supervisor.events.now_ms() - began_ms, 3)
+            return {"name": name, "ms": ms}
 
         async def run(params: SavedState) -> Mapping[str, Any]:
             if not NAME.fullmatch(params.name):
                 raise BadRequest(f"invalid state name {params.name!r}: use a-z 0-9 - _")
-            return await asyncio.shield(asyncio.create_task(alone(params.name)))
+            return await self._turns.run(command, partial(alone, params.name))
 
         return run
 

@@ -47,7 +47,9 @@ ReasonCode: TypeAlias = Literal[
     "no-commit",
     "alarm",
     "unseen",
+    "unfinished",
 ]
+Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore"]
 EVENT_SNAPSHOT = "snapshot"
 """Type of the first line of a followed event stream, which has `seq` and `status`."""
 
@@ -443,8 +445,8 @@ class StatusDocument(TypedDict):
     """Only for an external etcd."""
     etcd: NotRequired[str]
     """The path of the program, with the engine `etcd`."""
-    operation: NotRequired[Literal["recover", "restore"] | None]
-    """The recovery or restore that is unfinished."""
+    operation: NotRequired[Operation | None]
+    """The operation that is unfinished. `health` has the details."""
 
 
 class LeaderDocument(TypedDict):

@@ -1,4 +1,9 @@
-"""Replaces the stores of all nodes, for `conclave recover` and `conclave snapshot restore`.
+"""The operations of several steps. Each records its intent, and the supervisor completes it.
+
+`turns` runs them one at a time. `change` and `next_step` are the intent and the steps of `add`,
+`remove` and `replace`. See docs/adr/0047.
+
+`conclave recover` and `conclave snapshot restore` replace the stores of all nodes:
 
     survey ──► survivor ──► prepare ──► commit ──► install ──► start the nodes
     read each   choose one   build new   one rename  set the old stores aside,

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import shutil
 import time
 from contextlib import suppress
@@ -24,6 +25,8 @@ from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.store.directory import sync_path
+
+NODE_FILES = re.compile(r"db(\.(mark|fatal|synced))?|rescued|log(\.\d+)?")
 
 
 def new_place(paths: ClusterPaths, operation: str) -> Path:
@@ -69,13 +72,30 @@ def sizes(paths: ClusterPaths) -> dict[Path, int]:
     }
 
 
+def retire(folder: Path, place: Path) -> None:
+    """Move the directory of a removed node to `place`. A mount point stays for the node's
+    successor, and only the node's files are moved."""
+    if not os.path.lexists(folder):
+        return
+    inner_folder(place.parent)
+    if os.path.ismount(folder):
+        for path in [each for each in folder.iterdir() if NODE_FILES.fullmatch(each.name)]:
+            set_aside(path, place)
+    else:
+        move(folder, _unused(place))
+
+
 def set_aside(path: Path, folder: Path) -> None:
     """Move a file or a directory into `folder`, if it exists. Nothing there is overwritten."""
     if os.path.lexists(path):
         inner_folder(folder)
         sync_path(folder.parent)
-        names = chain([path.name], (f"{path.name}.{number}" for number in count(2)))
-        move(path, next(folder / name for name in names if not os.path.lexists(folder / name)))
+        move(path, _unused(folder / path.name))
+
+
+def _unused(path: Path) -> Path:
+    numbered = (path.with_name(f"{path.name}.{number}") for number in count(2))
+    return next(each for each in chain([path], numbered) if not os.path.lexists(each))
 
 
 def move(source: Path, target: Path) -> None:

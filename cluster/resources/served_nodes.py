@@ -34,16 +34,13 @@ class ServedNodes:
     def forget(self, node: str) -> None:
         """Forget that a node has served, when its name becomes free for another member."""
         if node in self._served:
+            write_json(self._path, {"served": sorted(self._served - {node})})
             self._served.discard(node)
-            self._save()
 
     def _on_event(self, event: Event) -> None:
         if event["type"] == "node.serving" and event["node"] not in self._served:
             self._served.add(event["node"])
-            self._save()
-
-    def _save(self) -> None:
-        write_json(self._path, {"served": sorted(self._served)})
+            write_json(self._path, {"served": sorted(self._served)})
 
 
 def read_served(path: Path) -> set[str]:

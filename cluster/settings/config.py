@@ -16,7 +16,7 @@ The data directory:
     tls/               generated certificates
     n1/db, n1/log …    the files of each node
     removed/           the files of removed nodes, and the stores before a recovery or restore
-    saved/             saved states, and the new stores of a recovery or restore
+    saved/             saved states, and the records of unfinished operations
 
 If the data is elsewhere, a file in the default data directory has its path: `elsewhere.json` after
 `up --data`, and `ephemeral.json` while an ephemeral cluster runs.
@@ -41,6 +41,7 @@ from shlex import quote
 from typing import Any, Literal, get_args
 from zlib import crc32
 
+from conclave.cluster.directories.missing import without_settings
 from conclave.cluster.host.ownership import read_own
 from conclave.cluster.host.places import (
     SOCKET_PATH_MAX,
@@ -208,6 +209,11 @@ class ClusterConfig(ClusterLimits):
     def names(self) -> tuple[str, ...]:
         """n1 to nN."""
         return tuple(f"n{number}" for number in range(1, self.nodes + 1))
+
+    def resized(self, nodes: int) -> ClusterConfig:
+        """A copy with another number of nodes."""
+        first = self.first_leader if node_number(self.first_leader) <= nodes else "n1"
+        return replace(self, nodes=nodes, first_leader=first)
 
     def document(self) -> dict[str, Any]:
         """The settings as plain values, for JSON."""
@@ -425,7 +431,11 @@ def paths_of(config: ClusterConfig, environment: Mapping[str, str] = os.environ)
 
 
 def save(path: Path, config: ClusterConfig, identity: Identity) -> None:
-    """Write `cluster.json` atomically."""
+    """Write `cluster.json` atomically.
+
+    Raises:
+        ValueError: `load` would refuse the file, so it stays as it is.
+    """
     document = {
         "format": FORMAT_VERSION,
         "config": config.document(),
@@ -433,6 +443,7 @@ def save(path: Path, config: ClusterConfig, identity: Identity) -> None:
         "members": {name: f"{member:x}" for name, member in identity.members},
         "changed": identity.changed,
     }
+    _identity(document, config.names)
     write_json(path, document)
 
 
@@ -457,6 +468,8 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
         config = ClusterConfig.from_document(settings)
         if not trusted:  # root does not run a program that another user chose
             config = replace(config, etcd_path="")
+        if document.get("changed") and len(document["members"]) < config.nodes:
+            config = config.resized(len(document["members"]))  # see `operations.miscount`
         return config, _identity(document, config.names)
     except FileNotFoundError:
         return None
@@ -465,11 +478,7 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
 
         raise refusal(error, path) from error
     except (ValueError, KeyError, TypeError, AttributeError, BadRequest) as error:
-        raise Conflict(
-            f"{path} is corrupt: {error}",
-            hint="restore the file, or copy the data to a new cluster: conclave up -c NEW, then "
-            f"conclave snapshot restore {quote(str(path.parent))} -c NEW",
-        ) from error
+        raise without_settings(path, f"is corrupt: {error}") from error
 
 
 def _identity(document: Mapping[str, Any], names: tuple[str, ...]) -> Identity:

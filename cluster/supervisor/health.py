@@ -1,7 +1,8 @@
 """Judges the health of a cluster and of each member. Pure.
 
     healthy       all members serve, are in touch with the leader and have caught up
-    degraded      the cluster serves, despite an unhealthy member, a cut link or an alarm
+    degraded      the cluster serves, despite an unhealthy member, a cut link, an alarm or an
+                  unfinished operation
     unavailable   the cluster does not serve
 
 A member is degraded while it is slow or behind, and unavailable while it is not seen to serve.
@@ -26,7 +27,9 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
 
-STILL_SERVING: frozenset[ReasonCode] = frozenset({"late", "behind", "cut", "alarm", "unseen"})
+STILL_SERVING: frozenset[ReasonCode] = frozenset(
+    {"late", "behind", "cut", "alarm", "unseen", "unfinished"}
+)
 """Reasons that degrade. All others make a member or the cluster unavailable."""
 
 
@@ -114,6 +117,8 @@ class ClusterFacts:
     link_ages_ms: Mapping[Pair, float] = field(default_factory=dict)
     """Time since the last round trip between two followers; infinite = there was none. The link of
     a missing pair is not checked."""
+    unfinished: Sequence[str] = ()
+    """A sentence for each operation that has begun and not ended."""
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
@@ -146,6 +151,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
         general.append(_cluster_reason("behind", _no_commit_text(cluster)))
     cut, unchecked = _doubtful_links(cluster, members, limits)
     general += [_cluster_reason("cut", f"{a} and {b} are not connected") for a, b in cut]
+    general += [_cluster_reason("unfinished", text) for text in cluster.unfinished]
     state = _state(general)
     if state == "healthy" and reasons:
         state = "degraded"

@@ -81,6 +81,8 @@ class HealthMonitor:
         self._committed = LogGrowth(self.limits.behind_ms / 20)
         self._recording = False
         self._recorded: object = None
+        self.unfinished: Callable[[], list[str]] = list
+        """Returns `ClusterFacts.unfinished`."""
 
     @property
     def limits(self) -> Limits:
@@ -152,6 +154,7 @@ class HealthMonitor:
             leader_committed=self._readiness.ready_term == leadership.term,
             stalled_ms=stalled_ms,
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
+            unfinished=self.unfinished(),
         )
 
     def _link_ages_ms(self, links: Links) -> dict[Pair, float]:

@@ -172,7 +172,14 @@ def test_members_come_and_go_while_clients_are_cut_off(fresh: Callable[..., Live
     refused = cluster.home("add", "-c", cluster.name)
 
     assert refused.returncode == Exit.FAILED
-    assert "etcdctl auth disable" in refused.stderr
+    assert "try: run the command again with --user root" in refused.stderr
+    assert cluster.status()["operation"] is None
+    wrong = cluster.home("defrag", "n1", "--user", "root:y", "-c", cluster.name)
+    assert "invalid user ID or password" in wrong.stderr
+    cluster.home.done("replace", "n3", "--user", "root:x", "-c", cluster.name)
+    cluster.home.done("defrag", "all", "-c", cluster.name)
+    etcdctl.done("auth", "disable", "--user", "root:x")
+    cluster.home.done("defrag", "all", "-c", cluster.name)
 
 
 def put_through(endpoint: str) -> int:

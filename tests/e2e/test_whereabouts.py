@@ -179,3 +179,55 @@ def test_cluster_has_one_directory(home: ConclaveHome) -> None:
     assert "cluster 'default' already has its data in" in refused.stderr
     home.done("up")
     assert home.done("kv", "get", "key") == "key\nkept\n"
+
+
+def stopped_with_a_key(home: ConclaveHome, *options: str) -> Path:
+    home.done("up", "1", "--ports", str(free_block(1)), *options)
+    home.done("kv", "put", "key", "kept")
+    directory = Path(home.document("status")["directory"])
+    home.done("down")
+    return directory
+
+
+def test_missing_directory_does_not_become_a_new_cluster(home: ConclaveHome) -> None:
+    directory = stopped_with_a_key(home, "--data", "volume")
+    away = directory.rename(directory.with_name("away"))
+    directory.mkdir()
+
+    for place in ([], ["--data", "volume"]):
+        refused = home("up", *place)
+        assert refused.returncode == Exit.CONFLICT
+        assert f"is missing from {directory}" in refused.stderr
+
+    away.rename(directory)  # only possible while it is empty
+    home.done("up")
+    assert home.done("kv", "get", "key") == "key\nkept\n"
+
+
+def test_deleted_directory_becomes_a_new_cluster_on_request(home: ConclaveHome) -> None:
+    shutil.rmtree(stopped_with_a_key(home, "--data", "build/etcd").parent)
+    shutil.rmtree(stopped_with_a_key(home, "--data", "build/etcd"))
+    assert home("up").returncode == Exit.CONFLICT
+
+    home.done("rm", "--yes")
+
+    assert stopped_with_a_key(home).name == "default"
+
+
+def test_stores_without_their_settings_get_no_new_ids(home: ConclaveHome) -> None:
+    file = stopped_with_a_key(home) / "cluster.json"
+    file.unlink()
+
+    assert "is missing, but the nodes have data" in home("up").stderr
+    assert not file.exists()
+
+
+@pytest.mark.parametrize("place", [[], ["--data", "here"]])
+def test_up_completes_an_interrupted_deletion(home: ConclaveHome, place: list[str]) -> None:
+    directory = stopped_with_a_key(home, *place)
+    (directory / "cluster.json").rename(directory / "cluster.wiped")
+
+    home.done("up", "1", "--ports", str(free_block(1)))
+
+    assert home.done("kv", "get", "key") == ""
+    assert not (directory / "cluster.wiped").exists()

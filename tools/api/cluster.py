@@ -411,6 +411,12 @@ class Cluster(Nodes):
         added = self.client.add(learner=learner, timeout_ms=milliseconds(timeout))
         return NodeHandle(self.client, added["node"])
 
+    def log_in_supervisor(self, user: str, password: str) -> Self:
+        """Set the etcd user for membership changes and `defrag`, until the cluster stops. Only the
+        engine `etcd` with authentication needs one."""
+        self.client.call("login", user=user, password=password)
+        return self
+
     def transfer(self, to: str | None = None, *, timeout: Duration = 5.0) -> Self:
         """Transfer leadership, by default to the most up-to-date follower."""
         self.client.transfer(to, timeout_ms=milliseconds(timeout))

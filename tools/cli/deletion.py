@@ -2,25 +2,53 @@
 
 from __future__ import annotations
 
+import os
 import sys
 
 import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe, expect_down
+from conclave.cluster.directories.missing import missing_directory
 from conclave.cluster.directories.removal import own_paths, remove
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
 
 
-def take_down(name: str, wipe: bool, timeout: float) -> bool:
+def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
     """Stop a cluster, and delete its data if `wipe`; False = it was down already.
 
     Raises:
         Failure: not all data could be deleted.
     """
+    missing = missing_directory(name) if wipe else None
+    try:
+        was_running = _take_down(name, wipe, timeout)
+    except (KeyboardInterrupt, Terminated):
+        session.note(
+            f"interrupted: {_state_text(name, wipe)}. The same command completes the work."
+        )
+        raise
+    if missing and not was_running:
+        session.note(
+            printable(f"note: the cluster was not in {missing}, so nothing there was deleted")
+        )
+    return was_running
+
+
+def _state_text(name: str, wipe: bool) -> str:
+    known = describe(name)
+    if wipe and not os.path.exists(known.directory / "cluster.json"):
+        return f"the deletion of {name} has begun, and its data cannot be used any more"
+    if known.state == "running":
+        return f"the supervisor of {name} may still stop{' and delete the data' if wipe else ''}"
+    return f"{name} is stopped, and its data is whole"
+
+
+def _take_down(name: str, wipe: bool, timeout: float) -> bool:
     known = describe(name)
     try:
         ClusterClient(name).down(wipe=wipe, timeout_ms=int(timeout))

@@ -61,7 +61,7 @@ def test_registry_stores_what_must_outlive_the_supervisor(tmp_path: Path) -> Non
     roll.payload("n2", any_node_serves=True)
     paths.log("n2").write_text("last words")
 
-    roll.remove(rows["n2"])
+    roll.remove("n2")
     struck = load(paths.config)
     roll.prepare("n2")
     row = roll.add("n2", 33)

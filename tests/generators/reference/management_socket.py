@@ -97,6 +97,8 @@ EVENTS: Mapping[str, str] = {
     "node.late": "the node's process stalled for `seconds`",
     "node.power_lost": "`bytes` of unsynced data were discarded",
     "member.added, member.promoted, member.removed": "membership changes",
+    "change.finished, change.cancelled": "the `command` add, remove or replace is complete, or has "
+    "ended without an effect",
     "fault.set, fault.hit, fault.cleared, fault.expired": "`fault` is its ID",
     "service.starting, service.spawned, service.ready": "a service starts",
     "service.unavailable, service.available": "its probe detects the start or end of an outage",

@@ -45,7 +45,7 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
     names = running_names() if every else [chosen_name(session)]
     if wipe and names:
         confirm_deletion(session, ", ".join(names), yes)
-    stopped = [name for name in names if take_down(name, wipe, timeout)]
+    stopped = [name for name in names if take_down(session, name, wipe, timeout)]
     already = [name for name in names if name not in stopped]
     document = {"schema": "conclave/down.v1", "stopped": stopped, "already_down": already}
     lines = [f"{name} stopped{' and wiped' if wipe else ''}" for name in stopped]

@@ -4,12 +4,14 @@ their options and texts."""
 from __future__ import annotations
 
 import signal
+from contextlib import nullcontext
 from typing import Any
 
 import click
 
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.member_changes import changing, root_option
 from conclave.tools.cli.node_actions import (
     member_timeout_option,
     nodes_argument,
@@ -24,7 +26,8 @@ def _command(name: str, text: str, *options: Any) -> click.Command:
 
     @pass_session
     def run(session: Session, /, **params: Any) -> None:
-        run_on_nodes(session, name, **params)
+        with changing(session, name, params.pop("user")) if "user" in params else nullcontext():
+            run_on_nodes(session, name, **params)
 
     for option in reversed((nodes_argument, *options)):
         run = option(run)
@@ -130,17 +133,20 @@ defrag_command = _command(
         show_default=True,
         help="Maximum time to wait for all nodes to be defragmented.",
     ),
+    root_option,
 )
 promote_command = _command(
     "promote",
     "Promote learners to voting members once they have caught up. Voting members are skipped.",
     member_timeout_option,
+    root_option,
 )
 remove_command = _command(
     "remove",
     "Remove nodes one at a time, whether or not they are running.\n\n"
     "Their files are moved to removed/ in the cluster's data directory.",
     member_timeout_option,
+    root_option,
 )
 replace_command = _command(
     "replace",
@@ -148,4 +154,5 @@ replace_command = _command(
     "peers.\n\n"
     "The remaining nodes must form a quorum.",
     member_timeout_option,
+    root_option,
 )

@@ -5,12 +5,16 @@ from __future__ import annotations
 import click
 
 from conclave.cluster.client.client import known_clusters
-from conclave.tools.cli.deletion import confirm_deletion, take_down
+from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.directories.missing import missing_directory
+from conclave.cluster.directories.removal import remove_location_file
+from conclave.tools.cli.deletion import confirm, confirm_deletion, take_down
 from conclave.tools.cli.framework.chosen_cluster import checked_name, chosen_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_cluster
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.terminal.view.table import printable
 
 STOP_TIMEOUT_MS = 1_000
 
@@ -28,6 +32,12 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
     if not victim and session.cluster is None:
         session.require_settings()  # they may name the cluster
     name = checked_name(victim) if victim else chosen_name(session)
+    if (missing := missing_directory(name)) and describe(name).state != "running":
+        confirm(session, f"forget that cluster {name} has its data in {missing}", yes)
+        remove_location_file(name)
+        document = {"schema": "conclave/rm.v1", "cluster": name, "removed": True}
+        session.done(document, [printable(f"{name} removed; nothing in {missing} was deleted")])
+        return
     known = next((k for k in known_clusters() if k.name == name), None)
     if known is not None:
         if known.state == "running" and not force:
@@ -37,7 +47,7 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
                 hint=f"conclave down -c {name}, or conclave rm -c {name} --force",
             )
         confirm_deletion(session, f"{name} in {known.directory}", yes)
-        take_down(name, wipe=True, timeout=STOP_TIMEOUT_MS)
+        take_down(session, name, wipe=True, timeout=STOP_TIMEOUT_MS)
     document = {"schema": "conclave/rm.v1", "cluster": name, "removed": known is not None}
     session.done(document, [f"{name} removed" if known else f"cluster {name} not found"])
     if victim and known is None:

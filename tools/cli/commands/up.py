@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     pass
 
 
-SETTLED = ("directory", "ephemeral", "first_leader", "unsafe_no_fsync")
+SETTLED = ("directory", "ephemeral", "first_leader", "nodes", "unsafe_no_fsync")
 """Settings that apply only when a cluster is created. `check_settings` does not compare them."""
 
 

@@ -65,7 +65,6 @@ def status_lines(
     rows = [[cell(node, paint) for _, cell in chosen] for node in nodes]
     problems = [
         *lost_installation(document),
-        *unfinished_operation(document),
         *unexpected_ends(nodes),
         *corrupt_states(nodes),
         *full_store(nodes),
@@ -122,12 +121,6 @@ def split_view(nodes: Sequence[NodeDocument]) -> str:
     if len(views) < 2:
         return ""
     return "; ".join(f"{', '.join(names)} follow {leader}" for leader, names in views.items())
-
-
-def unfinished_operation(document: StatusDocument) -> list[str]:
-    """A line while a recovery or a restore replaces the stores."""
-    name, command = document.get("operation"), f"conclave recover -c {document['cluster']}"
-    return [printable(f"'{name}' is unfinished; {command} completes it")] if name else []
 
 
 def lost_installation(document: StatusDocument) -> list[str]:

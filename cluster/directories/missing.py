@@ -1,0 +1,102 @@
+"""Keeps a new, empty cluster from taking the place of one whose data is missing.
+
+The directory of `up --data` may be on a volume that is not mounted yet. Scripts also delete it, and
+name it again to get a new cluster. Two records in the default data directory tell these apart:
+
+    elsewhere.json   the directory, and the mount point of its file system
+    elsewhere.link   a hard link to its lock file, if both are on one file system. While the link
+                     count is above 1, the directory exists under some name
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from glob import glob
+from pathlib import Path
+from shlex import quote
+
+from conclave.cluster.directories.known_clusters import custom_directory, recorded_directory
+from conclave.cluster.host.ownership import make_folder
+from conclave.cluster.host.places import location_file, read_json, write_json
+from conclave.cluster.model.errors import Conflict
+
+
+def record_location(name: str, directory: Path) -> None:
+    """Record that a cluster has its data outside of the default directory.
+
+    Raises:
+        OSError: the record cannot be written.
+    """
+    file = location_file(name)
+    make_folder(file.parent)
+    write_json(file, {"directory": str(directory), "mount": _mount_point(directory)})
+    file.with_suffix(".link").unlink(missing_ok=True)
+    with suppress(OSError):  # another file system
+        os.link(directory / "supervisor.lock", file.with_suffix(".link"))
+
+
+def missing_directory(name: str) -> Path | None:
+    """The recorded directory of a cluster, if the cluster is not in it."""
+    return None if custom_directory(name) else recorded_directory(name)
+
+
+def check_location(name: str, named: Path | None) -> None:
+    """Check that a start does not leave missing data behind. `named` is the value of `--data`.
+
+    Raises:
+        Conflict: it would.
+    """
+    directory = missing_directory(name)
+    if directory is None or (named and os.path.realpath(named) != os.path.realpath(directory)):
+        return
+    check_no_stores(directory)
+    if not (named and _was_deleted(name, directory)):
+        raise Conflict(
+            f"the data of cluster {name!r} is missing from {directory}",
+            hint=f"mount or restore that directory, then run the command again; if it has moved: "
+            f"conclave up -c {name} --data DIR; if it is lost for good: conclave rm -c {name}",
+            data={"directory": str(directory)},
+        )
+
+
+def check_no_stores(directory: Path, *, seeded: bool = False) -> None:
+    """Check that no nodes have run in a directory without `cluster.json`.
+
+    Args:
+        seeded: the cluster starts from a snapshot. An interrupted attempt may have left stores.
+
+    Raises:
+        Conflict: some have.
+    """
+    has_stores = bool(glob("n[0-9]*/db", root_dir=directory))
+    if has_stores and (not seeded or os.path.exists(directory / "started.json")):
+        raise without_settings(directory / "cluster.json", "is missing, but the nodes have data")
+
+
+def without_settings(file: Path, problem: str) -> Conflict:
+    """The error for a `cluster.json` that cannot be used."""
+    return Conflict(
+        f"{file} {problem}",
+        hint="restore the file, or copy the data to a new cluster: conclave up -c NEW, then "
+        f"conclave snapshot restore {quote(str(file.parent))} -c NEW",
+    )
+
+
+def _was_deleted(name: str, directory: Path) -> bool:
+    """Whether the directory's file system is there, and the directory has not been moved."""
+    file = location_file(name)
+    with suppress(OSError):
+        if file.with_suffix(".link").stat().st_nlink > 1:
+            return False
+    if mount := read_json(file).get("mount"):
+        return bool(mount == _mount_point(directory))
+    # Up to 0.7.0, there is no such record. An unused mount point is an empty directory.
+    with suppress(OSError):
+        return not os.path.lexists(directory) and any(directory.parent.iterdir())
+    return False
+
+
+def _mount_point(path: Path) -> str:
+    real = Path(os.path.realpath(path))
+    return str(next(each for each in (real, *real.parents) if os.path.ismount(each)))

@@ -1,0 +1,7 @@
+"""Changes the membership of a running cluster.
+
+commands     select the nodes, check a change and record its intent
+controller   takes the steps of recorded changes, also after a restart
+retirement   stops the nodes of removed members
+requests     sends a request to the voters
+"""

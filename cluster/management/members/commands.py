@@ -1,0 +1,226 @@
+"""The commands that change the membership: add, promote, remove, replace. Also defrag and login.
+
+A command waits for its turn, and only then selects its nodes. It checks that the change is safe,
+and hands it to the controller.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from conclave.cluster.management import params as api
+from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.members.controller import Controller, progress_of
+from conclave.cluster.management.members.requests import CALL_S, Requests, deadline_after
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Degraded
+from conclave.cluster.model.state import State
+from conclave.cluster.operations.change import Change
+from conclave.cluster.operations.turns import Turns
+from conclave.cluster.supervisor.status import recovery_hint
+from conclave.cluster.supervisor.table import Node
+
+COMPARE_MS: Final = 30_000
+LOGIN_MS: Final = 10_000
+Action = Callable[[str, float], Awaitable[bool]]
+"""Acts on the node of a name until a deadline, and returns whether it has changed something."""
+
+
+class MemberCommands:
+    """The commands of one cluster."""
+
+    def __init__(
+        self,
+        commands: Commands,
+        registry: NodeRegistry,
+        requests: Requests,
+        controller: Controller,
+        turns: Turns,
+    ) -> None:
+        """Register the commands."""
+        self._commands = commands
+        self._supervisor = commands.supervisor
+        self._registry = registry
+        self._requests = requests
+        self._controller = controller
+        self._turns = turns
+        commands.register(
+            add=partial(self._in_turn, "add", self._add),
+            promote=partial(self._in_turn, "promote", self._promote),
+            remove=partial(self._in_turn, "remove", partial(self._on_each, self._remove)),
+            replace=partial(self._in_turn, "replace", partial(self._on_each, self._replace)),
+            defrag=self._defrag,
+            login=self._login,
+        )
+
+    async def compare(self) -> None:
+        """Stop nodes whose member was removed while no supervisor ran, and count added members."""
+        with suppress(ClusterError):
+            await self._turns.run(
+                "up", lambda: self._controller.compare(deadline_after(COMPARE_MS))
+            )
+
+    async def missing(self) -> list[int]:
+        """Return the members that the supervisor does not run and that no node hears from.
+
+        It reads one node's local member list, because without them there may be no leader.
+        """
+        nodes = self._supervisor.nodes
+        endpoints = [node.direct_endpoint for node in nodes.serving]
+        try:
+            members = await self._requests.client()
+            found = await asyncio.to_thread(members.learners, endpoints, CALL_S, local=True)
+        except ClusterError:
+            return []
+        nodes.take_members(found)
+        return sorted(nodes.external_members.keys() - nodes.external_members_up())
+
+    async def _in_turn(
+        self,
+        name: str,
+        handle: Callable[[Any, float], Awaitable[Result]],
+        params: api.Add | api.Change,
+    ) -> Result:
+        began_ms, deadline = self._supervisor.events.now_ms(), deadline_after(params.timeout_ms)
+
+        async def work() -> Result:
+            await self._controller.resume()
+            return await handle(params, deadline)
+
+        result = await self._turns.run(name, work, deadline)
+        return {**result, "ms": round(self._supervisor.events.now_ms() - began_ms, 3)}
+
+    async def _on_each(self, act: Action, params: api.Change, deadline: float) -> Result:
+        """Act on the selected nodes. A name also selects a node that a change has taken out."""
+        unfinished, nodes = self._controller.changes.by_node, self._supervisor.nodes
+        absent = [name for name in unfinished if name in params.nodes and name not in nodes]
+        for name in absent:
+            await act(name, deadline)
+        result: Result = {"resolved": [], "done": [], "unchanged": [], "failed": {}}
+        if (rest := tuple(each for each in params.nodes if each not in absent)) or not absent:
+            result = await self._commands.on_each_node(
+                msgspec.structs.replace(params, nodes=rest), lambda node: act(node.name, deadline)
+            )
+        lists = {key: [*absent, *result[key]] for key in ("resolved", "done")}
+        return {**result, **lists, "selector": " ".join(params.nodes)}
+
+    # Commands.
+
+    async def _add(self, params: api.Add, deadline: float) -> Result:
+        name = self._registry.free_name()
+        self._registry.prepare(name)
+        actual = await self._controller.observe(name, deadline)
+        await self._controller.perform(
+            Change("add", name, learner=params.learner), actual, deadline
+        )
+        node = self._supervisor.nodes[name]
+        return {
+            "node": name,
+            "id": f"{node.member_id:x}",
+            "role": "learner" if node.learner else "voter",
+            "client": node.endpoint,
+        }
+
+    async def _promote(self, params: api.Change, deadline: float) -> Result:
+        """A promotion is one request, so it needs no record."""
+
+        async def act(node: Node) -> bool:
+            if not node.learner:
+                return False
+            await self._controller.promote(node, deadline)
+            return True
+
+        return await self._commands.on_each_node(params, act)
+
+    async def _remove(self, name: str, deadline: float) -> bool:
+        if node := self._supervisor.nodes.get(name):
+            self._check_removable(node)
+        actual = await self._controller.observe(name, deadline)
+        change = Change("remove", name, actual.node_id or actual.unstarted_id)
+        await self._controller.perform(change, actual, deadline)
+        return True
+
+    async def _replace(self, name: str, deadline: float) -> bool:
+        """Replace a node. If one is joining under that name and can go on, complete that."""
+        actual = await self._controller.observe(name, deadline)
+        node, earlier = self._supervisor.nodes.get(name), self._controller.changes.by_node.get(name)
+        leaves = node is not None
+        learner = actual.members.get(actual.node_id, False)
+        if earlier is not None and earlier.command != "remove":
+            is_joining = learner and actual.node_id != earlier.old_id
+            leaves = leaves and not (is_joining and progress_of(node) != "down")
+            learner = earlier.learner
+        self._check_room_for_learner(actual.members, actual.node_id or actual.unstarted_id)
+        if node is not None and leaves:
+            self._check_removable(node)
+        self._registry.prepare(name)
+        change = Change("replace", name, actual.node_id if leaves else 0, learner)
+        await self._controller.perform(change, actual, deadline)
+        return True
+
+    async def _defrag(self, params: api.Defrag) -> Result:
+        """etcd's maintenance request. It changes no membership, but needs the same client."""
+        deadline = deadline_after(params.timeout_ms)
+
+        async def act(node: Node) -> bool:
+            if node.state is not State.RUNNING:
+                raise Degraded(f"the node is {node.state.value}", hint="conclave status")
+            self._commands.check_hit("defrag", [node.name])
+            with self._commands.hitting([node.name]):
+                members = await self._requests.client()
+                left_s = max(0.0, deadline - time.monotonic())
+                await asyncio.to_thread(members.defragment, node.direct_endpoint, left_s)
+            self._supervisor.events.append("node.defragmented", node.name)
+            return True
+
+        return await self._commands.on_each_node(params, act)
+
+    async def _login(self, params: api.Login) -> Result:
+        login = params.user, params.password
+        if self._supervisor.config.engine == "etcd":  # conclave's nodes know their supervisor
+            await self._requests.ask(
+                lambda members, endpoints: members.check_login(endpoints, login, CALL_S),
+                deadline_after(LOGIN_MS),
+            )
+            self._requests.login = login
+        return {"user": params.user}
+
+    # Checks.
+
+    def _check_room_for_learner(self, members: Mapping[int, bool], own_id: int) -> None:
+        """Check that there is no other learner, because the new node starts as one and only one is
+        allowed."""
+        for member_id in [each for each in members if members[each] and each != own_id]:
+            name = self._supervisor.nodes.name_of(member_id)
+            way_out = f"conclave promote {name}, or conclave remove {name}" if name else ""
+            raise Conflict(
+                f"{name or f'member {member_id:x}'} is already a learner, and only one learner is "
+                "allowed at a time",
+                hint=way_out or f"etcdctl member remove {member_id:x}",
+            )
+
+    def _check_removable(self, node: Node) -> None:
+        """Check that enough voters remain. The members check too, but consider a node alive that
+        has just died."""
+        if len(self._supervisor.nodes) == 1:
+            raise BadRequest(
+                "the last node cannot be removed",
+                hint=recovery_hint(self._supervisor) or "conclave add, then run the command again",
+            )
+        if node.learner:
+            return
+        nodes = self._supervisor.nodes
+        voters, serving = nodes.voters - 1, nodes.voters_up - (node.state is State.RUNNING)
+        if serving <= voters // 2:
+            raise Degraded(
+                f"quorum would be lost: without {node.name} only {serving} of {voters} voters "
+                "would be serving",
+                hint=recovery_hint(self._supervisor) or "conclave start down",
+            )

@@ -1,0 +1,294 @@
+"""Takes the steps of membership changes until the actual state is the intended one.
+
+`cluster.operations.next_step` chooses each step. A change that fails before it has had an effect is
+cancelled. Any other stays recorded, and is tried again until it is complete, also by the next
+supervisor.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from conclave.cluster.host.refusal import refusal
+from conclave.cluster.management.caller import caller_has_left
+from conclave.cluster.management.commands import INTERRUPTED
+from conclave.cluster.management.members.requests import (
+    CALL_S,
+    COMING,
+    Requests,
+    deadline_after,
+    left_ms,
+)
+from conclave.cluster.management.members.retirement import Retirement
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.model.document import Event
+from conclave.cluster.model.errors import AS_ROOT, ClusterError, NotReady, WaitTimeout
+from conclave.cluster.model.recovery import command_for
+from conclave.cluster.model.state import DOWN, State
+from conclave.cluster.operations.change import Change, Changes
+from conclave.cluster.operations.next_step import Actual, Progress, Step, has_begun, next_step
+from conclave.cluster.operations.turns import Unfinished
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
+
+ATTEMPT_MS: Final = 8_000
+"""Limits an attempt without a command. etcd refuses changes for 5 s after a member's start."""
+CHECK_S: Final = 2.0
+"""Time to find out whether a failed change had an effect. The client waits 5 s for the response."""
+STARTS_MAX: Final = 3
+"""A new etcd exits if it starts before its peers, as it may after `up`."""
+DOWN_MS: Final = 2_000
+"""Time for the members to promote a node that is down, which they do if it had caught up."""
+APPLY_MS: Final = 5_000
+"""Time for a promoted node to apply its promotion. Until then, it refuses writes."""
+
+
+class Controller:
+    """The changes of one cluster. Callers of the methods that take steps must have the turn."""
+
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        registry: NodeRegistry,
+        paths: ClusterPaths,
+        requests: Requests,
+    ) -> None:
+        self._supervisor = supervisor
+        self._registry = registry
+        self._paths = paths
+        self._requests = requests
+        self._retirement = Retirement(supervisor, registry)
+        self.changes = Changes(paths)
+        self._inherited = self.changes.by_node
+        """The changes of an earlier supervisor that this one has not tried yet."""
+        self._obstacles: dict[str, ClusterError] = {}
+        """The error of the last attempt, by node."""
+        supervisor.events.follow(self._on_event)
+
+    def unfinished(self) -> list[Unfinished]:
+        return [
+            Unfinished(each.command, self._text(each)) for each in self.changes.by_node.values()
+        ]
+
+    async def attempt(self) -> None:
+        for change in self.changes.by_node.values():
+            await self._attempt(change)
+        self._inherited.clear()
+
+    async def resume(self) -> None:
+        """Try the changes of an earlier supervisor, if this one has not yet."""
+        if self._inherited:
+            await self.attempt()
+
+    async def compare(self, deadline: float) -> None:
+        """Follow the changes that were made with etcdctl while no supervisor ran."""
+        members = await self._requests.ask(
+            lambda members, endpoints: members.learners(endpoints, CALL_S), deadline
+        )
+        self._supervisor.nodes.take_members(members)
+        for node in self._supervisor.nodes:
+            if node.member_id not in members:
+                await self._retirement.retire(node)
+
+    async def observe(self, name: str, deadline: float, call_s: float = CALL_S) -> Actual:
+        """Ask the leader for the members, and add what the supervisor knows of a node."""
+        url = self._registry.peer_url(name)
+        members, unstarted_id = await self._requests.ask(
+            lambda members, endpoints: members.membership(endpoints, url, call_s), deadline
+        )
+        for node in self._supervisor.nodes:
+            node.learner = members.get(node.member_id, node.learner)
+        return self._with_node(name, Actual(members, unstarted_id=unstarted_id))
+
+    async def perform(self, change: Change, actual: Actual, deadline: float) -> None:
+        """Record a change, and take its steps.
+
+        Raises:
+            ClusterError: a step has failed. The message says if the change goes on.
+        """
+        if caller_has_left():  # it has reported that nothing was changed
+            raise ClusterError(f"skipped, {INTERRUPTED}")
+        try:
+            self.changes.record(change)
+        except OSError as failure:
+            raise self._disk_error(failure, ", then run the command again") from failure
+        self._obstacles.pop(change.node, None)
+        try:
+            await self._take_steps(change, actual, deadline)
+        except (ClusterError, OSError) as failure:
+            error = self._note_obstacle(change, failure)
+            with suppress(ClusterError, OSError):
+                await self._cancel_unless_begun(change, time.monotonic(), CHECK_S)
+            if self.changes.by_node.get(change.node) is not change:
+                raise error from None
+            raise type(error)(
+                f"{error.message}; '{change}' is unfinished, and the supervisor keeps trying",
+                hint=self._hint(change, error),
+                data=error.data,
+            ) from failure
+
+    async def _attempt(self, change: Change) -> None:
+        deadline = deadline_after(ATTEMPT_MS)
+        try:
+            if actual := await self._cancel_unless_begun(change, deadline, CALL_S):
+                await self._take_steps(change, actual, deadline)
+        except (ClusterError, OSError) as failure:
+            self._note_obstacle(change, failure)
+
+    async def _cancel_unless_begun(
+        self, change: Change, deadline: float, call_s: float
+    ) -> Actual | None:
+        """Returns the actual state; None = the change is cancelled."""
+        # A request without a response may still be committed, but not after a later write.
+        await self._requests.ask(
+            lambda members, endpoints: members.commit_write(endpoints[0], call_s), deadline
+        )
+        actual = await self.observe(change.node, deadline, call_s)
+        if has_begun(change, actual):
+            return actual
+        self.changes.cancel(change)
+        self._supervisor.events.append("change.cancelled", change.node, command=change.command)
+        return None
+
+    def _disk_error(self, failure: OSError, then: str = "") -> ClusterError:
+        data = self._paths.data
+        hint = f"free space or repair the disk of {data}{then}"
+        return ClusterError(refusal(failure, data).message, hint=hint)
+
+    def _note_obstacle(self, change: Change, failure: ClusterError | OSError) -> ClusterError:
+        error = self._disk_error(failure) if isinstance(failure, OSError) else failure
+        self._obstacles[change.node] = error
+        return error
+
+    def _text(self, change: Change) -> str:
+        if (error := self._obstacles.get(change.node)) is None:
+            return f"'{change}' is in progress"
+        return f"'{change}' is unfinished: {error.message}; next: {self._hint(change, error)}"
+
+    def _hint(self, change: Change, error: ClusterError) -> str:
+        if error.hint == AS_ROOT:
+            verb = "remove" if change.command == "remove" else "replace"
+            return self._command(f"{verb} {change.node} --user root")
+        return error.hint or self._command("wait healthy")
+
+    def _command(self, words: str) -> str:
+        return command_for(self._supervisor.config.name, words)
+
+    def _on_event(self, event: Event) -> None:
+        """A node that was leaving or joining may have no vote, so its exit must not fail `up`.
+        `observe` finds its real role."""
+        if event["type"] == "node.exited" and event["node"] in self._inherited:
+            self._supervisor.nodes[event["node"]].learner = True
+
+    # Steps.
+
+    async def _take_steps(self, change: Change, actual: Actual, deadline: float) -> None:
+        """The members are not listed again after a step, because the leader may have left."""
+        name, members = change.node, dict(actual.members)
+        while True:
+            node = self._supervisor.nodes.get(name)
+            match next_step(change, self._with_node(name, Actual(members))):
+                case Step.REMOVE:
+                    await self._remove(change.old_id, node, deadline)
+                    del members[change.old_id]
+                case Step.RETIRE if node is not None:
+                    await self._retirement.retire(node)
+                case Step.RETIRE:
+                    self._registry.remove(name)
+                case Step.JOIN:
+                    members[await self._join(name, deadline)] = True
+                case Step.START if node is not None:
+                    await self._supervisor.start(node)
+                case Step.CATCH_UP if node is not None:
+                    await self._catch_up(node, deadline)
+                case Step.PROMOTE if node is not None:
+                    await self.promote(node, deadline)
+                    members[node.member_id] = False
+                case Step.DONE:
+                    self.changes.finish(change)
+                    self._supervisor.events.append("change.finished", name, command=change.command)
+                    return
+                case _:
+                    raise self._down_error(name)
+
+    def _with_node(self, name: str, actual: Actual) -> Actual:
+        progress = progress_of(self._supervisor.nodes.get(name))
+        return replace(actual, node_id=self._registry.member_id(name), progress=progress)
+
+    def _down_error(self, name: str) -> ClusterError:
+        node = self._supervisor.nodes.get(name)
+        ended = node.exit if node else None
+        reason = (ended["detail"] or ended["reason"]) if ended else "it could not be forked"
+        return ClusterError(
+            f"the new node is down: {reason}",
+            hint=f"{self._command(f'replace {name}')}, or {self._command(f'remove {name}')}",
+        )
+
+    async def _remove(self, member_id: int, node: Node | None, deadline: float) -> None:
+        await self._requests.ask(
+            lambda members, endpoints: members.remove(endpoints, member_id, CALL_S),
+            deadline,
+            avoid=node,
+        )
+
+    async def _join(self, name: str, deadline: float) -> int:
+        """Add a learner and its node; returns its ID."""
+        self._registry.prepare(name)
+        peer_url = self._registry.peer_url(name)
+        member_id = await self._requests.ask(
+            lambda members, endpoints: members.add_learner(endpoints, peer_url, CALL_S), deadline
+        )
+        self._supervisor.admit(self._registry.add(name, member_id))
+        return member_id
+
+    async def _catch_up(self, node: Node, deadline: float) -> None:
+        await self._supervisor.until(
+            lambda: progress_of(node) != "catching-up",
+            round(left_ms(deadline)),
+            f"waiting for {node.name} to receive a snapshot",
+        )
+
+    async def promote(self, node: Node, deadline: float) -> None:
+        """Make a learner a voter, as soon as it has caught up."""
+        down = node.state in DOWN - COMING and not node.timers
+        if down:  # waiting does not help it to catch up
+            deadline = min(deadline, deadline_after(DOWN_MS))
+        try:
+            await self._requests.ask(
+                lambda members, endpoints: members.promote(endpoints, node.member_id, CALL_S),
+                deadline,
+            )
+        except NotReady as error:
+            if down:
+                error.hint = f"conclave start {node.name}"
+            raise
+        await self._supervisor.until(
+            lambda: not node.learner, left_ms(deadline), f"waiting for {node.name} to be promoted"
+        )
+        with suppress(WaitTimeout):  # the promotion is committed, even if the node is cut off
+            await self._supervisor.until(
+                lambda: not _serves_as_learner(node),
+                min(APPLY_MS, left_ms(deadline)),
+                f"waiting for {node.name} to apply its promotion",
+            )
+
+
+def progress_of(node: Node | None) -> Progress:
+    """How far a new node has come."""
+    if node is None or node.leaving:
+        return "down"
+    if node.state in DOWN - COMING and not node.timers and not node.restarting:
+        by_command = node.exit is not None and node.exit["expected"]
+        return "down" if by_command or node.starts >= STARTS_MAX else "startable"
+    page = node.page.status() if node.state is State.RUNNING else None
+    has_data = page is not None and page.member_id == node.member_id and page.applied > 0
+    return "has-data" if has_data else "catching-up"
+
+
+def _serves_as_learner(node: Node) -> bool:
+    page = node.page.status()
+    return node.state is State.RUNNING and page is not None and bool(page.is_learner)

@@ -1,0 +1,104 @@
+"""Sends the supervisor's requests to the voters, and repeats them until a deadline.
+
+Deadlines are seconds of the monotonic clock.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from conclave.cluster.model.errors import Degraded, Stopping
+from conclave.cluster.model.state import State
+from conclave.cluster.supervisor.status import recovery_hint
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
+
+if TYPE_CHECKING:
+    from conclave.cluster.management.member_client import Members
+
+CALL_S: Final = 6.0
+"""Slightly longer than the members' own request timeout."""
+RETRY_S: Final = 0.1
+COMING: Final = frozenset({State.STARTING, State.STOPPING, State.BACKOFF})
+"""States of a node that may serve soon. A stopping one may be restarting."""
+T = TypeVar("T")
+
+
+class Requests:
+    """The requests of one supervisor."""
+
+    def __init__(self, supervisor: Supervisor, load_members: Callable[[], Members]) -> None:
+        """`load_members` is called in threads, and imports modules."""
+        self._supervisor = supervisor
+        self._load_members = load_members
+        self.login: tuple[str, str] | None = None
+        """The user and password for a real etcd with authentication. Never stored."""
+
+    async def client(self) -> Members:
+        """The client for the members. Its requests block."""
+        members = await asyncio.to_thread(self._load_members)
+        return members.as_user(self.login) if self.login else members
+
+    async def ask(
+        self,
+        request: Callable[[Members, list[str]], T],
+        deadline: float,
+        *,
+        avoid: Node | None = None,
+    ) -> T:
+        """Send a request to the members, and repeat it while they cannot execute it yet.
+
+        Raises:
+            Degraded: there is no quorum, or they could not execute it until the deadline.
+            ClusterError: they refused or did not answer.
+        """
+        while True:
+            if self._supervisor.closing:
+                raise Stopping("the cluster is being stopped", hint="conclave up")
+            self._check_quorum()
+            try:
+                return await asyncio.to_thread(request, await self.client(), self._endpoints(avoid))
+            except Degraded:
+                if time.monotonic() + RETRY_S > deadline:
+                    raise
+            except OSError as error:  # no free descriptor for a connection or a module
+                if time.monotonic() + RETRY_S > deadline:
+                    raise Degraded(f"the supervisor cannot send the request: {error}") from error
+            await asyncio.sleep(RETRY_S)
+
+    def _check_quorum(self) -> None:
+        """Check that a majority serves. Otherwise the members would answer only after seconds,
+        without a reason."""
+        nodes = self._supervisor.nodes
+        coming = any(node.timers or node.state in COMING for node in nodes)
+        if nodes.voters_up < nodes.quorum_needed and not coming:
+            away = sorted(nodes.external_members.keys() - nodes.external_members_up())
+            hint = recovery_hint(self._supervisor)
+            hint = hint or "conclave start down, or conclave resume paused"
+            if away and len(nodes.serving) == len(nodes):
+                hint = f"start member {away[0]:x} with the settings that etcdctl member add printed"
+            raise Degraded(
+                f"{nodes.voters_up} of {nodes.voters} voters are serving, but a membership change "
+                f"requires {nodes.quorum_needed}",
+                hint=hint,
+            )
+
+    def _endpoints(self, avoid: Node | None) -> list[str]:
+        """Endpoints of serving voters, the leader first and `avoid` last."""
+        leader = self._supervisor.readiness.leadership.leader
+        voters = [node for node in self._supervisor.nodes.serving if not node.learner]
+        ranked = sorted(voters, key=lambda node: (node is avoid, node.name != leader))
+        if not ranked:
+            raise Degraded("no voting member is serving", hint="conclave start all")
+        return [node.direct_endpoint for node in ranked]
+
+
+def deadline_after(timeout_ms: int) -> float:
+    return time.monotonic() + timeout_ms / 1e3
+
+
+def left_ms(deadline: float) -> float:
+    return max(1.0, (deadline - time.monotonic()) * 1e3)

@@ -1,0 +1,101 @@
+"""Runs the operations of a supervisor one at a time, in the order of their arrival.
+
+An operation whose client disconnects while it waits never runs. Once its turn has come, it goes on
+without the client. One that fails after it has recorded its intent is *unfinished*. It is tried
+again between the other operations, because they may remove its obstacle.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from itertools import chain, repeat
+from typing import Final, NamedTuple, Protocol, TypeVar
+
+from conclave.cluster.model.document import Operation
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
+
+PAUSES_S: Final = (1.0, 1.0, 2.0, 4.0)
+"""Before each attempt at an unfinished operation. The last value repeats."""
+T = TypeVar("T")
+
+
+class Unfinished(NamedTuple):
+    """An operation that has begun and not ended."""
+
+    name: Operation
+    text: str
+    """A sentence for `health`, with the obstacle and the next command if there is one."""
+
+
+class Reconciler(Protocol):
+    """Brings the cluster to the state that the intents of one kind describe."""
+
+    def unfinished(self) -> list[Unfinished]: ...
+
+    async def attempt(self) -> None:
+        """Take the steps that are possible now. Called with the turn."""
+
+
+class Turns:
+    """The queue of one cluster."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self._running: asyncio.Task[object] | None = None
+        self._has_ended = asyncio.Event()
+        self.reconcilers: list[Reconciler] = []
+
+    def unfinished(self) -> list[Unfinished]:
+        """The operations that `status` and `health` show."""
+        return [each for reconciler in self.reconcilers for each in reconciler.unfinished()]
+
+    async def attempt(self) -> None:
+        """Try each unfinished operation once."""
+        for reconciler in self.reconcilers:
+            if found := reconciler.unfinished():
+                with suppress(ClusterError, OSError):
+                    await self.run(found[0].name, reconciler.attempt)
+
+    async def keep_trying(self) -> None:
+        """Repeat `attempt` whenever an operation is left unfinished. Runs until it is cancelled."""
+        while True:
+            pauses = chain(PAUSES_S, repeat(PAUSES_S[-1]))
+            while self.unfinished():
+                await asyncio.sleep(next(pauses))
+                await self.attempt()
+            self._has_ended.clear()
+            await self._has_ended.wait()
+
+    async def run(
+        self, name: str, work: Callable[[], Awaitable[T]], deadline: float | None = None
+    ) -> T:
+        """Wait for the earlier operations, then run this one.
+
+        Raises:
+            WaitTimeout: its turn has not come by `deadline`, a time of the monotonic clock.
+        """
+        try:
+            async with asyncio.timeout_at(deadline):
+                await self._lock.acquire()
+        except TimeoutError:
+            assert self._running is not None
+            raise WaitTimeout(
+                f"{name} has changed nothing, because '{self._running.get_name()}' still runs",
+                hint="run the command again",
+            ) from None
+        self._running = task = asyncio.create_task(self._outcome(work), name=name)
+        outcome = await asyncio.shield(task)
+        if isinstance(outcome, ClusterError | OSError):
+            raise outcome
+        return outcome
+
+    async def _outcome(self, work: Callable[[], Awaitable[T]]) -> T | ClusterError | OSError:
+        try:
+            return await work()
+        except (ClusterError, OSError) as error:
+            return error  # an exception would end the supervisor if the client has left
+        finally:
+            self._lock.release()
+            self._has_ended.set()

@@ -1,0 +1,85 @@
+"""The etcd user of a membership change or of `defrag`, and the report of its interruption."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import click
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
+from conclave.cluster.model.recovery import command_for
+from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.options.user_options import PASSWORD, read_login, warn_about_ps
+from conclave.tools.terminal.signals import Terminated
+
+REPORT_S = 3.0
+RECORDED = ("add", "remove", "replace")
+root_option = click.option(
+    "--user",
+    metavar="NAME[:PASSWORD]",
+    callback=warn_about_ps(PASSWORD),
+    help="etcd user with the role root, for --engine etcd with authentication. If the password is "
+    f"omitted, it is read from {PASSWORD} or prompted for.",
+)
+
+
+@contextmanager
+def changing(session: Session, command: str, user: str | None) -> Iterator[None]:
+    """Log in before the block. If the block is interrupted, say what has happened."""
+    client, began = connect(session), time.monotonic()
+    if login := read_login({"user": user, "password": None}):
+        client.call("login", user=login[0], password=login[1])
+    try:
+        yield
+    except (KeyboardInterrupt, Terminated) as interruption:
+        code = Exit(interruption.code) if isinstance(interruption, Terminated) else Exit.INTERRUPTED
+        cause = "a request that was sent may still take effect"
+        if command in RECORDED:
+            with suppress(ClusterError):
+                cause = _progress(client.within(REPORT_S), began) or cause
+        hint = command_for(client.name, "status")
+        session.fail(Failure(f"{command} was interrupted", code=code, cause=cause, hint=hint))
+        raise
+    except NotRunning as error:
+        if not isinstance(error, Unreachable) and (changes := _recorded(client.name)):
+            error.message += (
+                f"; the next start completes '{changes}', or cancels it if it had no effect"
+            )
+        raise
+
+
+def _progress(client: ClusterClient, began: float) -> str:
+    """The changes since a time of the monotonic clock; "" = the supervisor records none."""
+    status = client.status()
+    if "operation" not in status:
+        return ""
+    since_ms = status["uptime_ms"] - (time.monotonic() - began) * 1e3
+    lines = [
+        f"'{event['command']} {event['node']}' is complete"
+        for event in client.events()
+        if event["type"] == "change.finished" and event["t_ms"] >= since_ms
+    ]
+    lines += [
+        f"the supervisor goes on: {reason['text']}"
+        for reason in status["health"]["reasons"]
+        if reason["code"] == "unfinished"
+    ]
+    return "\n".join(lines) or "nothing was changed"
+
+
+def _recorded(name: str) -> str:
+    """The unfinished changes of a stopped cluster."""
+    from conclave.cluster.operations.change import Changes  # only this failure needs them
+    from conclave.cluster.settings.config import ClusterPaths
+
+    known = describe(name)
+    with suppress(ClusterError, OSError):
+        changes = Changes(ClusterPaths(known.directory, known.socket.parent))
+        return ", ".join(map(str, changes.by_node.values()))
+    return ""
