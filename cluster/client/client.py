@@ -349,6 +349,10 @@ class ClusterClient:
         """Add a node; returns {"node", "id", "role", …} when it has caught up."""
         return self.call("add", learner=learner, timeout_ms=timeout_ms)
 
+    def authenticate(self, user: str, password: str) -> dict[str, Any]:
+        """Set the user with which the supervisor manages the members of a real etcd."""
+        return self.call("authenticate", user=user, password=password)
+
     def transfer(self, to: str | None = None, *, timeout_ms: int = 5_000) -> dict[str, Any]:
         """Transfer leadership; returns {"from", "to", "term", "ms"} when the new leader leads."""
         return self.call("transfer", to=to, timeout_ms=timeout_ms)

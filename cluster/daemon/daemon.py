@@ -180,7 +180,7 @@ class Daemon:
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
         self._turns = Turns()
-        requests = Requests(self.supervisor, self._load_members)
+        self._requests = requests = Requests(self.supervisor, self._load_members)
         controller = Controller(self.supervisor, self._registry, paths, requests)
         self._member_commands = MemberCommands(
             self._commands, self._registry, requests, controller, self._turns
@@ -550,7 +550,7 @@ class Daemon:
         Raises:
             ClusterError: it refused or did not answer.
         """
-        request = (await asyncio.to_thread(self._load_members)).move_leader
+        request = (await self._requests.client()).move_leader
         await asyncio.to_thread(request, leader.direct_endpoint, to.member_id, timeout_ms / 1e3)
 
     # Parts.

@@ -65,7 +65,7 @@ REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     {
         **dict.fromkeys(("add", "promote", "remove", "replace", "save", "restore"), FIXED),
         **dict.fromkeys(("recover", "install"), FIXED),
-        "login": "the target file names the user",
+        "authenticate": "the target file names the user",
         "slow": "the target has no command for this fault",
         "failpoint": "failpoints are not supported on a target",
         "link": "a target's member can only be isolated from all other members; use 'partition'",

@@ -110,7 +110,8 @@ class Members:
             with self._client([endpoint], timeout_s) as client:
                 client.move_leader(member_id)
         except ClientError as error:
-            raise ClusterError(f"{endpoint} did not transfer leadership: {error}") from error
+            text = f"{endpoint} did not transfer leadership: {error}"
+            raise ClusterError(text, hint=AS_ROOT if _needs_user(error) else "") from error
 
     def defragment(self, endpoint: str, timeout_s: float) -> None:
         """Let a member rewrite its database.

@@ -65,7 +65,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "promote": Method(params.Promote, AFFECTED),
         "remove": Method(params.Remove, AFFECTED),
         "replace": Method(params.Replace, AFFECTED),
-        "login": Method(params.Login, "user"),
+        "authenticate": Method(params.Authenticate, "user"),
     },
     "Faults": {
         "faults": Method(Params, document.FaultsDocument, "Same as `GET /v1/faults`."),

@@ -157,9 +157,9 @@ class Defrag(OnNodes, frozen=True):
     """Time out after this duration."""
 
 
-class Login(Params, frozen=True):
-    """Set the etcd user for membership changes and `defrag`. Only a real etcd with authentication
-    needs one. The supervisor keeps it in memory until it stops."""
+class Authenticate(Params, frozen=True):
+    """Set the etcd user for membership changes, `transfer` and `defrag`. Only a real etcd with
+    authentication needs one. The supervisor keeps it in memory until it stops."""
 
     user: str
     """A user with the role `root`."""

@@ -412,9 +412,9 @@ class Cluster(Nodes):
         return NodeHandle(self.client, added["node"])
 
     def log_in_supervisor(self, user: str, password: str) -> Self:
-        """Set the etcd user for membership changes and `defrag`, until the cluster stops. Only the
-        engine `etcd` with authentication needs one."""
-        self.client.call("login", user=user, password=password)
+        """Set the etcd user for membership changes, `transfer` and `defrag`, until the cluster
+        stops. Only the engine `etcd` with authentication needs one."""
+        self.client.authenticate(user, password)
         return self
 
     def transfer(self, to: str | None = None, *, timeout: Duration = 5.0) -> Self:

@@ -1,4 +1,4 @@
-"""The etcd user of a membership change or of `defrag`, and the report of its interruption."""
+"""The etcd user of a command that manages members, and the report of its interruption."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def changing(session: Session, command: str, user: str | None) -> Iterator[None]
     """Log in before the block. If the block is interrupted, say what has happened."""
     client, began = connect(session), time.monotonic()
     if login := read_login({"user": user, "password": None}):
-        client.call("login", user=login[0], password=login[1])
+        client.authenticate(*login)
     try:
         yield
     except (KeyboardInterrupt, Terminated) as interruption:

@@ -1,4 +1,4 @@
-"""The commands that change the membership: add, promote, remove, replace. Also defrag and login.
+"""The commands that change the membership: add, promote, remove, replace. Also defrag.
 
 A command waits for its turn, and only then selects its nodes. It checks that the change is safe,
 and hands it to the controller.
@@ -56,8 +56,8 @@ class MemberCommands:
             promote=partial(self._in_turn, "promote", self._promote),
             remove=partial(self._in_turn, "remove", partial(self._on_each, self._remove)),
             replace=partial(self._in_turn, "replace", partial(self._on_each, self._replace)),
-            defrag=self._defrag,
-            login=self._login,
+            defrag=partial(self._in_turn, "defrag", self._defrag),
+            authenticate=self._authenticate,
         )
 
     async def compare(self) -> None:
@@ -86,11 +86,12 @@ class MemberCommands:
         self,
         name: str,
         handle: Callable[[Any, float], Awaitable[Result]],
-        params: api.Add | api.Change,
+        params: api.Add | api.Change | api.Defrag,
     ) -> Result:
         began_ms, deadline = self._supervisor.events.now_ms(), deadline_after(params.timeout_ms)
 
         async def work() -> Result:
+            self._requests.check_not_stopping()
             await self._controller.resume()
             return await handle(params, deadline)
 
@@ -165,9 +166,8 @@ class MemberCommands:
         await self._controller.perform(change, actual, deadline)
         return True
 
-    async def _defrag(self, params: api.Defrag) -> Result:
+    async def _defrag(self, params: api.Defrag, deadline: float) -> Result:
         """etcd's maintenance request. It changes no membership, but needs the same client."""
-        deadline = deadline_after(params.timeout_ms)
 
         async def act(node: Node) -> bool:
             if node.state is not State.RUNNING:
@@ -182,7 +182,7 @@ class MemberCommands:
 
         return await self._commands.on_each_node(params, act)
 
-    async def _login(self, params: api.Login) -> Result:
+    async def _authenticate(self, params: api.Authenticate) -> Result:
         login = params.user, params.password
         if self._supervisor.config.engine == "etcd":  # conclave's nodes know their supervisor
             await self._requests.ask(

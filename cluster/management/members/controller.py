@@ -26,11 +26,12 @@ from conclave.cluster.management.members.retirement import Retirement
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import AS_ROOT, ClusterError, NotReady, WaitTimeout
-from conclave.cluster.model.recovery import command_for
+from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.change import Change, Changes
 from conclave.cluster.operations.next_step import Actual, Progress, Step, has_begun, next_step
 from conclave.cluster.operations.turns import Unfinished
+from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
@@ -170,13 +171,11 @@ class Controller:
         return f"'{change}' is unfinished: {error.message}; next: {self._hint(change, error)}"
 
     def _hint(self, change: Change, error: ClusterError) -> str:
-        if error.hint == AS_ROOT:
+        hint = error.hint or "conclave wait healthy"
+        if hint == AS_ROOT:
             verb = "remove" if change.command == "remove" else "replace"
-            return self._command(f"{verb} {change.node} --user root")
-        return error.hint or self._command("wait healthy")
-
-    def _command(self, words: str) -> str:
-        return command_for(self._supervisor.config.name, words)
+            hint = f"conclave {verb} {change.node} --user root"
+        return for_cluster(self._supervisor.config.name, hint)
 
     def _on_event(self, event: Event) -> None:
         """A node that was leaving or joining may have no vote, so its exit must not fail `up`.
@@ -223,10 +222,10 @@ class Controller:
         node = self._supervisor.nodes.get(name)
         ended = node.exit if node else None
         reason = (ended["detail"] or ended["reason"]) if ended else "it could not be forked"
-        return ClusterError(
-            f"the new node is down: {reason}",
-            hint=f"{self._command(f'replace {name}')}, or {self._command(f'remove {name}')}",
-        )
+        hint = f"conclave replace {name}, or conclave remove {name}"
+        if ended and ended["reason"] == ExitClass.STORAGE.value:
+            hint = f"free space or repair the disk, then conclave replace {name}"
+        return ClusterError(f"the new node is down: {reason}", hint=hint)
 
     async def _remove(self, member_id: int, node: Node | None, deadline: float) -> None:
         await self._requests.ask(

@@ -56,8 +56,7 @@ class Requests:
             ClusterError: they refused or did not answer.
         """
         while True:
-            if self._supervisor.closing:
-                raise Stopping("the cluster is being stopped", hint="conclave up")
+            self.check_not_stopping()
             self._check_quorum()
             try:
                 return await asyncio.to_thread(request, await self.client(), self._endpoints(avoid))
@@ -68,6 +67,10 @@ class Requests:
                 if time.monotonic() + RETRY_S > deadline:
                     raise Degraded(f"the supervisor cannot send the request: {error}") from error
             await asyncio.sleep(RETRY_S)
+
+    def check_not_stopping(self) -> None:
+        if self._supervisor.closing:
+            raise Stopping("the cluster is being stopped", hint="conclave up")
 
     def _check_quorum(self) -> None:
         """Check that a majority serves. Otherwise the members would answer only after seconds,

@@ -8,6 +8,7 @@ from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_node
 from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.member_changes import changing, root_option
 from conclave.tools.settings.click_types import duration
 from conclave.tools.settings.quantity import format_duration
 
@@ -21,10 +22,12 @@ from conclave.tools.settings.quantity import format_duration
     show_default=True,
     help="Maximum time to wait for the transfer.",
 )
+@root_option
 @pass_session
-def transfer_command(session: Session, to: str | None, timeout: float) -> None:
+def transfer_command(session: Session, to: str | None, timeout: float, user: str | None) -> None:
     """Transfer leadership to node TO (default: the most up-to-date follower)."""
-    done = connect(session).transfer(to, timeout_ms=int(timeout))
+    with changing(session, "transfer", user):
+        done = connect(session).transfer(to, timeout_ms=int(timeout))
     took = format_duration(done.get("ms") or 0)
     line = f"transfer → {done.get('to')} (term {done.get('term')}, {took})"
     session.done({"schema": "conclave/transfer.v1", **done}, [line])

@@ -31,9 +31,9 @@ def chosen_name(session: Session) -> str:
     Raises:
         Failure: the name is malformed, or there are several clusters to choose from.
     """
-    if session.cluster is not None:
-        return checked_name(session.cluster)
-    return sole_running(known_clusters())
+    given = session.cluster
+    session.chosen = sole_running(known_clusters()) if given is None else checked_name(given)
+    return session.chosen
 
 
 def created_name(session: Session) -> str:
@@ -42,7 +42,8 @@ def created_name(session: Session) -> str:
     Raises:
         Failure: the name is malformed.
     """
-    return checked_name(DEFAULT if session.cluster is None else session.cluster)
+    session.chosen = checked_name(DEFAULT if session.cluster is None else session.cluster)
+    return session.chosen
 
 
 def checked_name(name: str) -> str:

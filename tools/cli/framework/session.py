@@ -32,6 +32,8 @@ class Session:
     def __init__(self, *, json: bool = False, cluster: str | None = None) -> None:
         self.json = json
         self.cluster = cluster
+        self.chosen = "default"
+        """The cluster on which the command acts, once that is known."""
         self.colour: Choice = "auto"
         self.verbosity = 0
         self.mistake: Failure | None = None
@@ -115,6 +117,9 @@ class Session:
 
     def fail(self, failure: Failure) -> None:
         """Print a failure on stderr."""
+        from conclave.cluster.model.hints import for_cluster  # most commands succeed
+
+        failure.hint = for_cluster(self.chosen, failure.hint)
         if self.json:
             text = encode(error_document(failure))
         else:

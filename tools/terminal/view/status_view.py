@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
+from conclave.cluster.model.hints import for_cluster
 from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
@@ -76,7 +77,7 @@ def status_lines(
         *external_members(document, paint),
         *reach_lines(document),
         *service_lines([*document.get("groups", []), *document["services"]], paint, injected),
-        *(paint(line, "red") for line in problems),
+        *(paint(for_cluster(printable(document["cluster"]), line), "red") for line in problems),
         *(link_lines(document["links"], period, paint) if wide else ()),
     ]
     return [part for line in lines for part in wrap(line, paint.width)]

@@ -1,0 +1,20 @@
+"""Names the cluster in the commands of a hint. Pure.
+
+Without `-c`, `conclave up` starts the cluster `default`, and other commands may reach it.
+"""
+
+from __future__ import annotations
+
+import re
+
+VERBS = "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait"
+ARGUMENT = r"n\d+|all|down|paused|healthy|leader|\d\w*|-n|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
+COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or )"
+"""A whole command that acts on the chosen cluster, and has no `-c`."""
+
+
+def for_cluster(cluster: str, hint: str) -> str:
+    """Add `-c` to each such command."""
+    if cluster == "default":
+        return hint
+    return re.sub(COMMAND, lambda found: f"{found[0]} -c {cluster}", hint)
