@@ -25,12 +25,12 @@ from contextlib import suppress
 from typing import Any, NoReturn
 
 from conclave import syscalls
+from conclave.cluster.host.kept_code import KEPT, PACKAGES
 from conclave.node.kernel import name_process, raise_open_files
 from conclave.transport.readable import readable
 
 CHILD_MODULES = ("multiprocess.popen_forkserver", "conclave.cluster.process.runner")
-"""Modules that every zygote loads, so that nodes and services can start even after conclave's
-installation was deleted."""
+"""Modules that every zygote loads."""
 NODE_MODULES = (
     *CHILD_MODULES,
     "conclave.cluster.process.child_main",
@@ -57,6 +57,7 @@ SUPERVISOR_MODULES = (
     "encodings.idna",  # for the first name of a host
 )
 SHARED_MODULES = (
+    "conclave.cluster.host.installation",
     "conclave.cluster.process.child_main",
     "conclave.cluster.process.zygote",
     "conclave.node.proto",
@@ -88,6 +89,7 @@ def main(arguments: list[str]) -> None:
     os.close(own)
     name_process("conclave-fork")
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes ended supervisors
+    KEPT.keep(PACKAGES, syscalls.memfd_create)
     # The first supervisor and its zygote load the other modules at the same time. For a program
     # that starts more clusters, it is worth loading them here.
     failure = load(SHARED_MODULES)
@@ -163,7 +165,8 @@ def supervise(request: list[int], failure: str) -> NoReturn:
         os.dup2(log, 2)
         os.set_inheritable(progress, False)
         os.setsid()
-        close_all_but({0, 1, 2, content, progress})
+        close_all_but({0, 1, 2, content, progress, *KEPT.descriptors()})
+        KEPT.holder = os.getpid()  # the fork server may exit first
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         # A launcher that times out may send SIGTERM at any point. The event loop handles it: an
         # exception from a signal handler could leave folders behind, or locks of libraries held.

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from importlib.resources import files
 from importlib.resources.abc import Traversable
 from typing import Annotated, NamedTuple, TypeVar
@@ -28,6 +28,7 @@ from typing import Annotated, NamedTuple, TypeVar
 import msgspec
 
 from conclave.cluster.dashboard.browser_auth import NONCE_CHARS_MAX, BrowserAuth
+from conclave.cluster.host.kept_code import KEPT
 from conclave.cluster.management.http import decode, send_error, send_json
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Forbidden
 from conclave.transport.http1 import Handle, Headers, Http1Protocol, Limits, Request, Responder
@@ -259,16 +260,20 @@ def refuse(response: Responder, status: int, reason: str) -> None:
 
 def read_files() -> dict[str, File]:
     """All files of the page by path; `/` is index.html."""
-    found = dict(_files(files("conclave.cluster.dashboard").joinpath("page"), "/"))
+    page = KEPT.folder("conclave/cluster/dashboard/page") or dict(
+        _files(files("conclave.cluster.dashboard").joinpath("page"), "/")
+    )
+    found = {
+        path: File(kind, content)
+        for path, content in page.items()
+        if (kind := TYPES.get(path[path.rfind(".") :]))
+    }
     return {**found, "/": found["/index.html"]}
 
 
-def _files(folder: Traversable, path: str) -> list[tuple[str, File]]:
-    rows = []
+def _files(folder: Traversable, path: str) -> Iterator[tuple[str, bytes]]:
     for entry in folder.iterdir():
-        kind = TYPES.get(entry.name[entry.name.rfind(".") :])
         if entry.is_dir():
-            rows += _files(entry, f"{path}{entry.name}/")
-        elif kind is not None:
-            rows.append((path + entry.name, File(kind, entry.read_bytes())))
-    return rows
+            yield from _files(entry, f"{path}{entry.name}/")
+        elif entry.is_file():
+            yield path + entry.name, entry.read_bytes()

@@ -1,7 +1,7 @@
 """Notices that the installation of a running program was deleted or replaced.
 
-`uv cache prune`, `tox -r` and upgrades do so while a cluster runs. Its processes keep the modules
-that they have loaded, but a new process may find none, or those of another version.
+`uv cache prune`, `tox -r` and upgrades do so while a cluster runs. Its processes keep their code
+(`cluster.host.kept_code`), so only a restart gives them the new version.
 """
 
 from __future__ import annotations

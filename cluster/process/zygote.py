@@ -23,6 +23,7 @@ from __future__ import annotations
 import os
 import signal
 import socket
+import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -33,11 +34,14 @@ import multiprocess
 from multiprocess import forkserver, process, resource_tracker, util
 
 from conclave import syscalls
+from conclave.cluster.host.kept_code import KEPT
 from conclave.cluster.process.zygote_main import run_zygote
-from conclave.start import python_command
+from conclave.start import PROGRAM, python_command
 
 KEY_BYTES: int = getattr(forkserver, "_AUTHKEY_LEN", 0)
 """Since Python 3.14, the forkserver and its clients authenticate with a key."""
+PYTHON = os.path.realpath(sys.executable)
+"""The interpreter itself. A virtual environment has only a link, which may change or disappear."""
 EntryPoint = Callable[..., Any]
 
 
@@ -192,7 +196,15 @@ def _fork(listener: int, alive: int, modules: Sequence[str]) -> int:
 def _spawn(listener: int, alive: int, modules: Sequence[str]) -> int:
     module = "conclave.cluster.process.zygote_main"
     program = python_command(module, str(listener), str(alive), *modules)
-    pid: int = util.spawnv_passfds(os.fsencode(program[0]), program, [listener, alive])
+    with open(syscalls.memfd_create("conclave-start"), "wb") as script:
+        if KEPT.files:
+            script.write(KEPT.script())
+            script.flush()
+            program[program.index(PROGRAM)] = f"/proc/self/fd/{script.fileno()}"
+            if os.path.realpath(program[0]) != PYTHON:
+                program[0] = PYTHON
+        passed = [listener, alive, script.fileno()]
+        pid: int = util.spawnv_passfds(os.fsencode(program[0]), program, passed)
     return pid
 
 

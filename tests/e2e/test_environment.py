@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
-import signal
 import socket
-import subprocess
-import sys
-import sysconfig
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-import conclave
 from conclave.tools.cli.framework.exit import Exit
-from tests.support.conclave_process import DEADLINE_S, ConclaveHome
+from tests.support.conclave_process import ConclaveHome
 from tests.support.dropin import Fixture, Seat
 from tests.support.home import at_home
 from tests.support.ports import free_block
@@ -88,37 +82,6 @@ def test_node_that_cannot_write_its_log_is_explained(home: ConclaveHome) -> None
     refused = home("up", "--ports", "auto")
 
     assert f"Is a directory: '{log}'" in refused.stderr
-
-
-def make_installation(folder: Path) -> Path:
-    """Make a virtual environment of links to the packages of this one; return its Python."""
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
-    (packages,) = folder.glob("lib/python*/site-packages")
-    for entry in Path(sysconfig.get_path("purelib")).iterdir():
-        (packages / entry.name).symlink_to(entry)
-    if not (packages / "conclave").exists():  # this one has links to the checkout
-        (packages / "conclave").symlink_to(Path(conclave.__file__).parent)
-    return folder / "bin" / "python"
-
-
-def test_cluster_outlives_the_installation_that_started_it(home: ConclaveHome) -> None:
-    """`uv cache prune` and `tox -r` delete virtual environments."""
-    python = make_installation(home.directory / "venv")
-    command = ("-P", "-m", "conclave.tools.cli", "up", "1", "--ports", "auto", "--timeout", "60s")
-    subprocess.run([python, *command], env=home.environment, check=True, timeout=DEADLINE_S * 2)
-    shutil.rmtree(home.directory / "venv")
-
-    home.done("restart", "n1")
-    home.done("service", "add", "idle", "--run", "sleep 600")
-    os.kill(home.document("status")["supervisor"]["zygote_pid"], signal.SIGKILL)
-    failed = home("restart", "n1")
-
-    assert "was deleted after the cluster had started" in failed.stderr
-    assert "conclave down, then conclave up" in failed.stderr
-    assert "was deleted after the cluster had started" in home("status").stdout
-    events = home.directory / "data" / "conclave" / "default" / "events.jsonl"
-    types = [json.loads(line)["type"] for line in events.read_text().splitlines()]
-    assert types.count("zygote.started") < 10  # it is not replaced again and again at once
 
 
 def test_data_survives_a_start_with_the_sockets_in_the_same_folder(home: ConclaveHome) -> None:

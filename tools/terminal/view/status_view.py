@@ -125,7 +125,7 @@ def split_view(nodes: Sequence[NodeDocument]) -> str:
 
 
 def lost_installation(document: StatusDocument) -> list[str]:
-    """A warning if conclave's installation has changed since the start: new processes may fail."""
+    """A warning if conclave's installation has changed since the start."""
     change = document["supervisor"].get("installation")
     return [printable(f"{change}; next: conclave down, then conclave up")] if change else []
 

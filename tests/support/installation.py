@@ -1,0 +1,49 @@
+"""Installations that a test may replace or delete."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+import sysconfig
+import venv
+from pathlib import Path
+
+import pytest
+
+import conclave
+
+PACKAGE = Path(conclave.__file__).parent
+FOLDERS = ("conclave", "cluster", "node", "store", "tools", "transport")
+
+
+class Installation:
+    """A virtual environment of links to a conclave, and to the other packages of this one."""
+
+    def __init__(self, folder: Path, package: Path = PACKAGE) -> None:
+        venv.create(folder, symlinks=True)
+        self.folder = folder
+        self.python = folder / "bin" / "python"
+        self.site = folder / f"lib/python3.{sys.version_info.minor}/site-packages"
+        for entry in Path(sysconfig.get_path("purelib")).iterdir():
+            if entry.name != "conclave" and not entry.name.startswith("__editable__"):
+                (self.site / entry.name).symlink_to(entry)
+        self.install(package)
+
+    def install(self, package: Path = PACKAGE) -> None:
+        (self.site / "conclave").unlink(missing_ok=True)
+        (self.site / "conclave").symlink_to(package)
+
+    def delete(self) -> None:
+        shutil.rmtree(self.folder)
+
+
+def package_at(commit: str, folder: Path) -> Path:
+    """The package of an earlier commit. Skips the test in a checkout without that commit."""
+    command = ["git", "-C", Path(__file__).parents[2], "archive", commit, *FOLDERS]
+    try:
+        archive = subprocess.run(command, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip(f"needs git and the commit {commit}")
+    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
+    return folder / "conclave"
