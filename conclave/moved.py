@@ -37,9 +37,11 @@ _PACKAGES = {
     ("cluster", "cluster.faults"): "fault faults=active",
     ("cluster", "cluster.management"): (
         "condition etcd=member_client injection=fault_commands management=http "
-        "membership=member_commands params profile program roll=registry "
+        "params profile program roll=registry "
         "verbs=commands"
     ),
+    ("cluster", "cluster.management.members"): "membership=commands",
+    ("cluster.management", "cluster.management.members"): "member_commands=commands",
     ("cluster", "cluster.process"): (
         "entry=child_main forker policy=restart_policy process=child zygote "
         "zygote_process=zygote_main throttle usage"

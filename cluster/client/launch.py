@@ -151,7 +151,7 @@ def _launch(
                 return
         raise StartFailed(
             "the supervisor exited before the cluster was ready",
-            hint=f"see {paths.supervisor_log}",
+            hint=f"run the command again, or see {paths.supervisor_log}",
             data={"log": last_lines(paths.supervisor_log, LOG_TAIL_LINES)},
         )
     finally:
@@ -203,7 +203,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
     if not (paths.data / "cluster.json").exists():
         refuse_etcd(paths.data)
         if not (config.ephemeral or is_half_wiped(paths.data)):
-            check_no_stores(paths.data, seeded=bool(config.seed_path))
+            check_no_stores(paths.data)
     usual = data_root() / config.name
     if config.ephemeral or holds_cluster(paths.data):
         return

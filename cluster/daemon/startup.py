@@ -193,6 +193,9 @@ class Startup:
         }
         text = ", ".join(f"{name} exited ({reason})" for name, reason in reasons.items())
         hints = [node.exit_cause.relaunch or f"conclave logs {node.name}" for node in failed]
+        config = self._supervisor.config
+        if hints and config.engine == "etcd" and not config.target:  # no exit code tells that
+            hints[0] += "; if its data is corrupt: conclave recover"
         needed = self._supervisor.nodes.quorum_needed
         return StartFailed(
             f"{serving} of {len(nodes)} nodes are serving, {needed} needed: {text}",

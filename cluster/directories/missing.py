@@ -60,17 +60,13 @@ def check_location(name: str, named: Path | None) -> None:
         )
 
 
-def check_no_stores(directory: Path, *, seeded: bool = False) -> None:
+def check_no_stores(directory: Path) -> None:
     """Check that no nodes have run in a directory without `cluster.json`.
-
-    Args:
-        seeded: the cluster starts from a snapshot. An interrupted attempt may have left stores.
 
     Raises:
         Conflict: some have.
     """
-    has_stores = bool(glob("n[0-9]*/db", root_dir=directory))
-    if has_stores and (not seeded or os.path.exists(directory / "started.json")):
+    if glob("n[0-9]*/db", root_dir=directory):
         raise without_settings(directory / "cluster.json", "is missing, but the nodes have data")
 
 

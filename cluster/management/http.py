@@ -25,6 +25,7 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from conclave.cluster.host.event import EventLog
+from conclave.cluster.host.installation import HINT, OWN
 from conclave.cluster.host.ownership import peer_uid
 from conclave.cluster.host.refusal import with_limit
 from conclave.cluster.management.caller import command_context
@@ -206,7 +207,7 @@ class ManagementSocket:
             send_error(response, late, id=envelope.id, ok=False)
         except ClusterError as error:
             send_error(response, error, id=envelope.id, ok=False)
-        except OSError as error:  # mostly a full disk: reported, and nothing is inconsistent
+        except (OSError, ImportError) as error:  # mostly a full disk; nothing is inconsistent
             send_error(response, unexpected_error(envelope.method, error), id=envelope.id, ok=False)
         except Exception as error:
             # The command may be half done, so the supervisor ends after the answer.
@@ -395,6 +396,8 @@ def unexpected_error(what: str, error: Exception) -> ClusterError:
         reason = with_limit(error.strerror or str(error))
         return ClusterError(f"{what}: {reason}{where}", hint="conclave doctor")
     traceback.print_exception(error)
+    if isinstance(error, ImportError):
+        return ClusterError(f"{what}: {OWN.change() or error}", hint=HINT)
     return ClusterError(
         f"{what}: the supervisor failed: {type(error).__name__}: {error}",
         hint="conclave logs supervisor, for the traceback",

@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from conclave.cluster.model.errors import AS_ROOT, USER_NAME_EMPTY, ClusterError, Degraded, NotReady
+from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
+from conclave.cluster.model.hints import AS_ROOT
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status

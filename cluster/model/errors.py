@@ -11,8 +11,6 @@ from typing import Any, ClassVar
 
 USER_NAME_EMPTY = "user name is empty"
 """The end of etcd's answer to a client that names no user while authentication is on."""
-AS_ROOT = "run the command again with --user root"
-"""The hint if a real etcd refuses a request of the supervisor."""
 
 
 class ClusterError(Exception):

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import re
 
+AS_ROOT = "run the command again with --user root"
+"""The hint if a real etcd refuses a request of the supervisor."""
 VERBS = "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait"
 ARGUMENT = r"n\d+|all|down|paused|healthy|leader|\d\w*|-n|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
 COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or )"

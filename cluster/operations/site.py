@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cached_property
@@ -10,6 +11,7 @@ from pathlib import Path
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.engine.stores.interface import Changing, Stores
 from conclave.cluster.host.accounts import is_trusted
+from conclave.cluster.host.kept_code import KEPT
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import node_number
@@ -53,7 +55,9 @@ class Site:
 
         program = self.config.etcd_path
         if self.status is not None and is_trusted(self.paths.data.stat().st_uid):
-            program = self.status.get("etcd", program)  # the supervisor may have another PATH
+            running = self.status.get("etcd", "")  # the supervisor may have another PATH
+            if os.path.exists(KEPT.executable(running)):
+                program = running
         ports = recall(self.paths.peer_ports)
         if ports is None:
             raise Conflict(f"{self.paths.peer_ports} is missing", hint=self.command("up"))

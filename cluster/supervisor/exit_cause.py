@@ -17,6 +17,7 @@ START: Final = "conclave start {node}"
 REPLACE: Final = "conclave replace {node}"
 UP: Final = "conclave up"
 LOGS: Final = "conclave logs {node}"
+AFTER_ETCD_CRASH: Final = f"{REPLACE}; for the reason: {LOGS}"
 RESTART_CLUSTER: Final = "conclave down, then conclave up"
 """Needed after a limit or a seccomp filter was changed: nodes inherit both from the supervisor."""
 

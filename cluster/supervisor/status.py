@@ -30,6 +30,7 @@ from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.process.usage import NOTHING, Usage
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.cluster.settings.engine_defaults import chosen_limits
+from conclave.cluster.supervisor.exit_cause import AFTER_ETCD_CRASH
 from conclave.cluster.supervisor.health import disk_stalled_ms
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
@@ -208,8 +209,12 @@ def _node(
 
 def next_command(supervisor: Supervisor, node: Node) -> str:
     """The next command for a node that has ended; "" = none is known."""
-    is_stuck = _refuses_its_store(supervisor, node) or node.state is State.STARTING
-    return (is_stuck and recovery_hint(supervisor)) or node.exit_cause.hint
+    if _refuses_its_store(supervisor, node):
+        hint = (
+            node.exit_cause.hint if _quarantined(node) else AFTER_ETCD_CRASH.format(node=node.name)
+        )
+        return recovery_hint(supervisor) or hint
+    return (node.state is State.STARTING and recovery_hint(supervisor)) or node.exit_cause.hint
 
 
 def recovery_hint(supervisor: Supervisor) -> str:
@@ -222,10 +227,13 @@ def recovery_hint(supervisor: Supervisor) -> str:
 
 
 def _refuses_its_store(supervisor: Supervisor, node: Node) -> bool:
-    """A real etcd has no exit code for corrupt data, so each crash after it has served counts."""
+    """A real etcd has no exit code for corrupt data, so each crash counts if the same flags have
+    worked for it or for another node."""
     is_etcd = supervisor.config.engine == "etcd" and not node.outside
     crashed = node.exit is not None and node.exit["reason"] == ExitClass.CRASH.value
-    return _quarantined(node) or (is_etcd and crashed and node.published)
+    return _quarantined(node) or (
+        is_etcd and crashed and any(each.published for each in supervisor.nodes)
+    )
 
 
 def _quarantined(node: Node) -> bool:

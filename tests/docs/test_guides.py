@@ -78,4 +78,4 @@ def test_commands_of_a_page_do_what_it_shows(tmp_path: Path, page: Path) -> None
 def test_only_the_known_guides_have_no_commands() -> None:
     untyped = {page.stem for page in ROOT.glob("docs/guide/*.md") if page not in PAGES}
 
-    assert untyped - OWN_TESTS == {"jobs", "races", "reading-a-report", "searches"}
+    assert untyped - OWN_TESTS == {"interruptions", "jobs", "races", "reading-a-report", "searches"}

@@ -27,6 +27,7 @@ from typing import Final, NamedTuple
 
 from fastcrc.crc32 import iscsi as crc32c
 
+from conclave.cluster.host.log_file import size_of
 from conclave.cluster.traffic.kubernetes.protobuf import Fields
 from conclave.node.machine import wire
 from conclave.store.errors import Damaged
@@ -82,7 +83,12 @@ def start_refusal(directory: Path, cluster: int) -> str:
     """
     if not log_files(directory):
         return f"the database was lost: {directory} has no WAL"
-    if (found := read_ids(directory)[0]) not in (0, cluster):
+    if not (found := read_ids(directory)[0]):
+        return f"the WAL in {directory} is corrupt"
+    has_database = any(map(size_of, directory.glob("member/snap/*db")))
+    if not has_database and any(directory.glob("member/snap/*.snap")):  # the WAL is not all
+        return f"the database was lost: {directory} has no member/snap/db"
+    if found != cluster:
         return f"the data belongs to cluster {found:x}, not to cluster {cluster:x}"
     return ""
 

@@ -25,8 +25,8 @@ from conclave.cluster.management.members.requests import (
 from conclave.cluster.management.members.retirement import Retirement
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.document import Event
-from conclave.cluster.model.errors import AS_ROOT, ClusterError, NotReady, WaitTimeout
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.errors import ClusterError, NotReady, WaitTimeout
+from conclave.cluster.model.hints import AS_ROOT, for_cluster
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.change import Change, Changes
 from conclave.cluster.operations.next_step import Actual, Progress, Step, has_begun, next_step

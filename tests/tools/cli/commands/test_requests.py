@@ -97,6 +97,7 @@ def test_command_has_the_parameters_and_defaults_of_its_method(name: str) -> Non
     known = {field.name: field for field in msgspec.structs.fields(PARAMS[name])}
 
     own = {option.name for option in command.params[: command.own]}
+    own -= {"user"}  # it goes to the method `authenticate`
     given = command.make_context(name, [] if name == "add" else ["n1"]).params
 
     assert own == known.keys()

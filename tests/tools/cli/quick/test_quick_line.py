@@ -31,7 +31,8 @@ OWN = """
     tools.terminal.view.(colour|table|titled_table)
     tools.terminal.view.(fault|health|kv|leader|reach|service|status)_view
     cluster.client.(client|patience|unix_http) cluster.directories.known_clusters
-    cluster.host.(accounts|exit_message|ownership|places) cluster.model.(errors|names|node_choice)
+    cluster.host.(accounts|exit_message|ownership|places)
+    cluster.model.(errors|hints|names|node_choice)
     node.machine.interval transport.(readable|text_file)
 """
 """The modules that a quick command may load. Measure with `make bench` before you add one."""
