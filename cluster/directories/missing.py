@@ -18,7 +18,7 @@ from shlex import quote
 
 from conclave.cluster.directories.known_clusters import custom_directory, recorded_directory
 from conclave.cluster.host.ownership import make_folder
-from conclave.cluster.host.places import location_file, read_json, write_json
+from conclave.cluster.host.places import data_root, location_file, read_json, write_json
 from conclave.cluster.model.errors import Conflict
 
 
@@ -39,6 +39,13 @@ def record_location(name: str, directory: Path) -> None:
 def missing_directory(name: str) -> Path | None:
     """The recorded directory of a cluster, if the cluster is not in it."""
     return None if custom_directory(name) else recorded_directory(name)
+
+
+def absent_clusters() -> dict[str, Path]:
+    """The missing directories that may still exist, by the names of their clusters."""
+    names = sorted(file.parent.name for file in data_root().glob("*/elsewhere.json"))
+    found = {name: directory for name in names if (directory := missing_directory(name))}
+    return {name: each for name, each in found.items() if not _was_deleted(name, each)}
 
 
 def check_location(name: str, named: Path | None) -> None:
@@ -74,8 +81,8 @@ def without_settings(file: Path, problem: str) -> Conflict:
     """The error for a `cluster.json` that cannot be used."""
     return Conflict(
         f"{file} {problem}",
-        hint="restore the file, or copy the data to a new cluster: conclave up -c NEW, then "
-        f"conclave snapshot restore {quote(str(file.parent))} -c NEW",
+        hint="restore the file, or copy the data to a new cluster with the same options: "
+        f"conclave up -c NEW, then conclave snapshot restore {quote(str(file.parent))} -c NEW",
     )
 
 

@@ -26,8 +26,10 @@ from conclave.cluster.host.places import (
 )
 from conclave.cluster.host.reports import keep_reports
 from conclave.cluster.model.errors import ClusterError, Held
+from conclave.cluster.model.names import NODE_NAME
 
 CLUSTER_FOLDERS = re.compile(r"n\d+|removed|saved|(tls|kube)(\.new)?|sockets|services|\.load-\w+")
+NODE_FILES = re.compile(r"db(\.(mark|fatal|synced))?|rescued|log(\.\d+)?")
 IDENTIFYING_FILES = ("cluster.json", "supervisor.log", WIPED, "supervisor.lock")
 """In the order of their deletion."""
 DOCUMENTS = ("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services")
@@ -170,14 +172,21 @@ def remove_tree(directory: Path) -> None:
 
 def own_paths(directory: Path) -> list[Path]:
     """Files and folders in a directory that have the names of a cluster's files. Reports of drills
-    are not among them (`keep_reports`)."""
+    are not among them (`keep_reports`). On a node's mount point, only the node's files count."""
     if not os.path.isdir(directory):
         return []
-    return [
+    found = [
         path
         for path in directory.iterdir()
         if (CLUSTER_FOLDERS.fullmatch(path.name) if path.is_dir() else path.name in CLUSTER_FILES)
     ]
+    disks = [path for path in found if NODE_NAME.fullmatch(path.name) and os.path.ismount(path)]
+    return [each for path in found for each in (node_files(path) if path in disks else [path])]
+
+
+def node_files(folder: Path) -> list[Path]:
+    """The files that a node has written to its directory."""
+    return [path for path in folder.iterdir() if NODE_FILES.fullmatch(path.name)]
 
 
 def is_half_wiped(directory: Path) -> bool:

@@ -74,7 +74,7 @@ class RecoveryCommands:
             return []
         name: Operation = self._intent.result["operation"] if self._intent else "recover"
         command = command_for(self._supervisor.config.name, "recover")
-        return [Unfinished(name, f"'{name}' is unfinished; next: {command}")]
+        return [Unfinished(name, f"'{name}' is unfinished; to wait for its result: {command}")]
 
     async def attempt(self) -> None:
         if self._intent is not None:

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import errno
 import os
-import re
 import shutil
 import time
 from contextlib import suppress
@@ -19,14 +18,13 @@ from itertools import chain, count
 from pathlib import Path
 from shlex import quote
 
+from conclave.cluster.directories.removal import node_files
 from conclave.cluster.host.log_file import size_of
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.store.directory import sync_path
-
-NODE_FILES = re.compile(r"db(\.(mark|fatal|synced))?|rescued|log(\.\d+)?")
 
 
 def new_place(paths: ClusterPaths, operation: str) -> Path:
@@ -79,7 +77,7 @@ def retire(folder: Path, place: Path) -> None:
         return
     inner_folder(place.parent)
     if os.path.ismount(folder):
-        for path in [each for each in folder.iterdir() if NODE_FILES.fullmatch(each.name)]:
+        for path in node_files(folder):
             set_aside(path, place)
     else:
         move(folder, _unused(place))

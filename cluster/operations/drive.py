@@ -18,6 +18,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.known_clusters import expect_down
 from conclave.cluster.directories.lock import claim
+from conclave.cluster.directories.missing import check_location
 from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
 from conclave.cluster.operations import intent
@@ -52,6 +53,7 @@ class Driver:
             status = self._client.status()
         except NotRunning:
             data = expect_down(self._client.name).directory
+            check_location(self._client.name, None)
             if not (data / "cluster.json").exists() or (site := Site(data)).config.ephemeral:
                 raise
             return site

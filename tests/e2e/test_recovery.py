@@ -184,12 +184,12 @@ def test_hint_leads_to_stores_that_have_lost_their_cluster_file(fresh):
     put(cluster, "k")
     cluster.down()
     (cluster.data / "cluster.json").unlink()
-    assert "conclave recover" in cluster.home(*cluster.up_command).stderr
+    other = fresh(1)
 
-    refused = cluster.home.document("-c", cluster.name, "recover", "--yes")
+    refused = cluster.home.document(*cluster.up_command)
 
-    follow(cluster, f"{refused['hint']} --yes")
-    assert keys(cluster) == {"k"}
+    follow(other, refused["hint"].partition(", then ")[2].replace("NEW", f"{other.name} --yes"))
+    assert keys(other) == {"k"}
 
 
 def test_promoted_etcd_counts_as_a_voter(fresh):

@@ -194,8 +194,9 @@ def test_missing_directory_does_not_become_a_new_cluster(home: ConclaveHome) -> 
     away = directory.rename(directory.with_name("away"))
     directory.mkdir()
 
-    for place in ([], ["--data", "volume"]):
-        refused = home("up", *place)
+    assert str(directory) in home("ls").stderr
+    for command in ("up", "up --data volume", "recover --yes", "down --wipe --yes"):
+        refused = home(*command.split())
         assert refused.returncode == Exit.CONFLICT
         assert f"is missing from {directory}" in refused.stderr
 

@@ -9,7 +9,7 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe, expect_down
-from conclave.cluster.directories.missing import missing_directory
+from conclave.cluster.directories.missing import check_location, missing_directory
 from conclave.cluster.directories.removal import own_paths, remove
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -24,19 +24,13 @@ def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
     Raises:
         Failure: not all data could be deleted.
     """
-    missing = missing_directory(name) if wipe else None
     try:
-        was_running = _take_down(name, wipe, timeout)
+        return _take_down(name, wipe, timeout)
     except (KeyboardInterrupt, Terminated):
         session.note(
             f"interrupted: {_state_text(name, wipe)}. The same command completes the work."
         )
         raise
-    if missing and not was_running:
-        session.note(
-            printable(f"note: the cluster was not in {missing}, so nothing there was deleted")
-        )
-    return was_running
 
 
 def _state_text(name: str, wipe: bool) -> str:
@@ -55,6 +49,7 @@ def _take_down(name: str, wipe: bool, timeout: float) -> bool:
     except NotRunning:
         expect_down(name)
         if wipe:
+            check_location(name, missing_directory(name))  # absent data cannot be deleted
             remove(name)
         return False
     if wipe and (left := own_paths(known.directory)) and describe(name).state != "running":

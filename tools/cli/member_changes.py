@@ -49,7 +49,8 @@ def changing(session: Session, command: str, user: str | None) -> Iterator[None]
     except NotRunning as error:
         if not isinstance(error, Unreachable) and (changes := _recorded(client.name)):
             error.message += (
-                f"; the next start completes '{changes}', or cancels it if it had no effect"
+                f"; the next start completes '{changes}', or cancels it if it had no effect; "
+                "it changes no other node"
             )
         raise
 
@@ -70,7 +71,9 @@ def _progress(client: ClusterClient, began: float) -> str:
         for reason in status["health"]["reasons"]
         if reason["code"] == "unfinished"
     ]
-    return "\n".join(lines) or "nothing was changed"
+    return "\n".join(
+        [*lines, "all other nodes stay as they are"] if lines else ["nothing was changed"]
+    )
 
 
 def _recorded(name: str) -> str:

@@ -8,6 +8,7 @@ import click
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
 from conclave.cluster.client.patience import Unresponsive
+from conclave.cluster.directories.missing import absent_clusters
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import load
@@ -31,6 +32,9 @@ def ls_command(session: Session) -> None:
     """List clusters. Each is running, stopped, or stale (its supervisor exited unexpectedly)."""
     rows = [known_document(session, known) for known in known_clusters()]
     session.result({"schema": "conclave/ls.v1", "clusters": rows}, known_lines(session, rows))
+    for name, directory in absent_clusters().items():
+        label = session.err("warning:", "yellow", "bold")
+        session.note(f"{label} {printable(f'the data of {name} is missing from {directory}')}")
 
 
 def known_document(session: Session, known: KnownCluster) -> dict[str, Any]:

@@ -1,0 +1,51 @@
+"""Data on file systems of its own. Each test runs a script in a new mount namespace."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+UNSHARE = ["unshare", "--user", "--map-root-user", "--mount"]
+START = """
+from pathlib import Path
+from subprocess import check_call
+from conclave.cluster.directories import missing, removal
+from conclave.cluster.operations import aside
+
+disk = Path("data/n2").absolute()
+disk.mkdir(parents=True)
+check_call(["mount", "-t", "tmpfs", "none", disk])
+"""
+
+
+def output_of(script, folder):
+    if subprocess.run([*UNSHARE, "true"], capture_output=True).returncode:
+        pytest.skip("needs user namespaces")
+    command = [*UNSHARE, sys.executable, "-c", START + script]
+    variables = os.environ | {"XDG_DATA_HOME": str(folder / "home")}
+    return subprocess.check_output(command, cwd=folder, env=variables, text=True).splitlines()
+
+
+def test_disk_of_a_node_keeps_the_files_of_the_user(tmp_path):
+    script = """
+Path("data/cluster.json").touch()
+(disk / "mine.txt").touch()
+(disk / "db").mkdir()
+aside.retire(disk, Path("data/removed/n2-1"))
+print(*Path("data").rglob("db"))
+(disk / "db").mkdir()
+removal.remove_data(Path("data"))
+print(*sorted(Path("data").rglob("*")))
+"""
+    assert output_of(script, tmp_path) == ["data/removed/n2-1/db", "data/n2 data/n2/mine.txt"]
+
+
+def test_directory_counts_as_deleted_only_while_its_disk_is_mounted(tmp_path):
+    script = """
+missing.record_location("shop", disk / "etcd")
+print(list(missing.absent_clusters()))
+check_call(["umount", disk])
+print(list(missing.absent_clusters()))
+"""
+    assert output_of(script, tmp_path) == ["[]", "['shop']"]
