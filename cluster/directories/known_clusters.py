@@ -47,8 +47,8 @@ class KnownCluster(NamedTuple):
 
 def known_clusters() -> list[KnownCluster]:
     """All clusters of this user, from the runtime directories and the default data folder."""
-    names = {path.parent.name for path in data_root().glob("*/cluster.json")}
-    names |= {path.parent.name for path in data_root().glob(f"*/{WIPED}")}
+    signs = ("cluster.json", "started.json", WIPED)
+    names = {path.parent.name for sign in signs for path in data_root().glob(f"*/{sign}")}
     files = data_root().glob("*/elsewhere.json")
     names |= {file.parent.name for file in files if custom_directory(file.parent.name)}
     files = data_root().glob("*/ephemeral.json")

@@ -134,13 +134,13 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
     except OSError as error:
         raise ClusterError(
             f"cannot save the drill reports in {directory}: {error.strerror or error}",
-            hint="make the directory writable, then conclave rm",
+            hint="make the directory writable, then run the command again",
         ) from error
     order = {name: rank for rank, name in enumerate(IDENTIFYING_FILES, 1)}
     try:
         with suppress(FileNotFoundError):
             os.replace(directory / "cluster.json", directory / WIPED)
-        for path in sorted(own_paths(directory), key=lambda path: order.get(path.name, 0)):
+        for path in sorted(deletable_paths(directory), key=lambda path: order.get(path.name, 0)):
             if path.is_dir():
                 shutil.rmtree(path)
             elif path.name not in keep:
@@ -148,7 +148,7 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
     except OSError as error:
         raise ClusterError(
             f"cannot delete {error.filename or directory}: {error.strerror}",
-            hint="make the directory writable, then conclave rm",
+            hint="make the directory writable, then run the command again",
         ) from error
     with suppress(OSError):  # not empty: other files are the user's
         directory.rmdir()
@@ -182,6 +182,16 @@ def own_paths(directory: Path) -> list[Path]:
     ]
     disks = [path for path in found if NODE_NAME.fullmatch(path.name) and os.path.ismount(path)]
     return [each for path in found for each in (node_files(path) if path in disks else [path])]
+
+
+def deletable_paths(directory: Path) -> list[Path]:
+    """`own_paths`, without directories that have only a node's name, and other content."""
+
+    def is_users(path: Path) -> bool:
+        is_node = NODE_NAME.fullmatch(path.name) and os.access(path, os.R_OK)
+        return bool(is_node) and any(path.iterdir()) and not node_files(path)
+
+    return [path for path in own_paths(directory) if not is_users(path)]
 
 
 def node_files(folder: Path) -> list[Path]:

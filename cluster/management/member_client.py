@@ -242,12 +242,12 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
     if repeatable and isinstance(error, Unreachable):
         return Degraded(text, hint="conclave status")
     if isinstance(error, CallFailed):
+        if "unhealthy cluster" in error.text or "not enough started" in error.text:
+            return Degraded(text, hint="conclave start down")
         if repeatable and error.status in (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE):
             return Degraded(text, hint="conclave status")
         if "in sync with leader" in error.text:
             return NotReady(text, hint="try again when the learner has caught up")
-        if "unhealthy cluster" in error.text or "not enough started" in error.text:
-            return Degraded(text, hint="conclave start down")
         if error.text.endswith("not supported for learner"):
             # It was promoted a moment ago and does not know it yet.
             return Degraded(text, hint="conclave status")

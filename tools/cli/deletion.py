@@ -10,7 +10,7 @@ import click
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe, expect_down
 from conclave.cluster.directories.missing import check_location, missing_directory
-from conclave.cluster.directories.removal import own_paths, remove
+from conclave.cluster.directories.removal import deletable_paths, remove
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -52,7 +52,7 @@ def _take_down(name: str, wipe: bool, timeout: float) -> bool:
             check_location(name, missing_directory(name))  # absent data cannot be deleted
             remove(name)
         return False
-    if wipe and (left := own_paths(known.directory)) and describe(name).state != "running":
+    if wipe and (left := deletable_paths(known.directory)) and describe(name).state != "running":
         raise Failure(
             f"cluster {name!r} was stopped, but not all of its data could be deleted",
             cause=f"{left[0]} still exists",

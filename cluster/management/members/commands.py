@@ -55,7 +55,7 @@ class MemberCommands:
             add=partial(self._in_turn, "add", self._add),
             promote=partial(self._in_turn, "promote", self._promote),
             remove=partial(self._in_turn, "remove", partial(self._on_each, self._remove)),
-            replace=partial(self._in_turn, "replace", partial(self._on_each, self._replace)),
+            replace=partial(self._in_turn, "replace", self._replace_all),
             defrag=partial(self._in_turn, "defrag", self._defrag),
             authenticate=self._authenticate,
         )
@@ -148,7 +148,19 @@ class MemberCommands:
         await self._controller.perform(change, actual, deadline)
         return True
 
-    async def _replace(self, name: str, deadline: float) -> bool:
+    async def _replace_all(self, params: api.Change, deadline: float) -> Result:
+        """A real etcd adds no member while a voter is down, so all such nodes leave first."""
+        may_block = self._supervisor.config.engine == "etcd" and not self._controller.unfinished()
+        nodes = self._commands.select_nodes(params.nodes) if may_block else []
+        if len(down := [node for node in nodes if not node.live]) < 2:
+            return await self._on_each(self._replace, params, deadline)
+        for node in down:
+            await self._replace(node.name, deadline, joins=False)
+        named = msgspec.structs.replace(params, nodes=tuple(node.name for node in nodes))
+        result = await self._on_each(self._replace, named, deadline)
+        return {**result, "selector": " ".join(params.nodes)}
+
+    async def _replace(self, name: str, deadline: float, *, joins: bool = True) -> bool:
         """Replace a node. If one is joining under that name and can go on, complete that."""
         actual = await self._controller.observe(name, deadline)
         node, earlier = self._supervisor.nodes.get(name), self._controller.changes.by_node.get(name)
@@ -163,7 +175,7 @@ class MemberCommands:
             self._check_removable(node)
         self._registry.prepare(name)
         change = Change("replace", name, actual.node_id if leaves else 0, learner)
-        await self._controller.perform(change, actual, deadline)
+        await self._controller.perform(change, actual, deadline, joins=joins)
         return True
 
     async def _defrag(self, params: api.Defrag, deadline: float) -> Result:

@@ -76,7 +76,9 @@ class Controller:
         ]
 
     async def attempt(self) -> None:
-        for change in self.changes.by_node.values():
+        """Nodes that have joined go first, because only one learner is allowed."""
+        changes, nodes = self.changes.by_node.values(), self._supervisor.nodes
+        for change in sorted(changes, key=lambda change: change.node not in nodes):
             await self._attempt(change)
         self._inherited.clear()
 
@@ -105,8 +107,10 @@ class Controller:
             node.learner = members.get(node.member_id, node.learner)
         return self._with_node(name, Actual(members, unstarted_id=unstarted_id))
 
-    async def perform(self, change: Change, actual: Actual, deadline: float) -> None:
-        """Record a change, and take its steps.
+    async def perform(
+        self, change: Change, actual: Actual, deadline: float, *, joins: bool = True
+    ) -> None:
+        """Record a change, and take its steps. Without `joins`, stop before a member is added.
 
         Raises:
             ClusterError: a step has failed. The message says if the change goes on.
@@ -119,7 +123,7 @@ class Controller:
             raise self._disk_error(failure, ", then run the command again") from failure
         self._obstacles.pop(change.node, None)
         try:
-            await self._take_steps(change, actual, deadline)
+            await self._take_steps(change, actual, deadline, joins=joins)
         except (ClusterError, OSError) as failure:
             error = self._note_obstacle(change, failure)
             with suppress(ClusterError, OSError):
@@ -185,7 +189,9 @@ class Controller:
 
     # Steps.
 
-    async def _take_steps(self, change: Change, actual: Actual, deadline: float) -> None:
+    async def _take_steps(
+        self, change: Change, actual: Actual, deadline: float, *, joins: bool = True
+    ) -> None:
         """The members are not listed again after a step, because the leader may have left."""
         name, members = change.node, dict(actual.members)
         while True:
@@ -198,6 +204,8 @@ class Controller:
                     await self._retirement.retire(node)
                 case Step.RETIRE:
                     self._registry.remove(name)
+                case Step.JOIN if not joins:
+                    return
                 case Step.JOIN:
                     members[await self._join(name, deadline)] = True
                 case Step.START if node is not None:

@@ -1,10 +1,12 @@
-"""Data on file systems of its own. Each test runs a script in a new mount namespace."""
+"""Mount points and other directories of the user among the data."""
 
 import os
 import subprocess
 import sys
 
 import pytest
+
+from conclave.cluster.directories.removal import remove_data
 
 UNSHARE = ["unshare", "--user", "--map-root-user", "--mount"]
 START = """
@@ -39,6 +41,16 @@ removal.remove_data(Path("data"))
 print(*sorted(Path("data").rglob("*")))
 """
     assert output_of(script, tmp_path) == ["data/removed/n2-1/db", "data/n2 data/n2/mine.txt"]
+
+
+def test_directory_that_only_has_the_name_of_a_node_stays(tmp_path):
+    (tmp_path / "cluster.json").touch()
+    for path in ("n1/db", "n9/mine"):
+        (tmp_path / path).mkdir(parents=True)
+
+    remove_data(tmp_path)
+
+    assert sorted(tmp_path.rglob("*")) == [tmp_path / "n9", tmp_path / "n9/mine"]
 
 
 def test_directory_counts_as_deleted_only_while_its_disk_is_mounted(tmp_path):

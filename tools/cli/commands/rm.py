@@ -31,7 +31,7 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
     """
     if not victim and session.cluster is None:
         session.require_settings()  # they may name the cluster
-    name = checked_name(victim) if victim else chosen_name(session)
+    name = session.chosen = checked_name(victim) if victim else chosen_name(session)
     if (missing := missing_directory(name)) and describe(name).state != "running":
         confirm(session, f"forget that cluster {name} has its data in {missing}", yes)
         remove_location_file(name)
