@@ -1,0 +1,43 @@
+"""Runs random sequences of operations and faults on real clusters. See docs/test-suites.md."""
+
+import argparse
+import os
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.operations.sequence import PROGRAM, run_sequence
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.operations", description=__doc__)
+    parser.add_argument("--conclave", default=PROGRAM, help="program in a virtual environment")
+    parser.add_argument("--etcd", type=os.path.abspath, help="program for --engine etcd")
+    parser.add_argument("--seeds", type=int, default=300, help="number of sequences")
+    parser.add_argument("--first", type=int, default=0, help="first seed")
+    parser.add_argument("--seed", type=int, nargs="+", help="run these, and print each script")
+    parser.add_argument("--jobs", type=int, default=4, help="sequences at a time")
+    parser.add_argument("--timeout", type=int, default=30, help="seconds for a command or a state")
+    options = parser.parse_args()
+    seeds = options.seed or range(options.first, options.first + options.seeds)
+
+    def passes(seed: int) -> bool:
+        began = time.monotonic()
+        outcome = run_sequence(seed, options.timeout, options.conclave, options.etcd or "")
+        verdict = "passed" if outcome.has_passed else "failed"
+        script = outcome.script if options.seed or not outcome.has_passed else ""
+        sys.stdout.write(f"# seed {seed} {verdict} in {time.monotonic() - began:.0f} s\n{script}")
+        sys.stdout.flush()
+        return outcome.has_passed
+
+    with ThreadPoolExecutor(options.jobs) as pool:
+        verdicts = zip(seeds, pool.map(passes, seeds), strict=True)
+        failed = [str(seed) for seed, has_passed in verdicts if not has_passed]
+    sys.stdout.write(f"# {len(seeds) - len(failed)} of {len(seeds)} sequences passed\n")
+    if failed:
+        sys.stdout.write(f'# to repeat the others: make operations SEED="{" ".join(failed)}"\n')
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

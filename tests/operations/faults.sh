@@ -1,0 +1,44 @@
+# The faults of a sequence. Each shell in the sandbox has these functions.
+
+# interrupt ctrl-c|kill-command|kill-supervisor|kill-both N COMMAND...: see failpoints.py.
+interrupt() {
+  : > "$WORK"/tmp/effects
+  (echo "$1 $2 $BASHPID" > "$WORK"/tmp/armed; exec "${@:3}")
+  local code=$?
+  rm "$WORK"/tmp/armed
+  sed -n "$2{s/ *\$//; s/^/failpoint: /p}" "$WORK"/tmp/effects
+  return $code
+}
+
+# overlap COMMAND...: waits at its first connection until a second such command gets there.
+overlap() {
+  : > "$WORK"/tmp/barrier
+  OVERLAP=1 "$@"
+}
+
+# Each of these three takes the directories of nodes.
+lose_directory() { rm -r "$@"; }
+lose_database() { rm -r "${@/%//db}"; }
+corrupt_database() {
+  find "${@/%//db}" -type f -size +0 | while read -r file; do
+    yes corrupt | head -c 16384 1<> "$file"
+  done
+}
+
+# fill_disk N: leaves N KiB free.
+fill_disk() { resize_disk $(($(df -k --output=used "$WORK"/disk | tail -1) + $1))k; }
+free_disk() { resize_disk 8g; }
+resize_disk() { mount --options-mode ignore -o "remount,size=$1" "$WORK"/disk; }
+
+unmount_volume() { umount --lazy "$WORK"/volume; }
+mount_volume() { mount --bind "$WORK"/disk/volume "$WORK"/volume; }
+
+# The next version behaves the same, but its modules fail in a process of the previous version.
+install_next_version() {
+  local package=$(echo "$WORK"/venv/lib/*/site-packages/conclave)
+  grep -q NEXT_VERSION "$package"/__init__.py && return
+  cp -a "$package" "$package".next
+  echo 'NEXT_VERSION = True' >> "$package".next/__init__.py
+  find "$package".next -mindepth 2 -name '*.py' -exec sed -i '$a from conclave import NEXT_VERSION' {} +
+  rm -r "$package" && mv "$package".next "$package"
+}

@@ -1,0 +1,31 @@
+"""Runs the sequence of one seed in a new sandbox."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+from shlex import quote
+from typing import NamedTuple
+
+ROOT = Path(__file__).parents[2]
+SANDBOX = "tests/operations/sandbox.sh"
+PROGRAM = os.environ.get("CONCLAVE") or str(Path(sys.executable).with_name("conclave"))
+
+
+class Outcome(NamedTuple):
+    has_passed: bool
+    script: str
+    """Repeats the sequence from the root of the checkout."""
+
+
+def run_sequence(seed: int, timeout_s: int, program: str = PROGRAM, etcd: str = "") -> Outcome:
+    machine = [sys.executable, "-m", "tests.operations.machine", str(seed), str(timeout_s), etcd]
+    ran = subprocess.run(
+        [ROOT / SANDBOX, *machine],
+        cwd=ROOT,
+        env=os.environ | {"CONCLAVE": program},
+        capture_output=True,
+        text=True,
+    )
+    script = f"CONCLAVE={quote(program)} {SANDBOX} <<'END'\n{ran.stdout}END\n{ran.stderr}"
+    return Outcome(ran.returncode == 0, script)

@@ -1,0 +1,39 @@
+"""A few fixed sequences. `make operations` runs many."""
+
+import subprocess
+
+import pytest
+
+from tests.operations.sequence import ROOT, SANDBOX, run_sequence
+
+pytestmark = pytest.mark.e2e
+SEEDS = (7, 21, 32, 53, 54)
+TIMEOUT_S = 180
+"""Only ends a hang."""
+
+
+@pytest.fixture(scope="module", autouse=True)
+def namespaces():
+    probe = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--mount-proc", "true"]
+    if subprocess.run(probe).returncode:
+        pytest.skip("needs user namespaces")
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_sequence_keeps_the_invariants(seed):
+    outcome = run_sequence(seed, TIMEOUT_S)
+
+    assert outcome.has_passed, outcome.script
+
+
+def test_failpoint_kills_a_command_before_the_chosen_effect():
+    script = """
+        mkdir -p tree/{a,b,c} && cd tree
+        interrupt kill-command 2 python -c 'import os; [os.rmdir(name) for name in "abc"]'
+        echo $? *
+    """
+
+    ran = subprocess.run([ROOT / SANDBOX], input=script, capture_output=True, text=True)
+
+    assert ran.stdout == "failpoint: os.rmdir b\n137 b c\n", ran.stderr
