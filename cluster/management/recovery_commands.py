@@ -143,7 +143,8 @@ class RecoveryCommands:
             self._is_preparing = False
 
     def _commit(self, folder: Path) -> None:
-        self._intent = intent.commit(self._paths, folder)
+        voters = [node.name for node in self._supervisor.nodes.serving if not node.learner]
+        self._intent = intent.commit(self._paths, folder, voters)
         self._is_installed = False
 
     async def _stop_nodes(self) -> None:

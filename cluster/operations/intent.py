@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -62,14 +62,23 @@ def pending(paths: ClusterPaths) -> Intent | None:
     return _read(_committed(paths))
 
 
-def commit(paths: ClusterPaths, folder: Path) -> Intent:
+def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> Intent:
     """Make the stores in a scratch directory those of the cluster.
+
+    Args:
+        voters: nodes that are known to vote now. The new stores must not undo a promotion.
 
     Raises:
         Conflict: their command has ended, or another one has changed the cluster.
     """
     intent, stored = _read(folder), configuration.load(paths.config)
-    if intent is None or stored is None or stored[1] != intent.old or pending(paths):
+    if (
+        intent is None
+        or stored is None
+        or stored[1] != intent.old
+        or pending(paths)
+        or {*voters} & {*intent.learners}
+    ):
         raise Conflict(
             "the cluster or the new stores changed in the meantime, so nothing was replaced",
             hint="run the command again",

@@ -33,6 +33,22 @@ class Scratch:
         """A commit has moved the directory. Valid after the block."""
 
     def __enter__(self) -> Self:
+        self._lock.callback(self._follow_wipe)
+        try:
+            self._create()
+        except BaseException:
+            self._lock.close()
+            raise
+        return self
+
+    def _follow_wipe(self) -> None:
+        """Leave no directory in a cluster that was deleted meanwhile."""
+        if not os.path.exists(self._paths.config):
+            with suppress(OSError):
+                self._paths.saved.rmdir()
+                self._paths.data.rmdir()
+
+    def _create(self) -> None:
         saved = self._paths.saved
         inner_folder(saved)
         give_to_owner(self._paths, saved)
@@ -40,7 +56,6 @@ class Scratch:
         with _locked(saved, fcntl.LOCK_SH):
             self.path = Path(tempfile.mkdtemp(prefix=PREFIX, dir=saved))
             self._lock.enter_context(_locked(self.path, fcntl.LOCK_EX))
-        return self
 
     def __exit__(self, *_: object) -> None:
         with self._lock:

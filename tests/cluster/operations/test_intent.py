@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from conclave.cluster.directories.removal import remove_data
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations import aside, intent
@@ -42,15 +43,17 @@ def old_cluster(data):
     return paths
 
 
-def commit(paths):
+def commit(paths, learners=(), voters=()):
     texts = dict.fromkeys(("source", "sha256", "set_aside", "undo"), "kept")
     numbers = dict.fromkeys(("revision", "keys", "bytes", "bumped_to"), 7)
     result = Replaced(operation="recover", nodes=[], warnings=[], restarted=[], **texts, **numbers)
     with Scratch(paths) as scratch:
         write(scratch.path, stores("new"))
-        wanted = intent.Intent(old=OLD, new=NEW, learners=[], seed_digest="", result=result)
+        wanted = intent.Intent(
+            old=OLD, new=NEW, learners=[*learners], seed_digest="", result=result
+        )
         intent.write(scratch.path, wanted)
-        intent.commit(paths, scratch.path)
+        intent.commit(paths, scratch.path, voters)
 
 
 def start(paths):
@@ -123,3 +126,18 @@ def test_store_on_another_disk_stays_whole(tmp_path):
             assert (source.exists(), read(target / "db")) == (False, stores("old"))
             if not killed:
                 break
+
+
+def test_new_stores_do_not_undo_a_promotion(tmp_path):
+    with pytest.raises(Conflict, match="changed in the meantime"):
+        commit(old_cluster(tmp_path), learners=["n2"], voters=NAMES)
+
+
+def test_command_beside_a_wipe_leaves_no_directory(tmp_path):
+    paths = old_cluster(tmp_path / "data")
+    remove_data(paths.data)
+
+    with pytest.raises(FileNotFoundError), Scratch(paths):
+        pass
+
+    assert not paths.data.exists()
