@@ -104,6 +104,8 @@ def launch(
                 config, paths, deadline, retain=retain, owner=owner, conclave=conclave
             )
         except (StartFailed, WaitTimeout) as error:
+            if isinstance(error, WaitTimeout) and os.path.exists(paths.changes):
+                error.hint = f"conclave recover, or {error.hint}"  # see `Survey.leaving`
             raise explained(error) from error
         except Held as error:
             if not _is_own_lock(error, paths):

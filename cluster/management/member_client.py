@@ -256,5 +256,5 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
         if error.text.endswith(BAD_LOGIN):
             return ClusterError(text, hint="check the user and the password")
         if "too many learner" in error.text:
-            return ClusterError(text, hint="promote or remove the other learner first")
+            return ClusterError(text, hint="conclave promote learners, or conclave remove learners")
     return ClusterError(text, hint="conclave status")

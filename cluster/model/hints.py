@@ -10,7 +10,9 @@ import re
 AS_ROOT = "run the command again with --user root"
 """The hint if a real etcd refuses a request of the supervisor."""
 VERBS = "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait|status"
-ARGUMENT = r"n\d+|all|down|paused|healthy|leader|\d\w*|-n|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
+ARGUMENT = (
+    r"n\d+|all|down|paused|healthy|leader|learners|\d\w*|-n|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
+)
 COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or )"
 """A whole command that acts on the chosen cluster, and has no `-c`."""
 

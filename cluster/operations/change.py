@@ -42,7 +42,7 @@ class Changes:
     """
 
     def __init__(self, paths: ClusterPaths) -> None:
-        self._path = paths.saved / ".changes.json"
+        self._path = paths.changes
         try:
             self._all = msgspec.convert(read_json(self._path)["changes"], list[Change])
         except (FileNotFoundError, NotADirectoryError):

@@ -11,6 +11,7 @@ from typing import Final
 from conclave.cluster.engine.stores.interface import OF_THE_HOST, Changing, Contents
 from conclave.cluster.model.document import NodeDocument
 from conclave.cluster.model.state import State
+from conclave.cluster.operations.change import Changes
 from conclave.cluster.operations.rescue import RESCUED, endangered_files
 from conclave.cluster.operations.scratch import Scratch
 from conclave.cluster.operations.site import Site
@@ -50,6 +51,9 @@ def survey(site: Site) -> Survey:
         external_voters_up=sum(not members[each] for each in external & up),
         external_members=len(external),
         last_index=max([*lost, status["commit"] if status and not serving else 0]),
+        leaving=frozenset(
+            name for name, change in Changes(site.paths).by_node.items() if change.old_id
+        ),
         keeps_learners=site.config.engine == "conclave",
     )
 

@@ -50,6 +50,9 @@ class Survey:
     """Members that conclave did not start. It cannot read their stores."""
     last_index: int = 0
     """The highest index that any member is known to have had."""
+    leaving: frozenset[str] = frozenset()
+    """The nodes of unfinished removals. If one of two voters has left, the other may not know
+    that the removal was committed. After a restart, it then waits for a vote that never comes."""
     keeps_learners: bool = True
     """New stores of this engine can have learners."""
 
@@ -89,6 +92,9 @@ def plan(survey: Survey) -> RecoveryPlan:
     conditions = {node.contents.condition for node in survey.nodes}
     if not needed and "corrupt" in conditions and "intact" not in conditions:
         needed, reason = True, "no store is intact, so no node can be replaced"
+    staying = total - sum(node.name in survey.leaving for node in voters)
+    if not (needed or survey.running) and survey.leaving and staying == 1:
+        needed, reason = True, "a removal was interrupted, and the last voter may not know of it"
     survivor = choose(survey.stores) if needed else None
     instead, warnings = [], []
     if survivor:

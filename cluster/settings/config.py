@@ -389,6 +389,11 @@ class ClusterPaths:
         return self.data / "saved"
 
     @property
+    def changes(self) -> Path:
+        """Exists while a membership change is unfinished (`cluster.operations.change`)."""
+        return self.saved / ".changes.json"
+
+    @property
     def aside(self) -> Path:
         """The data that was set aside (`cluster.operations.aside`)."""
         return self.data / "removed"

@@ -52,6 +52,8 @@ def apply(state: State, command: str, engine: str) -> State:
             return State((*voters, NEW), learners, keys)
         case ["remove", node, *_]:
             return State(without(voters, node), without(learners, node), keys)
+        case ["promote", "learners", *_]:
+            return State(voters + learners, (), keys)
         case ["promote", node, *_] if node in learners:
             return State((*voters, node), without(learners, node), keys)
         case ["promote", node, *_] if node not in voters and NEW in learners:

@@ -82,3 +82,10 @@ def test_known_loss_is_named():
 
 def test_corrupt_majority_cannot_replace_itself():
     assert planned([log(2, 5, "corrupt"), log(2, 6, "corrupt"), LOST])["survivor"] == "n2"
+
+
+@pytest.mark.parametrize(
+    ("size", "leaving", "needed"), [(1, "n2", True), (2, "n2", True), (2, "n3", False)]
+)
+def test_last_voter_after_an_interrupted_removal_may_need_a_recovery(size, leaving, needed):
+    assert planned([log(2, 9)] * size, leaving=frozenset({leaving}))["needed"] == needed
