@@ -448,7 +448,8 @@ def save(path: Path, config: ClusterConfig, identity: Identity) -> None:
         "members": {name: f"{member:x}" for name, member in identity.members},
         "changed": identity.changed,
     }
-    _identity(document, config.names)
+    if not config.target:  # its members have any names, and it never starts from this file
+        _identity(document, config.names)
     write_json(path, document)
 
 

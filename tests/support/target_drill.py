@@ -141,7 +141,7 @@ def unharmed(staging: Staging, directory: Path) -> Iterator[Operator]:
             yield Operator(home, staging)
         assert all_run(staging)
         staging.await_service()
-        assert state() == before
+        assert (after := state()) == before, f"before: {before}\nafter: {after}"
     finally:  # for the next test
         staging.end_logins()
         for name in staging.names:
