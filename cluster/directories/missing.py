@@ -19,7 +19,7 @@ from shlex import quote
 from conclave.cluster.directories.known_clusters import custom_directory, recorded_directory
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.places import data_root, location_file, read_json, write_json
-from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.errors import Conflict, StartFailed
 
 
 def record_location(name: str, directory: Path) -> None:
@@ -52,7 +52,7 @@ def check_location(name: str, named: Path | None) -> None:
     """Check that a start does not leave missing data behind. `named` is the value of `--data`.
 
     Raises:
-        Conflict: it would.
+        Conflict, StartFailed: it would.
     """
     directory = missing_directory(name)
     if directory is None or (named and os.path.realpath(named) != os.path.realpath(directory)):
@@ -71,18 +71,20 @@ def check_no_stores(directory: Path) -> None:
     """Check that no nodes have run in a directory without `cluster.json`.
 
     Raises:
-        Conflict: some have.
+        StartFailed: some have.
     """
     if glob("n[0-9]*/db", root_dir=directory):
-        raise without_settings(directory / "cluster.json", "is missing, but the nodes have data")
+        raise StartFailed(
+            f"{directory / 'cluster.json'} is missing, but the nodes have data",
+            hint=hint_without_settings(directory),
+        )
 
 
-def without_settings(file: Path, problem: str) -> Conflict:
-    """The error for a `cluster.json` that cannot be used."""
-    return Conflict(
-        f"{file} {problem}",
-        hint="restore the file, or copy the data to a new cluster with the same options: "
-        f"conclave up -c NEW, then conclave snapshot restore {quote(str(file.parent))} -c NEW",
+def hint_without_settings(directory: Path) -> str:
+    """The hint for a data directory whose `cluster.json` cannot be used."""
+    return (
+        "restore the file, or copy the data to a new cluster with the same options: "
+        f"conclave up -c NEW, then conclave snapshot restore {quote(str(directory))} -c NEW"
     )
 
 

@@ -41,7 +41,7 @@ from shlex import quote
 from typing import Any, Literal, get_args
 from zlib import crc32
 
-from conclave.cluster.directories.missing import without_settings
+from conclave.cluster.directories.missing import hint_without_settings
 from conclave.cluster.host.ownership import read_own
 from conclave.cluster.host.places import (
     SOCKET_PATH_MAX,
@@ -484,7 +484,9 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
 
         raise refusal(error, path) from error
     except (ValueError, KeyError, TypeError, AttributeError, BadRequest) as error:
-        raise without_settings(path, f"is corrupt: {error}") from error
+        raise Conflict(
+            f"{path} is corrupt: {error}", hint=hint_without_settings(path.parent)
+        ) from error
 
 
 def _identity(document: Mapping[str, Any], names: tuple[str, ...]) -> Identity:

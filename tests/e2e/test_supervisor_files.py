@@ -76,10 +76,9 @@ def test_torn_events_are_passed_over(shared: LiveCluster) -> None:
     assert seq < numbers[0] < 999_999_999
 
 
-def test_identity_that_is_gone_quarantines_its_nodes(
+def test_identity_that_is_gone_is_not_drawn_again(
     fresh: Callable[..., LiveCluster],
 ) -> None:
-    """The supervisor draws a new identity, which does not match the data."""
     cluster = fresh(1)
     cluster.assert_serves("n1")
     kept = (cluster.data / "cluster.json").read_bytes()
@@ -88,7 +87,7 @@ def test_identity_that_is_gone_quarantines_its_nodes(
     code, complaint = restart_with(cluster, "cluster.json", None)
 
     assert code == Exit.FAILED
-    assert "the data belongs to member" in complaint
+    assert "is missing, but the nodes have data" in complaint
     (cluster.data / "cluster.json").write_bytes(kept)
     cluster.up()
     assert cluster.contents("n1") == before
