@@ -11,6 +11,7 @@ from conclave.node.client.etcd_client import EtcdClient
 from conclave.store.directory import DataDirectory
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.live_cluster import DEADLINE_S
+from tests.support.process_end import wait_ended
 
 pytestmark = pytest.mark.e2e
 
@@ -85,8 +86,9 @@ def test_next_supervisor_completes_a_change_of_two_nodes(fresh):
     cluster = fresh(2)
     with unwritable_member_list(cluster):
         assert cluster.home("replace", "n2").returncode == Exit.FAILED
+        processes = cluster.processes()
         os.kill(cluster.client.ping()["pid"], signal.SIGKILL)
-        cluster.await_true(lambda: not cluster.processes(), "the end of all processes")
+        wait_ended(processes)
 
     cluster.up()
 

@@ -106,6 +106,7 @@ def test_methods_answer_what_the_page_says(tmp_path: Path) -> None:
     with Daemon(tmp_path) as daemon:
         answers = [(name, daemon.client.call(name, **params)) for name, params in CALLS]
         types = {event["type"] for event in daemon.client.events()}
+        answers.append(("authenticate", daemon.client.authenticate("root", "secret")))
         answers.append(("down", daemon.client.call("down")))
 
     assert {name for name, _ in answers} == METHODS.keys() - REAL_ONLY
