@@ -257,6 +257,11 @@ class Processes(ABC, Generic[P]):
 
     # Start.
 
+    def check_not_stopping(self) -> None:
+        """Raise `Stopping` if the cluster is being stopped."""
+        if self.closing:
+            raise Stopping("the cluster is being stopped", hint="conclave up")
+
     async def start(self, process: P) -> None:
         """Fork a process; returns when it has a pid, before it is ready.
 
@@ -274,8 +279,7 @@ class Processes(ABC, Generic[P]):
                 START_TIMEOUT_MS,
                 f"waiting for {process.name} to exit",
             )
-        if self.closing:
-            raise Stopping("the cluster is being stopped", hint="conclave up")
+        self.check_not_stopping()
         if process.removed:
             raise NoSuchNode(f"{process.name} has been removed", hint="conclave status")
         if process.live:

@@ -34,13 +34,16 @@ class ServedNodes:
     def forget(self, node: str) -> None:
         """Forget that a node has served, when its name becomes free for another member."""
         if node in self._served:
-            write_json(self._path, {"served": sorted(self._served - {node})})
+            self._save(self._served - {node})
             self._served.discard(node)
 
     def _on_event(self, event: Event) -> None:
         if event["type"] == "node.serving" and event["node"] not in self._served:
             self._served.add(event["node"])
-            write_json(self._path, {"served": sorted(self._served)})
+            self._save(self._served)
+
+    def _save(self, served: set[str]) -> None:
+        write_json(self._path, {"served": sorted(served)})
 
 
 def read_served(path: Path) -> set[str]:

@@ -11,10 +11,9 @@ import click
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
-from conclave.cluster.model.recovery import command_for
 from conclave.tools.cli.framework.chosen_cluster import connect
-from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.node_actions import interruption_failure
 from conclave.tools.cli.options.user_options import PASSWORD, read_login, warn_about_ps
 from conclave.tools.terminal.signals import Terminated
 
@@ -38,13 +37,12 @@ def changing(session: Session, command: str, user: str | None) -> Iterator[None]
     try:
         yield
     except (KeyboardInterrupt, Terminated) as interruption:
-        code = Exit(interruption.code) if isinstance(interruption, Terminated) else Exit.INTERRUPTED
-        cause = "a request that was sent may still take effect"
+        failure = interruption_failure(command, interruption)
+        failure.cause = "a request that was sent may still take effect"
         if command in RECORDED:
             with suppress(ClusterError):
-                cause = _progress(client.within(REPORT_S), began) or cause
-        hint = command_for(client.name, "status")
-        session.fail(Failure(f"{command} was interrupted", code=code, cause=cause, hint=hint))
+                failure.cause = _progress(client.within(REPORT_S), began) or failure.cause
+        session.fail(failure)
         raise
     except NotRunning as error:
         if not isinstance(error, Unreachable) and (changes := _recorded(client.name)):

@@ -88,6 +88,12 @@ def run_on_nodes(session: Session, command: str, **params: Any) -> None:
         raise failure
 
 
+def interruption_failure(command: str, interruption: KeyboardInterrupt | Terminated) -> Failure:
+    """The failure of an interrupted command. The caller adds the cause."""
+    code = Exit(interruption.code) if isinstance(interruption, Terminated) else Exit.INTERRUPTED
+    return Failure(f"{command} was interrupted", code=code, hint="conclave status")
+
+
 def report_interruption(
     session: Session,
     command: str,
@@ -95,8 +101,7 @@ def report_interruption(
     restart_after_ms: int | None,
 ) -> None:
     """Print what an interrupted rolling command has done."""
-    code = Exit(interruption.code) if isinstance(interruption, Terminated) else Exit.INTERRUPTED
-    failure = Failure(f"{command} was interrupted", code=code, hint="conclave status")
+    failure = interruption_failure(command, interruption)
     if (affected := report_of(interruption)) is None:
         failure.cause = "the supervisor did not report which nodes were completed"
     else:

@@ -91,7 +91,7 @@ class MemberCommands:
         began_ms, deadline = self._supervisor.events.now_ms(), deadline_after(params.timeout_ms)
 
         async def work() -> Result:
-            self._requests.check_not_stopping()
+            self._supervisor.check_not_stopping()
             await self._controller.resume()
             return await handle(params, deadline)
 

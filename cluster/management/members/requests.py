@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from conclave.cluster.model.errors import Degraded, Stopping
+from conclave.cluster.model.errors import Degraded
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -56,7 +56,7 @@ class Requests:
             ClusterError: they refused or did not answer.
         """
         while True:
-            self.check_not_stopping()
+            self._supervisor.check_not_stopping()
             self._check_quorum()
             try:
                 return await asyncio.to_thread(request, await self.client(), self._endpoints(avoid))
@@ -67,10 +67,6 @@ class Requests:
                 if time.monotonic() + RETRY_S > deadline:
                     raise Degraded(f"the supervisor cannot send the request: {error}") from error
             await asyncio.sleep(RETRY_S)
-
-    def check_not_stopping(self) -> None:
-        if self._supervisor.closing:
-            raise Stopping("the cluster is being stopped", hint="conclave up")
 
     def _check_quorum(self) -> None:
         """Check that a majority serves. Otherwise the members would answer only after seconds,
