@@ -28,6 +28,7 @@ from conclave.cluster.model.recovery import (
 from conclave.cluster.model.state import State
 from conclave.cluster.operations import intent, scratch, worker
 from conclave.cluster.operations.intent import Intent
+from conclave.cluster.operations.next_store_step import Actual, Step, next_step
 from conclave.cluster.operations.rescue import rescue
 from conclave.cluster.operations.turns import Turns, Unfinished
 from conclave.cluster.process.forker import Fork
@@ -63,7 +64,7 @@ class RecoveryCommands:
         self._token = token
         self._intent = intent.pending(paths)
         """Committed, and not finished. One of an earlier run was installed at the start."""
-        self._is_installed = True
+        self._is_adopted = True
         self._is_preparing = False
         self._last: Replaced | None = None
         scratch.sweep(paths)
@@ -145,7 +146,7 @@ class RecoveryCommands:
     def _commit(self, folder: Path) -> None:
         voters = [node.name for node in self._supervisor.nodes.serving if not node.learner]
         self._intent = intent.commit(self._paths, folder, voters)
-        self._is_installed = False
+        self._is_adopted = False
 
     async def _stop_nodes(self) -> None:
         supervisor = self._supervisor
@@ -157,58 +158,84 @@ class RecoveryCommands:
             await supervisor.kill_all()
 
     async def _complete(self) -> Replaced:
-        """Take the remaining steps of the committed operation. Returns the last result."""
+        """Complete the committed operation. Returns the last result."""
         if (wanted := self._intent) is not None:
-            result, restarts = wanted.result, not self._is_installed
-            if restarts:
-                await self._replace_stores(wanted)
             try:
-                await self._await_nodes(result)
-                await self._start_services(result, restart_caching=restarts)
+                await self._take_steps(wanted)
             finally:
-                if not self._supervisor.closing:  # a failure must not block the next operation
+                # Nodes that fail with the new stores must not block the next operation.
+                if self._is_adopted and not self._supervisor.closing:
                     intent.finish(self._paths)
                     self._intent = None
-            self._last = result
+            self._last = wanted.result
         if self._last is None:
             raise BadRequest("no recovery or restore is unfinished", hint="conclave status")
         return self._last
 
-    async def _replace_stores(self, wanted: Intent) -> None:
-        supervisor, result = self._supervisor, wanted.result
+    async def _take_steps(self, wanted: Intent) -> None:
+        supervisor, restarts, is_late = self._supervisor, not self._is_adopted, False
         keeps_faults = wanted.new == wanted.old and supervisor.health.ready()
-        await self._stop_nodes()
-        await asyncio.to_thread(intent.install, self._paths, wanted)
+
+        def step() -> Step:
+            return next_step(self._observe(wanted, is_late=is_late))
+
+        while True:
+            match step():
+                case Step.STOP:
+                    await self._stop_nodes()
+                case Step.MOVE:
+                    await asyncio.to_thread(intent.move_stores, self._paths, wanted)
+                case Step.START:
+                    await self._start_nodes(wanted, keeps_faults=keeps_faults)
+                case Step.WAIT:
+                    try:
+                        await supervisor.until(lambda: step() is not Step.WAIT, START_MS, "start")
+                    except WaitTimeout:
+                        is_late = True
+                case Step.FINISH:
+                    await self._await_health(wanted.result)
+                    await self._start_services(wanted.result, restart_caching=restarts)
+                    return
+                case Step.FAIL:
+                    raise self._start_error(wanted.result)
+
+    def _observe(self, wanted: Intent, *, is_late: bool) -> Actual:
+        supervisor, nodes = self._supervisor, self._supervisor.nodes
+        return Actual(
+            is_held=supervisor.stores_in_use and not any(node.live for node in nodes),
+            is_moved=not intent.unmoved(self._paths, wanted),
+            is_adopted=self._is_adopted,
+            is_ready=supervisor.health.ready(),
+            is_starting=any(node.state is State.STARTING for node in nodes),
+            is_hopeless=is_late or (nodes.lacks_quorum and all(node.starts for node in nodes)),
+        )
+
+    async def _start_nodes(self, wanted: Intent, *, keeps_faults: bool) -> None:
+        supervisor, result = self._supervisor, wanted.result
+        await asyncio.to_thread(intent.record_ids, self._paths, wanted)
         if not keeps_faults and supervisor.faults.clear_all():
             result["warnings"].append("the injected faults were removed")
         self._registry.adopt(wanted.new, wanted.seed_digest)
         supervisor.nodes.renumber(dict(wanted.new.members), wanted.learners)
         supervisor.rewind(0)
         supervisor.events.append("cluster.restored", name=result["operation"])
-        self._is_installed, supervisor.stores_in_use = True, False
+        self._is_adopted, supervisor.stores_in_use = True, False
         with self._registry.equal_stores():
             await asyncio.gather(*map(supervisor.start_quietly, supervisor.nodes))
 
-    async def _await_nodes(self, result: Replaced) -> None:
-        supervisor, nodes = self._supervisor, self._supervisor.nodes
+    def _start_error(self, result: Replaced) -> StartFailed:
+        logs = command_for(self._supervisor.config.name, "logs")
+        return StartFailed(
+            f"the nodes do not serve with their new data; the old is in {result['set_aside']}",
+            hint=f"{logs}; to go back: {result['undo']}" if result["undo"] else logs,
+        )
 
-        def serves() -> bool:
-            return supervisor.health.ready() and all(n.state is not State.STARTING for n in nodes)
+    async def _await_health(self, result: Replaced) -> None:
+        supervisor, nodes = self._supervisor, self._supervisor.nodes
 
         def is_healthy() -> bool:
             return all(each["code"] == "unfinished" for each in supervisor.health.look()["reasons"])
 
-        def has_failed() -> bool:
-            return nodes.lacks_quorum and all(node.starts for node in nodes)
-
-        with suppress(WaitTimeout):
-            await supervisor.until(lambda: serves() or has_failed(), START_MS, "start")
-        if not supervisor.health.ready():
-            logs = command_for(supervisor.config.name, "logs")
-            raise StartFailed(
-                f"the nodes do not serve with their new data; the old is in {result['set_aside']}",
-                hint=f"{logs}; to go back: {result['undo']}" if result["undo"] else logs,
-            )
         if not list(supervisor.faults):
             with suppress(WaitTimeout):
                 await supervisor.until(is_healthy, HEALTHY_MS, "health")

@@ -10,6 +10,6 @@
     store       (pure)       stores      (`intent`)  and move the new ones in
 
 No store changes before the commit. After it, the supervisor completes the work, also in its next
-run. `drive` is the side of the command, `cluster.management.recovery_commands` that of the
-supervisor. See docs/adr/0046.
+run, by the steps of `next_store_step`. `drive` is the side of the command, and
+`cluster.management.recovery_commands` that of the supervisor. See docs/adr/0046.
 """

@@ -4,8 +4,8 @@
     saved/.operation/    the same directory after `commit`, until the nodes have started
     saved/.bumped.json   the highest revision to which an operation has jumped
 
-`install` derives each step from the files that are left, so it can be repeated after any
-interruption. Only the holder of `supervisor.lock` may commit, install or finish.
+Each step can be repeated after an interruption, and no node may start during one.
+Only the holder of `supervisor.lock` may commit, install or finish.
 """
 
 from __future__ import annotations
@@ -88,12 +88,21 @@ def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> I
 
 
 def install(paths: ClusterPaths, intent: Intent) -> None:
-    """Move the new stores into their places, and record their IDs. No node may start meanwhile."""
+    """Take the steps on files, before a new supervisor reads `cluster.json`."""
+    move_stores(paths, intent)
+    record_ids(paths, intent)
+
+
+def unmoved(paths: ClusterPaths, intent: Intent) -> list[str]:
+    """The nodes whose new store is not in its place yet."""
+    return [name for name in intent.new.names if (_committed(paths) / name / "db").exists()]
+
+
+def move_stores(paths: ClusterPaths, intent: Intent) -> None:
+    """Set the old stores aside, and move the new ones into their places."""
     place = paths.aside / Path(intent.result["set_aside"]).name  # the data may have been moved
-    for name in intent.new.names:
+    for name in unmoved(paths, intent):
         new, folder = _committed(paths) / name, paths.folder(name)
-        if not (new / "db").exists():
-            continue
         if not aside.cluster_id_of(place):
             aside.create(place, intent.old.cluster_id)
         inner_folder(folder)
@@ -104,6 +113,10 @@ def install(paths: ClusterPaths, intent: Intent) -> None:
                 aside.set_aside(folder / "db.mark", place / name)
                 aside.move(new / "db.mark", folder / "db.mark")
             aside.move(new / "db", folder / "db")
+
+
+def record_ids(paths: ClusterPaths, intent: Intent) -> None:
+    """Record the IDs and the revision of the stores that were moved."""
     restored_stores.record(paths, {intent.new.member_id(n): u for n, u in intent.uuids.items()})
     if (revision := intent.result["bumped_to"] or 0) > highest_bump(paths):
         write_json(_bumped(paths), {"revision": revision})
