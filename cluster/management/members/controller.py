@@ -46,6 +46,7 @@ DOWN_MS: Final = 2_000
 """Time for the members to promote a node that is down, which they do if it had caught up."""
 APPLY_MS: Final = 5_000
 """Time for a promoted node to apply its promotion. Until then, it refuses writes."""
+AGAIN: Final = ", then run the command again"
 
 
 class Controller:
@@ -120,7 +121,7 @@ class Controller:
         try:
             self.changes.record(change)
         except OSError as failure:
-            raise self._disk_error(failure, ", then run the command again") from failure
+            raise self._disk_error(failure, AGAIN) from failure
         self._obstacles.pop(change.node, None)
         try:
             await self._take_steps(change, actual, deadline, joins=joins)
@@ -129,6 +130,8 @@ class Controller:
             with suppress(ClusterError, OSError):
                 await self._cancel_unless_begun(change, time.monotonic(), CHECK_S)
             if self.changes.by_node.get(change.node) is not change:
+                if isinstance(failure, OSError):
+                    error = self._disk_error(failure, AGAIN)
                 raise error from None
             raise type(error)(
                 f"{error.message}; '{change}' is unfinished, and the supervisor keeps trying",
