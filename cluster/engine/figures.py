@@ -100,6 +100,18 @@ def status_from_variables(text: bytes, *, learner: bool) -> rpc.StatusResponse |
     return status if status.header.member_id else None
 
 
+def alarms_from_health(text: bytes) -> list[str] | None:
+    """The first alarm in the page /health, as `errors` of a status; None = the page is unknown.
+
+    Source: etcd server/etcdserver/api/etcdhttp/health.go (checkAlarms).
+    """
+    try:
+        kind, _, name = json.loads(text)["reason"].partition(" ")
+    except (ValueError, LookupError, TypeError, AttributeError):
+        return None
+    return [f"alarm:{name}"] if kind == "ALARM" else []
+
+
 def page_of(
     answer: rpc.StatusResponse, *, pid: int, incarnation: int, started_at_ns: int, now_ns: int
 ) -> NodeStatus:

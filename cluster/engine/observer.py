@@ -6,6 +6,7 @@ conclave's nodes write a *status page* (figures in shared memory) and *reports* 
     request              when                                 gives
     Maintenance.Status   20 times a second                    the page, and most reports
     /debug/vars          instead, while that needs a user     the same, without alarms
+    /health              then also once a second              the alarms
     Cluster.MemberList   at the leader, after new entries     the report "members"
     linearizable read    at a follower, 10 times a second     its contact with the leader
     linearizable read    at the leader, 10 times a second     by difference, their round trip
@@ -55,6 +56,8 @@ READ_S_MAX: Final = 2.0
 METRICS_S: Final = 5.0
 EXTERNAL_S: Final = 0.25
 STOPPING_S: Final = 0.25
+ALARMS_S: Final = 1.0
+"""During an alarm, etcd logs each request for /health."""
 STATUS: Final = "/etcdserverpb.Maintenance/Status"
 MEMBER_LIST: Final = "/etcdserverpb.Cluster/MemberList"
 RANGE: Final = "/etcdserverpb.KV/Range"
@@ -153,6 +156,8 @@ class Observer:
         self._connected = False
         self._replaced = False
         self._refusal = ""
+        self._alarms: list[str] | None = None
+        self._alarms_due = 0.0
         self._listed: dict[int, bool] = {}
         """While it leads: ID of each member → whether it is a learner."""
         self._listed_at = 0
@@ -233,24 +238,30 @@ class Observer:
                     self._listed_at = status.raftAppliedIndex
                 await asyncio.sleep(LOOK_S)
         except Refused as refusal:
-            self._take_refusal(str(refusal))
+            needs_user = outsider is None and str(refusal).endswith(USER_NAME_EMPTY)
+            is_known = needs_user and not self._observed.leaving() and await self._ask_for_pages()
+            self._take_refusal("" if is_known else str(refusal))
             if outsider is not None:
                 await outsider.refused(token)
-            elif str(refusal).endswith(USER_NAME_EMPTY) and not self._observed.leaving():
-                await self._ask_for_variables()
         finally:
             self._connected = False
             connection.drop()
 
-    async def _ask_for_variables(self) -> None:
-        """Take the status from /debug/vars. With users, etcd 3.7 refuses Maintenance.Status to the
-        supervisor, which has no password."""
+    async def _ask_for_pages(self) -> bool:
+        """Take the status from pages that need no user, and return whether it is complete. With
+        users, etcd 3.7 refuses Maintenance.Status to the supervisor, which has no password."""
+        if time.monotonic() > self._alarms_due:
+            health = await self._get("/health?serializable=true")
+            self._alarms = figures.alarms_from_health(health.body)
+            self._alarms_due = time.monotonic() + ALARMS_S
         learner = self._last is None or bool(self._last.is_learner)
         if learner:  # a voter never becomes a learner
             learner = bool(figures.gauge((await self._get("/metrics")).body, figures.LEARNER))
         text = (await self._get("/debug/vars")).body
         if (status := figures.status_from_variables(text, learner=learner)) is not None:
+            status.errors.extend(self._alarms or ())
             self._handle_status(status)
+        return status is not None and self._alarms is not None
 
     def _take_refusal(self, refusal: str) -> None:
         if refusal != self._refusal:

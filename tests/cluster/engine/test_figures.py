@@ -90,3 +90,11 @@ def test_status_is_read_from_the_variables() -> None:
 def test_variables_without_a_status_give_none() -> None:
     for text in (b"404 page not found", b"{}", b"[]", b'{"raft.status": null}'):
         assert figures.status_from_variables(text, learner=False) is None
+
+
+def test_alarms_are_read_from_the_health_page() -> None:
+    alarms = figures.alarms_from_health(b'{"health":"false","reason":"ALARM NOSPACE"}\n')
+
+    assert page(errors=alarms).alarms == AlarmFlag.NOSPACE
+    assert figures.alarms_from_health(b'{"health":"true","reason":""}') == []
+    assert figures.alarms_from_health(b"404 page not found") is None
