@@ -7,7 +7,7 @@ JOBS ?= 4
 # Otherwise each process of a test run would compile the tests again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up test test-rest test-all test-fast test-languages install-check compile check format base-image screenshots proto reference bench bench-commands bench-proxy bench-explore differential differential-record drills fuzz operations recoveries sim sim-coverage sim-determinism sim-mutants stalls clean
+.PHONY: up test test-rest test-all test-fast test-languages install-check compile check format base-image screenshots proto reference bench bench-commands bench-proxy bench-explore busy-kills differential differential-record drills fuzz operations recoveries sim sim-coverage sim-determinism sim-mutants stalls clean
 # `up` needs no packages for tests. An environment that has them has the product too.
 # etcdctl is optional, must not hide the user's own, and is installed last so that it does not delay the cluster.
 up: $(or $(wildcard .venv/installed),.venv/product)
@@ -60,6 +60,7 @@ BENCH_PROXY = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.b
 differential: .venv/installed ; $(BIN)/python -m tests.differential $(ETCD:%=--etcd %) --operations $(or $(OPS),10000) --seed $(or $(SEED),1) --against $(or $(AGAINST),cluster)
 differential-record: .venv/installed ; $(BIN)/python -m tests.differential --record --etcd $(ETCD)
 drills: .venv/installed ; $(BIN)/python -m conclave.tools.drill.run.gate $(if $(RUNS),--runs $(RUNS)) $(if $(SEED),--seed $(SEED))
+busy-kills: compile ; $(BIN)/python -m tests.busy_kills $(RUNS:%=--runs %)
 operations: compile
 	$(BIN)/python -m tests.operations --jobs $(JOBS) $(if $(SEED),--seed $(SEED)) $(SEEDS:%=--seeds %) $(FIRST:%=--first %) $(CONCLAVE:%=--conclave %) $(ETCD:%=--etcd %) $(TIMEOUT:%=--timeout %)
 recoveries: compile

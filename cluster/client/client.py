@@ -36,6 +36,7 @@ from conclave.cluster.directories.known_clusters import (
     usual_socket,
 )
 from conclave.cluster.model.errors import BadRequest, Held, Unreachable, WaitTimeout
+from conclave.cluster.model.request_id import current_request_id
 
 if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess
@@ -378,7 +379,7 @@ class ClusterClient:
         return cast("dict[str, str]", self.call("logs", nodes=list(selectors))["paths"])
 
     def ping(self) -> dict[str, Any]:
-        """{"pid", "uptime_ms"} of the supervisor."""
+        """{"pid", "uptime_ms", "started_monotonic_ms"} of the supervisor."""
         return self.call("ping")
 
     def down(self, *, wipe: bool = False, timeout_ms: int = 10_000) -> dict[str, Any]:
@@ -579,7 +580,8 @@ class ClusterClient:
     def _post(
         self, method: str, params: Mapping[str, Any], deadline_ms: int, patience: Patience
     ) -> dict[str, Any]:
-        body = {"id": 1, "method": method, "params": params, "deadline_ms": deadline_ms}
+        request = current_request_id() or 1
+        body = {"id": request, "method": method, "params": params, "deadline_ms": deadline_ms}
         content = json.dumps(body, default=_reject_json_value).encode()
         try:
             document = request_json(

@@ -23,6 +23,7 @@ from typing import Any, TypeGuard
 
 from conclave.cluster.host.places import parse_json
 from conclave.cluster.model.document import Event
+from conclave.cluster.model.request_id import current_request_id
 
 KEPT = 10_000
 """Events in memory, for clients that reconnect with the last `seq` they saw."""
@@ -49,7 +50,8 @@ class EventLog:
         self._path = path
         self._wall = wall
         self._monotonic = monotonic
-        self._began = monotonic()
+        self.began_s = monotonic()
+        """The monotonic clock at `t_ms` 0."""
         self._file = _open(path)
         self._size = os.fstat(self._file).st_size
         """Size of the file after our last write."""
@@ -59,7 +61,7 @@ class EventLog:
 
     def now_ms(self) -> float:
         """Milliseconds since this supervisor started."""
-        return (self._monotonic() - self._began) * 1e3
+        return (self._monotonic() - self.began_s) * 1e3
 
     def append(self, kind: str, /, node: str | None = None, **facts: Any) -> Event:
         """Number an event, write it and pass it to the followers."""
@@ -72,6 +74,8 @@ class EventLog:
         }
         if node is not None:
             event["node"] = node
+        if request := current_request_id():
+            event["request"] = request
         event.update(facts)
         self.keep()
         self._write(_line(event))

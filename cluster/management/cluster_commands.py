@@ -60,7 +60,11 @@ class ClusterCommands:
 
     async def _ping(self, _: Params) -> Result:
         status = self._daemon.status()
-        return {"pid": status["supervisor"]["pid"], "uptime_ms": status["uptime_ms"]}
+        return {
+            "pid": status["supervisor"]["pid"],
+            "uptime_ms": status["uptime_ms"],
+            "started_monotonic_ms": self._supervisor.events.began_s * 1e3,
+        }
 
     async def _status(self, _: Params) -> Result:
         return self._daemon.status()

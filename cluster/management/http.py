@@ -39,6 +39,7 @@ from conclave.cluster.model.document import (
     faults_document,
 )
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, WaitTimeout
+from conclave.cluster.model.request_id import request_id
 from conclave.transport.http1 import Http1Protocol, Request, Responder
 
 T = TypeVar("T")
@@ -201,7 +202,8 @@ class ManagementSocket:
     async def _run(self, envelope: Envelope, response: Responder) -> None:
         try:
             async with asyncio.timeout(envelope.deadline_ms / 1e3):
-                result = await self._api.call(envelope.method, envelope.params)
+                with request_id(envelope.id if isinstance(envelope.id, str) else ""):
+                    result = await self._api.call(envelope.method, envelope.params)
         except TimeoutError:
             late = WaitTimeout(f"{envelope.method}: timed out after {envelope.deadline_ms} ms")
             send_error(response, late, id=envelope.id, ok=False)

@@ -32,7 +32,12 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "health": Method(Params, document.HealthDocument, "Same as `GET /health`."),
         "leader": Method(Params, document.LeaderDocument, "Same as `GET /v1/leader`."),
         "history": Method(Params, document.HistoryDocument, "Same as `GET /v1/history`."),
-        "ping": Method(Params, "pid uptime_ms", "Check that the supervisor responds."),
+        "ping": Method(
+            Params,
+            "pid uptime_ms started_monotonic_ms",
+            "Check that the supervisor responds. `started_monotonic_ms` plus an event's `t_ms` is "
+            "a time of CLOCK_MONOTONIC.",
+        ),
         "wait": Method(params.Wait, document.ConditionMet),
         "dashboard": Method(params.OpenDashboard, "url port closed"),
         "token": Method(

@@ -29,6 +29,7 @@ from conclave.cluster.model.errors import (
     Stopping,
     WaitTimeout,
 )
+from conclave.cluster.model.request_id import request_id
 from conclave.cluster.model.state import DOWN, LIVE, State, Trigger, after, allowed
 from conclave.cluster.process.child import ChildProcess, suspended
 from conclave.cluster.process.outside_child import OutsideChild
@@ -320,7 +321,8 @@ class Processes(ABC, Generic[P]):
         process.child = child
         if process.pid is not None:
             self.tell(process, "spawned", pid=process.pid)
-        self._spawn(self._follow(process, child))
+        with request_id(""):  # the command that starts a process does not cause its reports
+            self._spawn(self._follow(process, child))
         if process.state is State.STOPPING:
             process.send(signal.SIGKILL)  # stopped during the fork
 

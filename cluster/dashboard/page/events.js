@@ -4,7 +4,7 @@ import { align, make, write } from "./dom.js";
 import { clock } from "./format.js";
 
 const ALL = "all";
-const KNOWN = new Set(["seq", "ts", "t_ms", "type", "node"]);
+const KNOWN = new Set(["seq", "ts", "t_ms", "type", "node", "request"]);
 const PAGE = 100;
 const BAD = /lost|exited|failed|quarantined|corrupt|differs|refused|degraded|unavailable/;
 const GOOD = /elected|regained|serving|ready|healthy/;

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -140,6 +141,12 @@ def test_rpc_answers_carry_the_callers_id(daemon: Daemon) -> None:
 
     status, document = rpc(daemon, b'{"id": 9, "method": "resolve", "params": {"selector": "n7"}}')
     assert (status, document["id"], document["ok"]) == (404, 9, False)
+
+
+def test_ping_tells_the_start_on_the_monotonic_clock(daemon: Daemon) -> None:
+    before_ms, ping = time.monotonic() * 1e3, daemon.client.ping()
+
+    assert before_ms < ping["started_monotonic_ms"] + ping["uptime_ms"] < time.monotonic() * 1e3
 
 
 def test_rpc_past_its_deadline_is_a_time_out(daemon: Daemon) -> None:

@@ -32,8 +32,9 @@ because the machine was too busy. The seed, the number of faults and nodes, and 
 The line `leader failover` says how fast the members replace a dead leader: faster than etcd
 (`--leader-loss fast`) or after an election timeout, as in etcd (`--leader-loss etcd`).
 
-Warnings list the faults that had no effect and the connections that a partition did not block. A
-drill can pass with warnings.
+Warnings list the faults that had no effect and the connections that a partition did not block.
+They also list each *unexplained election*: no fault was active or had ended in the last 5 s, or
+another program ended the leader. A drill can pass with warnings.
 
 `report.html` and `report.md` also say whose writes were checked and what was not tested. The
 *built-in workload* is the traffic that conclave itself sends during a drill. It says nothing about
@@ -113,6 +114,10 @@ Each row shows the minimum, median and maximum of one metric over all faults, an
 `detect`, `elect`, `commit` and `client` are the consecutive phases of a failover, which starts at
 the fault. `unavailable` starts at the client's first failed or slow write, so it can differ from
 their sum. The table of [faults](#faults) shows the same metric as `outage`.
+
+On a busy machine, the drill's own clients may wait for a CPU. The line `not counted` shows that
+time. It is left out of outages, recovery times and latencies, and so of their budgets. It still
+counts if no member led, or if the cluster did not serve within a second after it.
 
 | row | meaning |
 |---|---|

@@ -195,7 +195,8 @@ def page() -> str:
 
 ENVELOPE = {
     "method": "The method name.",
-    "id": "Echoed in the response.",
+    "id": "Echoed in the response. A string is also in the field `request` of the events that the "
+    "method causes directly, up to 64 characters.",
     "params": "The parameters.",
     "deadline_ms": "Timeout for the call. It must be longer than the method's own `timeout_ms`.",
 }

@@ -20,6 +20,7 @@ from itertools import accumulate, islice
 from math import inf
 from typing import Final, NamedTuple
 
+from conclave.tools.drill.judge.lateness import PUNCTUAL, Lateness
 from conclave.tools.drill.judge.leader_loss import Event, LeaderLoss
 from conclave.tools.drill.judge.measure import Sample
 from conclave.tools.drill.report.document import FAILOVER, Failover, Injection, Window, write_gaps
@@ -97,6 +98,7 @@ def failovers_of(
     events: Sequence[Event],
     ended_ms: float,
     losses: Sequence[LeaderLoss] = (),
+    lateness: Lateness = PUNCTUAL,
 ) -> list[Failover]:
     """Return the consequences of each fault, until the end of the run."""
     answers = AcknowledgedOperations(samples)
@@ -108,7 +110,7 @@ def failovers_of(
             each for each in losses if each.injection == fault.number and each.lost_ms < ended_ms
         ]
         caused = [gap for gap in gaps if gap.injection == fault.number or _prolongs(own, gap)]
-        found.append(_failover(fault, caused, own, answers, late_ms))
+        found.append(_failover(fault, caused, own, answers, late_ms, lateness))
     return found
 
 
@@ -123,6 +125,7 @@ def _failover(
     losses: Sequence[LeaderLoss],
     answers: AcknowledgedOperations,
     late_ms: float,
+    lateness: Lateness,
 ) -> Failover:
     elections = [loss for loss in losses if loss.elected]
     if elections:
@@ -131,7 +134,9 @@ def _failover(
         moments = Moments(note=NOT_ELECTED if losses[-1].led_ms == inf else REGAINED)
     else:
         moments = Moments()
-    recovered_ms = None if fault.ended_ms is None else answers.caught_up(fault.ended_ms)
+    recover_ms = None
+    if fault.ended_ms is not None and (recovered_ms := answers.caught_up(fault.ended_ms)):
+        recover_ms = recovered_ms - fault.ended_ms - lateness.within(fault.ended_ms, recovered_ms)
     return Failover(
         injection=fault.number,
         elections=len(elections),
@@ -140,8 +145,9 @@ def _failover(
         commit_ms=_difference(moments.commit_ms, moments.elected_ms),
         client_ms=_difference(moments.client_ms, moments.commit_ms),
         unavailable_ms=max((gap.length_ms for gap in gaps), default=0.0),
-        recover_ms=_difference(recovered_ms, fault.ended_ms),
+        recover_ms=recover_ms,
         note=moments.note,
+        probe_late_ms=max((gap.probe_late_ms for gap in gaps), default=0.0),
     )
 
 

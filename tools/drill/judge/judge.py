@@ -38,7 +38,12 @@ from conclave.tools.drill.judge.cause import (
 )
 from conclave.tools.drill.judge.failover import failovers_of
 from conclave.tools.drill.judge.final_state import count_operations
-from conclave.tools.drill.judge.leader_loss import leader_losses
+from conclave.tools.drill.judge.lateness import lateness_of
+from conclave.tools.drill.judge.leader_loss import (
+    leader_losses,
+    times_without_leader,
+    unexplained_elections,
+)
 from conclave.tools.drill.judge.measure import (
     load_of,
     phases,
@@ -59,6 +64,7 @@ from conclave.tools.drill.report.document import (
     UNKNOWN,
     BudgetLine,
     CheckResult,
+    Election,
     Injection,
     Outcome,
     Report,
@@ -209,7 +215,9 @@ def measure_run(run: Run, history: History) -> Report:
     # `stall_ms` is the latency that counts as an outage, derived from the p99 before the first
     # fault. While there is no leader, the limit is derived from the median (0.5) instead.
     leaderless_ms = stall_of(samples, first_ms, 0.5)
-    windows = windows_of(samples, on_cluster, ended_ms, stall_ms, losses, leaderless_ms)
+    lateness = lateness_of(history.operations, recording.began_ns, times_without_leader(run.events))
+    windows = windows_of(samples, on_cluster, ended_ms, stall_ms, losses, leaderless_ms, lateness)
+    unexplained = unexplained_elections(run.events, losses, ended_ms)
     return Report(
         name=run.name,
         title=run.title,
@@ -220,7 +228,7 @@ def measure_run(run: Run, history: History) -> Report:
         leader_loss=run.leader_loss,
         nodes=run.nodes,
         endpoints=run.endpoints,
-        warnings=tuple(_warnings(run.injections)),
+        warnings=(*_warnings(run.injections), *map(_election_warning, unexplained)),
         began=run.began,
         duration_ms=ended_ms,
         environment={
@@ -235,11 +243,12 @@ def measure_run(run: Run, history: History) -> Report:
         stall_ms=stall_ms,
         injections=run.injections,
         failovers=tuple(
-            failovers_of(samples, windows, run.injections, run.events, ended_ms, losses)
+            failovers_of(samples, windows, run.injections, run.events, ended_ms, losses, lateness)
         ),
+        unexplained_elections=unexplained,
         windows=tuple(windows),
         operations=count_operations(history),
-        load=tuple(load_of(samples, run.injections, ended_ms)),
+        load=tuple(load_of(samples, run.injections, ended_ms, lateness)),
         slices=tuple(slices_of(samples, ended_ms)),
         events=run.events,
         logs=run.logs,
@@ -260,6 +269,13 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
             yield f"fault {number} was active, but no messages crossed its links: {fault.label}"
         elif fault.idle:
             yield f"fault {number} had no effect: {fault.label}"
+
+
+def _election_warning(election: Election) -> str:
+    return (
+        f"unexplained election at {election.at_ms / 1e3:.1f} s: {election.node} won term "
+        f"{election.term}, and no fault of the drill caused that"
+    )
 
 
 def _faults_after_command(run: Run) -> int:

@@ -5,6 +5,9 @@
 
 Outages and the election of such a *leader loss* belong to its fault, whatever else fails meanwhile.
 After a partition or a transfer, the campaign may come before `leader.lost`.
+
+The event of a kill, a pause or a stop has the request ID of its step. Other faults act through
+Raft, so the most likely one counts. An election without any such fault is *unexplained*.
 """
 
 from __future__ import annotations
@@ -15,13 +18,17 @@ from enum import IntEnum
 from math import inf
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from conclave.tools.drill.report.document import Injection
+from conclave.tools.drill.report.document import Election, Injection
 
 Event: TypeAlias = Mapping[str, Any]
 """An event of the supervisor, with `at_ms`."""
 
 VOTING_MS: Final = 250.0
 """Campaigns in this time before an election count as its beginning."""
+AFTERMATH_MS: Final = 5_000.0
+"""A fault may cause an election this long after its end, for example when a member returns."""
+ESTIMATE_MS: Final = 250.0
+"""In a recording without request IDs, the clock was estimated, and events may be this early."""
 REMOVING: Final = frozenset({"kill", "stop", "restart", "pause", "transfer", "remove", "replace"})
 
 
@@ -66,6 +73,8 @@ class Vacancy(NamedTuple):
     """The events from the loss of one leader until the next leader."""
 
     lost: Event
+    ending: Event
+    """The kill, pause or stop of the lost leader; empty = it kept running, or crashed."""
     campaigns_ms: Sequence[float]
     """All campaigns since the previous election."""
     led_ms: float = inf
@@ -85,7 +94,7 @@ def leader_losses(injections: Sequence[Injection], events: Sequence[Event]) -> l
                 LeaderLoss(
                     injection=fault.number,
                     began_ms=fault.at_ms,
-                    lost_ms=lost_ms,
+                    lost_ms=max(lost_ms, fault.at_ms),
                     led_ms=vacancy.led_ms,
                     ended_ms=next((at_ms for at_ms in ready if at_ms >= lost_ms), inf),
                     campaign_ms=next(campaigns, None),
@@ -97,45 +106,89 @@ def leader_losses(injections: Sequence[Injection], events: Sequence[Event]) -> l
     return losses
 
 
+def unexplained_elections(
+    events: Iterable[Event], losses: Iterable[LeaderLoss], ended_ms: float
+) -> tuple[Election, ...]:
+    """Return the elections during the load that ended none of these losses."""
+    explained = {loss.led_ms for loss in losses if loss.elected}
+    return tuple(
+        Election(at_ms=event["at_ms"], node=event.get("node", ""), term=event.get("term", 0))
+        for event in events
+        if event["type"] == "leader.elected"
+        and 0 <= event["at_ms"] < ended_ms
+        and event["at_ms"] not in explained
+    )
+
+
 def times_without_leader(events: Sequence[Event]) -> list[tuple[float, float]]:
     """Return from when until when the supervisor knew of no leader, whatever the cause."""
     return [(vacancy.lost["at_ms"], vacancy.led_ms) for vacancy in _vacancies(events)]
 
 
 def _vacancies(events: Iterable[Event]) -> Iterator[Vacancy]:
-    lost: Event | None = None
+    vacancy: Vacancy | None = None
     campaigns: list[float] = []
+    endings: dict[str, Event] = {}
     for event in events:
-        kind, at_ms = event["type"], event["at_ms"]
-        if kind == "raft.campaign":
+        kind, node, at_ms = event["type"], event.get("node", ""), event["at_ms"]
+        if _ends_node(event):
+            endings.setdefault(node, event)
+        elif kind in ("node.starting", "node.resumed", "node.failed"):
+            endings.pop(node, None)
+        elif kind == "raft.campaign":
             campaigns.append(at_ms)
         elif kind == "leader.lost":
-            if lost is not None:
-                yield Vacancy(lost, tuple(campaigns))
-            lost = event
-        elif kind == "leader.regained" and lost is not None:
-            yield Vacancy(lost, tuple(campaigns), at_ms)
-            lost = None
+            if vacancy is not None:
+                yield vacancy._replace(campaigns_ms=tuple(campaigns))
+            vacancy = Vacancy(event, endings.pop(node, {}), ())
+        elif kind == "leader.regained" and vacancy is not None:
+            yield vacancy._replace(campaigns_ms=tuple(campaigns), led_ms=at_ms)
+            vacancy = None
         elif kind == "leader.elected":
-            yield Vacancy(lost or {"at_ms": at_ms}, campaigns, at_ms, elected=True)
-            lost, campaigns = None, []
-    if lost is not None:
-        yield Vacancy(lost, campaigns)
+            vacancy = vacancy or Vacancy({"at_ms": at_ms}, {}, ())
+            yield vacancy._replace(campaigns_ms=campaigns, led_ms=at_ms, elected=True)
+            vacancy, campaigns = None, []
+    if vacancy is not None:
+        yield vacancy._replace(campaigns_ms=campaigns)
 
 
-def _cause(faults: Iterable[Injection], vacancy: Vacancy) -> Injection | None:
-    """Return the strongest fault on the leader, else the strongest active fault, else the last one.
+def _ends_node(event: Event) -> bool:
+    match event:
+        case (
+            {"type": "node.paused" | "node.stopping"}
+            | {"type": "node.signalled", "signal": "SIGKILL"}
+            | {"type": "node.exited", "reason": "killed"}
+        ):
+            return True
+    return False
+
+
+def _cause(faults: Sequence[Injection], vacancy: Vacancy) -> Injection | None:
+    """Return the fault whose request ended the leader. Without an ID, return the strongest fault on
+    the leader, else the strongest active fault, else the last one if it has just ended.
     None = no fault of the drill can have caused the loss."""
 
     def likelihood(fault: Injection) -> tuple[bool, Force, int]:
         force = _force(fault) if _is_active(fault, vacancy) else Force.NONE
         return _hits(fault, vacancy), force, fault.number
 
-    earlier = [each for each in faults if each.at_ms <= vacancy.lost["at_ms"]]
-    if _is_signalled(vacancy):
-        on_leader = (each for each in earlier if _hits(each, vacancy))
-        earlier = [each for each in on_leader if each.verb not in ("link", "partition")]
+    lost_ms = vacancy.lost["at_ms"]
+    if request := vacancy.ending.get("request"):
+        return next((each for each in faults if each.request == request), None)
+    possible = [each for each in faults if _may_cause(each, vacancy)]
+    earlier = [each for each in possible if each.at_ms <= lost_ms]
+    if vacancy.ending and not earlier:
+        estimated = (each for each in possible if not each.request)
+        return next((each for each in estimated if each.at_ms <= lost_ms + ESTIMATE_MS), None)
     return max(earlier, key=likelihood, default=None)
+
+
+def _may_cause(fault: Injection, vacancy: Vacancy) -> bool:
+    if not vacancy.ending:
+        return fault.ended_ms is None or vacancy.lost["at_ms"] <= fault.ended_ms + AFTERMATH_MS
+    if vacancy.ending["type"] == "node.exited":  # a failpoint can do that too
+        return _hits(fault, vacancy) and fault.verb not in ("link", "partition")
+    return _hits(fault, vacancy) and fault.verb in REMOVING
 
 
 def _force(fault: Injection) -> Force:
@@ -149,6 +202,8 @@ def _force(fault: Injection) -> Force:
 
 def _hits(fault: Injection, vacancy: Vacancy) -> bool:
     """Return whether a fault was active on the lost leader."""
+    if fault.request == vacancy.ending.get("request"):
+        return True
     nodes = fault.nodes[:1] if fault.verb == "transfer" else fault.nodes
     return vacancy.lost.get("node") in nodes and _is_active(fault, vacancy)
 
@@ -160,8 +215,7 @@ def _is_active(fault: Injection, vacancy: Vacancy) -> bool:
 
 
 def _is_signalled(vacancy: Vacancy) -> bool:
-    node = vacancy.lost.get("node")
-    return vacancy.lost.get("cause") in (f"{node} killed", f"{node} paused")
+    return vacancy.ending.get("type") in ("node.signalled", "node.paused", "node.exited")
 
 
 def cause_of(

@@ -30,6 +30,7 @@ import msgspec
 from conclave.percentile import percentile
 from conclave.tools.check import Operation
 from conclave.tools.check.history import DeleteRange, Put, Range, Txn
+from conclave.tools.drill.judge.lateness import PUNCTUAL, Lateness
 from conclave.tools.drill.judge.leader_loss import LeaderLoss, cause_of
 from conclave.tools.drill.report.document import (
     FAILOVER,
@@ -156,6 +157,7 @@ def windows_of(
     stall_ms: float = STALL_MS,
     losses: Sequence[LeaderLoss] = (),
     leaderless_ms: float = STALL_MS,
+    lateness: Lateness = PUNCTUAL,
 ) -> list[Window]:
     """Find the outages of each client, ordered by their beginning.
 
@@ -182,18 +184,26 @@ def windows_of(
             min(outage.began_ms + outage.slow_ms + stall_ms, outage.ended_ms),
         )
 
+    def window(client: str, kind: Kind, outage: Outage) -> Window:
+        # A write that is under way fails with its leader. Its wait until then was a usual latency.
+        number = cause(outage)
+        faults_ms = (loss.began_ms for loss in losses if loss.injection == number)
+        began_ms = max([outage.began_ms, *faults_ms])
+        return Window(
+            client=client,
+            kind=kind,
+            began_ms=began_ms,
+            ended_ms=outage.ended_ms,
+            injection=number,
+            probe_late_ms=lateness.within(began_ms, outage.ended_ms),
+        )
+
     clients: dict[tuple[str, Kind], list[Sample]] = defaultdict(list)
     for sample in samples:
         if sample.kind is not None:
             clients[sample.client, sample.kind].append(sample)
     windows = [
-        Window(
-            client=client,
-            kind=kind,
-            began_ms=outage.began_ms,
-            ended_ms=outage.ended_ms,
-            injection=cause(outage),
-        )
+        window(client, kind, outage)
         for (client, kind), own in clients.items()
         for began_ms, end_ms in _gaps(own, ended_ms, served)
         for outage in _outages(_between(own, began_ms, end_ms), began_ms, end_ms, losses)
@@ -287,7 +297,10 @@ def _cuts(samples: Sequence[Sample], loss: LeaderLoss) -> Iterator[int]:
 
 
 def load_of(
-    samples: Sequence[Sample], injections: Iterable[Injection], ended_ms: float
+    samples: Sequence[Sample],
+    injections: Iterable[Injection],
+    ended_ms: float,
+    lateness: Lateness = PUNCTUAL,
 ) -> list[LoadFigures]:
     """Compute rates and latencies before, during and after the faults."""
     figures = []
@@ -295,7 +308,9 @@ def load_of(
         within = _between(samples, lo_ms, hi_ms)
         for kind in ("write", "read"):
             latencies = sorted(
-                each.latency_ms for each in within if each.acked and each.kind == kind
+                each.latency_ms - lateness.within(each.due_ms, each.due_ms + each.latency_ms)
+                for each in within
+                if each.acked and each.kind == kind
             )
             if latencies:
                 rate = len(latencies) * 1e3 / (hi_ms - lo_ms)

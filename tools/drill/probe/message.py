@@ -18,6 +18,8 @@ from conclave.transport.tls import ClientFiles
 
 REPLAY: Final = "replay"
 """The subscription that watches all changes again after the load."""
+LATE_MAX_NS: Final = 500_000_000
+"""The probe skips operations that are overdue by more than this."""
 
 
 class StartLoad(msgspec.Struct, frozen=True, kw_only=True, tag=True):

@@ -15,12 +15,11 @@ from typing import Final
 from conclave.tools.check import Operation
 from conclave.tools.check.history import Request
 from conclave.tools.drill.probe.connection import ProbeConnection
+from conclave.tools.drill.probe.message import LATE_MAX_NS
 from conclave.tools.drill.probe.recorder import Recorder
 
 IN_FLIGHT_MAX: Final = 256
 """Operations of one client without an answer. Further ones are recorded as failed."""
-LATE_MAX_NS: Final = 500_000_000
-"""Operations that are overdue by more than this are skipped."""
 
 
 class OpenLoopClient:

@@ -92,6 +92,8 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     """The fault was active only on links between members."""
     warning: str = ""
     """The connections between services that a partition did not block."""
+    request: str = ""
+    """The ID of the step's request to the supervisor. The events that it caused have it too."""
 
     @property
     def label(self) -> str:
@@ -117,17 +119,20 @@ class Window(msgspec.Struct, frozen=True, kw_only=True):
     kind: Literal["write", "read"]
     """The type of operation that was unavailable."""
     began_ms: float
-    """When the first failed or late operation was due."""
+    """When the first failed or late operation was due, or the fault that then removed the
+    leader."""
     ended_ms: float
     """When the client's operations succeeded again."""
     injection: int | None = None
     """The fault that caused it: the one that removed the leader, otherwise the last one before the
     outage."""
+    probe_late_ms: float = 0.0
+    """The part in which the client itself did not run. It does not count as an outage."""
 
     @property
     def length_ms(self) -> float:
-        """Its duration."""
-        return self.ended_ms - self.began_ms
+        """Its duration, without the probe's lateness."""
+        return max(0.0, self.ended_ms - self.began_ms - self.probe_late_ms)
 
 
 def write_gaps(windows: Iterable[Window]) -> list[Window]:
@@ -161,6 +166,19 @@ class Failover(msgspec.Struct, frozen=True, kw_only=True):
     """From the end of the fault until all members are ready and have applied all writes."""
     note: str = ""
     """Why a phase is missing or is only an upper bound."""
+    probe_late_ms: float = 0.0
+    """The longest time that was left out of an outage, because the client itself did not run."""
+
+
+class Election(msgspec.Struct, frozen=True, kw_only=True):
+    """The election of a leader."""
+
+    at_ms: float
+    """When the supervisor learned of it."""
+    node: str
+    """The new leader."""
+    term: int
+    """Its term."""
 
 
 class LoadFigures(msgspec.Struct, frozen=True, kw_only=True):
@@ -513,7 +531,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     reasons: tuple[str, ...] = ()
     """Why the drill did not pass, the most important reason first."""
     warnings: tuple[str, ...] = ()
-    """Faults that had no effect, only a partial one, or came after the command had exited."""
+    """Faults that had no effect, only a partial one, or came after the command had exited, and
+    unexplained elections."""
     seed: int
     """The seed of all random choices."""
     engine: Literal["conclave", "etcd"] = "conclave"
@@ -546,6 +565,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """All steps that acted on the cluster."""
     failovers: tuple[Failover, ...] = ()
     """The impact of each fault."""
+    unexplained_elections: tuple[Election, ...] = ()
+    """The elections during the workload that belong to no fault."""
     windows: tuple[Window, ...] = ()
     """The outages of all clients."""
     operations: Operations

@@ -48,9 +48,12 @@ class DoneStep(msgspec.Struct, frozen=True, kw_only=True):
     output: str = ""
     """The last line that a command of the user has printed."""
     warning: str = ""
+    request: str = ""
 
 
-def done_step(step: Step, answer: Mapping[str, Any], at_ms: float, returned_ms: float) -> DoneStep:
+def done_step(
+    step: Step, answer: Mapping[str, Any], at_ms: float, returned_ms: float, request: str = ""
+) -> DoneStep:
     """Combine a step with the supervisor's answer."""
     nodes = answer.get("done", answer.get("resolved"))
     if nodes is None:
@@ -65,6 +68,7 @@ def done_step(step: Step, answer: Mapping[str, Any], at_ms: float, returned_ms: 
         returned_ms=returned_ms,
         output=answer.get("output", ""),
         warning=answer.get("warning", "").partition(NOT_CUT)[2],
+        request=request,
     )
 
 
@@ -97,6 +101,7 @@ def _injection(
         idle=_is_idle(done, events),
         between_members=_is_between_members(done, events, members),
         warning=done.warning,
+        request=done.request,
     )
 
 

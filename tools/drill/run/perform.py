@@ -23,6 +23,7 @@ from conclave.cluster.client.interruption import Interrupter
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.node_choice import endpoints_of
+from conclave.cluster.model.request_id import new_request_id
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.check import Operation
@@ -240,14 +241,15 @@ class Performer:
         def call_and_note() -> dict[str, Any]:
             at_ms = self.now_ms()
             try:
-                answer = self._interrupter.run(call)
+                with new_request_id() as request:
+                    answer = self._interrupter.run(call)
             except ClusterError as error:
                 if not self._stopped.is_set():
                     raise
                 if error.data.get("done"):
-                    self._note(done_step(step, error.data, at_ms, self.now_ms()))
+                    self._note(done_step(step, error.data, at_ms, self.now_ms(), request))
                 raise Stopped(STOPPED) from error
-            self._note(done_step(step, answer, at_ms, self.now_ms()))
+            self._note(done_step(step, answer, at_ms, self.now_ms(), request))
             return answer
 
         return self._in_threads([call_and_note])[0] if step.harmful else call_and_note()

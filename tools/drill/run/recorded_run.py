@@ -65,8 +65,7 @@ class Clock:
 
     def __init__(self, client: ClusterClient, began_ns: int) -> None:
         self._began_ns = began_ns
-        _, started_ns = min(_measure_start(client) for _ in range(CALIBRATIONS))
-        self.offset_ms = (started_ns - began_ns) / 1e6
+        self.offset_ms = _started_ms(client) - began_ns / 1e6
         """Turns a time of the supervisor's events into one of the report."""
 
     def now_ms(self) -> float:
@@ -82,12 +81,16 @@ class Clock:
         return [{**event, "at_ms": event["t_ms"] + self.offset_ms} for event in events]
 
 
-def _measure_start(client: ClusterClient) -> tuple[int, float]:
-    """Return how long the call took, and when the supervisor started."""
-    asked_ns = time.monotonic_ns()
-    uptime_ms = client.ping()["uptime_ms"]
-    took_ns = time.monotonic_ns() - asked_ns
-    return took_ns, asked_ns + took_ns / 2 - uptime_ms * 1e6
+def _started_ms(client: ClusterClient) -> float:
+    """Return when the supervisor started. One of version 0.7 only tells its uptime. The estimate
+    from that is never too early, so no event precedes its step."""
+    estimates = []
+    for _ in range(CALIBRATIONS):
+        response = client.ping()
+        if "started_monotonic_ms" in response:
+            return float(response["started_monotonic_ms"])
+        estimates.append(time.monotonic() * 1e3 - response["uptime_ms"])
+    return float(min(estimates))
 
 
 @dataclass(slots=True)

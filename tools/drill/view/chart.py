@@ -255,7 +255,7 @@ def lanes(report: Report) -> list[Lane]:
     )
     for client in clients[:CLIENTS_MAX]:
         gaps = [
-            Bar(one.began_ms, one.length_ms)
+            Bar(one.began_ms, one.ended_ms - one.began_ms)
             for one in report.windows
             if one.client == client and one.kind == "write"
         ]

@@ -43,6 +43,7 @@ from conclave.tools.drill.view.figure import (
     Figure,
     bound_words,
     figures,
+    lateness_note,
     other_budget,
     relation,
     slow_note,
@@ -241,6 +242,7 @@ def cost(report: Report) -> list[Block]:
         Note("" if report.services else leader_loss_note(report.leader_loss)),
         Table("metrics", [Column(title, title in titles[1:4]) for title in titles], rows),
         Note(slow_note(report)),
+        Note(lateness_note(report)),
         Items("budget", others),
     ]
 

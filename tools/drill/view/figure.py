@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from conclave.tools.drill.report.document import BudgetLine, Failover, Report
+from conclave.tools.drill.report.document import BudgetLine, Failover, Report, write_gaps
 from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.story import Spread, spread
 from conclave.tools.drill.view.word import NONE
@@ -88,6 +88,17 @@ def slow_note(report: Report) -> str:
     return (
         f"with a leader, only responses slower than {format_measured(report.stall_ms)} "
         "count as an outage (twice the p99 latency before the first fault)"
+    )
+
+
+def lateness_note(report: Report) -> str:
+    """Return how much time was left out of the outages; "" = none."""
+    late_ms = max((each.probe_late_ms for each in write_gaps(report.windows)), default=0.0)
+    if not late_ms:
+        return ""
+    return (
+        f"not counted: up to {format_measured(late_ms)} per outage, in which the drill's own "
+        "clients did not run"
     )
 
 

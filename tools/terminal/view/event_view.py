@@ -16,7 +16,7 @@ from conclave.tools.terminal.view.status_view import NONE, number
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.titled_table import titled_table
 
-KNOWN_FIELDS = frozenset({"seq", "ts", "t_ms", "type", "node"})
+KNOWN_FIELDS = frozenset({"seq", "ts", "t_ms", "type", "node", "request"})
 YEARS = (1970, 9999)
 ALARMING = (
     "lost",

@@ -169,13 +169,18 @@ def test_campaign_of_an_isolated_member_is_no_part_of_an_outage() -> None:
     assert found == Failover(injection=1, elections=0)
 
 
+def killed(at_ms, node, **facts):
+    return {**event(at_ms, "node.signalled", node), "signal": "SIGKILL", **facts}
+
+
 def election(
     lost_ms: float, elected_ms: float, cause: str = "n1 killed", old: str = "n1"
 ) -> list[dict[str, Any]]:
     """Return the events of a failover. The campaign takes 5 ms, and so does the commit."""
     events = [
         event(elected_ms - 5, "raft.campaign"),
-        {**event(lost_ms, "leader.lost", old), "cause": cause},
+        *([killed(lost_ms, old)] if cause.endswith("killed") else []),
+        event(lost_ms, "leader.lost", old),
         event(elected_ms, "leader.elected"),
         event(elected_ms + 5, "cluster.ready"),
     ]
@@ -220,7 +225,7 @@ def test_outage_of_a_slow_client_is_only_its_time_without_answers() -> None:
 
     (found,) = follow(operations, election(66, 95), fault(65))
 
-    assert (parts(found), found.unavailable_ms) == ((25, 5, 5, 20), 60)
+    assert (parts(found), found.unavailable_ms) == ((25, 5, 5, 20), 55)
 
 
 def test_rolling_kill_shows_the_election_after_the_outage_of_a_follower() -> None:
@@ -275,7 +280,7 @@ def test_kill_from_outside_the_drill_is_no_election_of_a_fault() -> None:
 
 
 def test_leader_that_resumes_in_time_leaves_the_next_election_to_the_next_fault() -> None:
-    paused = [{**event(16, "leader.lost", "n1"), "cause": "n1 paused"}]
+    paused = [event(16, "node.paused", "n1"), event(16, "leader.lost", "n1")]
     events = [*paused, event(30, "leader.regained", "n1"), *election(61, 90)]
     faults = replace(step("pause n1", 15, 1, "n1"), ended_ms=29), fault(60, number=2)
 
@@ -307,7 +312,7 @@ def test_request_on_a_slow_way_to_the_leader_belongs_to_the_outage_of_its_kill()
 
     delay, kill = follow(operations, election(101, 145), *faults)
 
-    assert (delay.unavailable_ms, kill.unavailable_ms) == (80, 110)
+    assert (delay.unavailable_ms, kill.unavailable_ms) == (80, 90)
 
 
 def test_outage_through_two_elections_shows_in_both_rows() -> None:

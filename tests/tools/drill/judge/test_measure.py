@@ -77,7 +77,7 @@ def test_slow_cluster_without_a_leader_has_an_outage() -> None:
 
     windows = windows_of(samples, [fault(45.0), fault(90.0, number=2)], 200, 300, [loss])
 
-    assert [(each.began_ms, each.injection) for each in windows] == [(40, 1)]
+    assert [(each.began_ms, each.injection) for each in windows] == [(45, 1)]
 
 
 def test_run_that_ends_with_its_last_fault_has_no_rate_after_it() -> None:

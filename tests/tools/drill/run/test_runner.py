@@ -106,6 +106,11 @@ def test_killed_leader_is_replaced_and_nothing_is_lost(cluster: LiveCluster) -> 
 
     assert ran.returncode == Exit.DONE, ran.stdout + ran.stderr
     assert [injection.verb for injection in report.injections] == ["compact", "kill", "start"]
+    kill = report.injections[1]
+    caused = [event for event in report.events if event.get("request") == kill.request]
+    assert [event["type"] for event in caused[:2]] == ["node.signalled", "leader.lost"]
+    assert kill.at_ms < caused[0]["at_ms"] < report.injections[2].at_ms
+    assert not any("request" in each for each in report.events if each["type"] == "node.serving")
     assert None not in [injection.ended_ms for injection in report.injections]
     assert (report.operations.lost, report.operations.stale) == (0, 0)
     assert_whole(cluster)
