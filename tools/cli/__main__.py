@@ -5,7 +5,7 @@ import gc
 import os
 import sys
 
-from conclave.tools.terminal.prepare import prepare
+from conclave.tools.terminal.prepare import INTERRUPTED, prepare
 
 LAUNCHING = frozenset({"up", "run"})
 """Commands that usually start a cluster."""
@@ -36,6 +36,8 @@ def main() -> None:
         gc.enable()
         take_signals()
         conclave.main()
+    except KeyboardInterrupt:  # while an error was reported
+        sys.exit(INTERRUPTED)
     finally:
         leave_signals()
 

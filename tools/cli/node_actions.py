@@ -135,4 +135,5 @@ def failure_of(command: str, affected: Affected, error: ClusterError) -> Failure
         cause="\n".join(f"{name}: {reason}" for name, reason in failed.items()),
         hint=error.hint,
         data={"done": affected["done"], "failed": failed},
+        socket_code=error.code,
     )

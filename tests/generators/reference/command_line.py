@@ -59,6 +59,9 @@ With `--json`, a command prints one document. `logs`, `trace`, `events`, `mirror
 `status --watch` print one per line. Keys marked `?` are optional. New versions only add keys.
 
 Events have no `schema` key. They have `seq`, `ts`, `t_ms`, `type`, and type-specific fields.
+
+An error's `code` is the name of its exit code. `socket_code` is the more exact
+[code of the management socket](management-socket.md#errors), or null if the error has none.
 """
 TABLES = {
     "Cluster": {"`wait` condition": CONDITIONS},
@@ -87,7 +90,7 @@ AFFECTED = f"{keys_of(document.Affected)} term?"
 FAULTS = keys_of(document.FaultsChanged)
 DRILL = " ".join(f"{each.name}{'' if each.required else '?'}" for each in fields(Drill))
 DOCUMENTS = (
-    Document("all, on errors", "error", "exit code message cause hint data"),
+    Document("all, on errors", "error", "exit code socket_code message cause hint data"),
     Document(
         "up",
         "up",
@@ -125,7 +128,7 @@ DOCUMENTS = (
     Document("drill compare", "drill-comparison", keys_of(Comparison)),
     Document("target check", "target-check", "members troubles drills"),
     Document("kv get", "kv.get", "header kvs count more"),
-    Document("kv put", "kv.put", "header prev_kv"),
+    Document("kv put", "kv.put", "header prev_kv warnings?"),
     Document("kv del", "kv.del", "header deleted prev_kvs"),
     Document("kv watch", "kv.watch", "type revision kv prev_kv?"),
     Document(

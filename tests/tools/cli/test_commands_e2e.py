@@ -269,3 +269,26 @@ def test_attached_cluster_is_killed_by_the_second_ctrl_c(home: ConclaveHome) -> 
 
     assert attached.returncode == Exit.INTERRUPTED
     wait_ended(pids)
+
+
+def test_error_has_the_code_of_the_socket_beside_its_own(shared: ConclaveHome) -> None:
+    node, cluster = (
+        json.loads(shared("kill", *words, "--json").stderr)
+        for words in (["n9"], ["n1", "-c", "no"])
+    )
+
+    assert (node["code"], node["socket_code"]) == ("not_running", "no-such-node")
+    assert (cluster["code"], cluster["socket_code"]) == ("not_running", "not-running")
+
+
+def test_put_of_empty_input_warns_and_names_the_old_revision(passing: ConclaveHome) -> None:
+    passing.done("kv", "put", "erased", "old")
+
+    erased = passing("kv", "put", "erased", "-q")
+
+    assert erased.returncode == 0
+    assert erased.stderr.startswith("warning: stdin was empty")
+    assert passing.done("kv", "get", "erased") == "erased\n\n"
+    assert passing.done("kv", "get", "erased", *erased.stderr.split()[-2:]) == "erased\nold\n"
+    assert json.loads(passing.done("kv", "put", "erased", "--json"))["warnings"]
+    assert passing("kv", "put", "erased", "").stderr == ""

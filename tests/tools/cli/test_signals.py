@@ -195,13 +195,23 @@ def signals_of(pid: int, field: str) -> set[int]:
 
 
 @pytest.mark.parametrize(
-    ("program", "module"), [("conclave", "click"), ("conclave_etcd", "conclave.tools.etcd.flag")]
+    ("program", "module", "line"),
+    [
+        ("conclave", "click", ""),
+        ("conclave", "click", "status -c absent"),  # for the report of an error
+        ("conclave", "click", "kv get a b --prefix"),
+        ("conclave", "conclave.tools.cli.framework.suggestion", "statsu"),
+        ("conclave_etcd", "conclave.tools.etcd.flag", ""),
+    ],
 )
-def test_interrupt_while_a_program_loads_is_silent(program: str, module: str) -> None:
+def test_interrupt_while_a_program_loads_is_silent(program: str, module: str, line: str) -> None:
     script = INTERRUPTED_IMPORT.format(module=module, program=program)
 
     ended = subprocess.run(
-        [sys.executable, "-c", script], capture_output=True, text=True, timeout=DEADLINE_S
+        [sys.executable, "-c", script, *line.split()],
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
     )
 
     assert (ended.returncode, ended.stdout, ended.stderr) == (Exit.INTERRUPTED, "", "")

@@ -67,6 +67,8 @@ def interruption_behind(error: BaseException) -> BaseException:
 def failure_behind(error: BaseException, session: Session) -> Failure:
     """Convert an exception to a `Failure`."""
     if isinstance(error, Failure):
+        if isinstance(error.__cause__, ClusterError) and not error.socket_code:
+            error.socket_code = error.__cause__.code
         return error
     if isinstance(error, click.UsageError):
         return usage_failure(error)
@@ -110,6 +112,7 @@ def failure_from(error: ClusterError, session: Session) -> Failure:
             cause=error.message,
             hint=f"conclave up{option}, conclave ls",
             data=error.data,
+            socket_code=error.code,
         )
     return Failure(
         error.message,
@@ -117,6 +120,7 @@ def failure_from(error: ClusterError, session: Session) -> Failure:
         cause=cause_of(error),
         hint=error.hint,
         data=error.data,
+        socket_code=error.code,
     )
 
 

@@ -65,6 +65,7 @@ class Failure(Exception):
         cause: the likely reason; several lines are possible.
         hint: the next command to type.
         data: facts for `--json`, for example the nodes that failed.
+        socket_code: the code of the same error on the management socket; "" = it has none.
     """
 
     def __init__(
@@ -75,6 +76,7 @@ class Failure(Exception):
         cause: str = "",
         hint: str = "",
         data: Mapping[str, object] | None = None,
+        socket_code: str = "",
     ) -> None:
         super().__init__(message)
         self.message = message
@@ -82,6 +84,7 @@ class Failure(Exception):
         self.cause = cause
         self.hint = hint
         self.data = dict(data or {})
+        self.socket_code = socket_code
 
 
 class UsageMistake(Exception):

@@ -88,6 +88,12 @@ class Session:
         if not self.json and self.verbosity >= level:
             write_error(self.err.clean(text))
 
+    def warn(self, text: str) -> None:
+        """Print a warning about the user's data on stderr, also with `-q`. With `--json`, the
+        caller puts it into the document."""
+        if not self.json:
+            write_error(f"{self.err('warning:', 'yellow', 'bold')} {self.err.clean(text)}")
+
     def ignore_setting(self, mistake: Failure) -> None:
         """Ignore a setting with a mistake. The first mistake is reported after the command."""
         self.mistake = self.mistake or mistake
@@ -184,6 +190,7 @@ def error_document(failure: Failure) -> dict[str, object]:
         "schema": "conclave/error.v1",
         "exit": int(failure.code),
         "code": failure.code.name.lower(),
+        "socket_code": failure.socket_code or None,
         "message": failure.message,
         "cause": failure.cause or None,
         "hint": failure.hint or None,

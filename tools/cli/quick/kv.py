@@ -62,17 +62,32 @@ def put(session: Session, options: Mapping[str, Any]) -> Exit:
     }
     form = form_of(session, options)
     answer = send_put(session, options, request)
+    lacks_input = options["value"] in (None, "-") and not (
+        request["value"] or request["ignore_value"]
+    )
+    if lacks_input:
+        session.warn(empty_input_warning(answer.header.revision))
     if form not in ("", "simple"):
         write_bytes(kv_output.answer_bytes(answer, form, options["in_hex"]))
         return Exit.DONE
     previous = [answer.prev_kv] if answer.prev_kv.key else []
-    facts = {"prev_kv": kv_view.key_value_record(previous[0]) if previous else None}
+    facts: dict[str, Any] = {"prev_kv": kv_view.key_value_record(previous[0]) if previous else None}
+    if lacks_input:
+        facts["warnings"] = [empty_input_warning(answer.header.revision)]
     if session.json:
         session.line(encode(kv_view.kv_document("put", answer.header, facts)))
         return Exit.DONE
     session.line("OK")
     write(kv_view.pair_chunks(previous), options["in_hex"])
     return Exit.DONE
+
+
+def empty_input_warning(revision: int) -> str:
+    """The command before the pipe may have failed."""
+    return (
+        "stdin was empty, so the value is now empty (pass '' if you mean that); "
+        f"kv get shows an earlier value with --rev {revision - 1}"
+    )
 
 
 def send_range(session: Session, options: Mapping[str, Any], request: dict[str, Any]) -> Any:

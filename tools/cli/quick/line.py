@@ -18,6 +18,7 @@ from conclave.tools.cli.framework.session import QUIET, Session
 from conclave.tools.cli.framework.settings import load_settings, settings_paths, working_directory
 from conclave.tools.cli.quick import CREDENTIALS
 from conclave.tools.settings.quantity import parse_duration
+from conclave.tools.terminal.signals import held_signals
 
 Options = Mapping[str, tuple[str, Callable[[str], object] | None, object]]
 """Option → its parameter, the reader of its value (None = a flag), and its default."""
@@ -144,7 +145,8 @@ class QuickCommand:
         except UsageMistake:
             return None
         except BaseException as error:
-            from conclave.tools.cli.framework.errors import exit_code_after
+            with held_signals():  # an import may wrap or swallow their exception
+                from conclave.tools.cli.framework.errors import exit_code_after
 
             return int(exit_code_after(error, self.session, self._line))
 

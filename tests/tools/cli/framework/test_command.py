@@ -171,6 +171,7 @@ def test_usage_error_is_one_json_object_with_json(run: RunConclave) -> None:
         "schema": "conclave/error.v1",
         "exit": 2,
         "code": "usage",
+        "socket_code": None,
         "message": ("invalid value for '--timeout': '30' has no unit: use 30s for seconds or 30ms"),
         "cause": "usage: conclave up [OPTIONS] [N]",
         "hint": "conclave up --help",
