@@ -112,9 +112,10 @@ class ClusterClient:
         """The status of the whole cluster, never cached."""
         return _with_new_fields(self._get("/v1/status"))
 
-    def health(self) -> HealthDocument:
-        """Whether all is well, with the reasons if not."""
-        return cast("HealthDocument", self.call("health"))
+    def health(self, *, heartbeat_max_ms: float | None = None) -> HealthDocument:
+        """Whether all is well, with the reasons if not. Heartbeats that take longer than
+        `heartbeat_max_ms`, or go unanswered, degrade the result."""
+        return cast("HealthDocument", self.call("health", heartbeat_max_ms=heartbeat_max_ms))
 
     def leader(self) -> LeaderDocument:
         """The leader, after a majority has confirmed it.
@@ -357,16 +358,29 @@ class ClusterClient:
         """Transfer leadership; returns {"from", "to", "term", "ms"} when the new leader leads."""
         return self.call("transfer", to=to, timeout_ms=timeout_ms)
 
-    def wait(self, condition: str, *, timeout_ms: int = 30_000, for_ms: int = 0) -> ConditionMet:
+    def wait(
+        self,
+        condition: str,
+        *,
+        timeout_ms: int = 30_000,
+        for_ms: int = 0,
+        heartbeat_max_ms: float | None = None,
+    ) -> ConditionMet:
         """Wait until a condition holds (for `for_ms` without interruption).
 
         Conditions: healthy, ready, leader, no-leader, converged, down, `node n2=paused`, `term>7`,
-        `event TYPE` (a future event).
+        `event TYPE` (a future event). `healthy` takes `heartbeat_max_ms`, as `health` does.
 
         Raises:
             WaitTimeout: data has `condition` and the status at that moment.
         """
-        met = self.call("wait", condition=condition, timeout_ms=timeout_ms, for_ms=for_ms)
+        met = self.call(
+            "wait",
+            condition=condition,
+            timeout_ms=timeout_ms,
+            for_ms=for_ms,
+            heartbeat_max_ms=heartbeat_max_ms,
+        )
         return cast("ConditionMet", met)
 
     def resolve(self, selector: str) -> list[str]:
@@ -589,11 +603,16 @@ class ClusterClient:
                 rolling=_is_rolling(params),
             )
         except BadRequest as error:
-            if method in error.data.get("verbs", [method]):
+            unknown = params.keys() - error.data.get("parameters", params)
+            if method not in error.data.get("verbs", [method]):
+                missing = f"the command {method!r}"
+            elif "heartbeat_max_ms" in unknown:
+                missing = "a heartbeat limit"
+            else:
                 raise
             again = f"conclave down -c {self.name}, then conclave up -c {self.name}"
             raise BadRequest(
-                f"the supervisor of {self.name!r} does not support the command {method!r}",
+                f"the supervisor of {self.name!r} does not support {missing}",
                 hint=f"if conclave was upgraded: {again}",
                 data=error.data,
             ) from None

@@ -332,6 +332,8 @@ class Observer:
         try:
             while (page := self._last) and _is_follower(page) and not self._observed.leaving():
                 began_ns = time.monotonic_ns()
+                if page.leader in self._observed.leader_reads_ns:
+                    self._page.link(page.leader).log_request(began_ns)
                 # A stopping etcd waits for open requests, so none may stay open for long.
                 async with asyncio.timeout(READ_S_MAX):
                     if page.is_learner:  # it refuses reads, but its /health makes one
@@ -355,6 +357,7 @@ class Observer:
             return
         round_trip_ns = max(read_ns - leader_read_ns, min(read_ns // 2, NOISE_NS))
         self._page.probed(before.leader, now_ns, round_trip_ns)
+        self._page.link(before.leader).log_response(now_ns - read_ns, round_trip_ns)
 
     async def _time_leader_reads(self) -> None:
         """Repeat a linearizable read on one connection, while the member leads."""

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any, Protocol
 
 from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.condition import EventCondition, StatusCondition, parse
-from conclave.cluster.management.params import Down, Params, Resolve, Transfer, Wait
+from conclave.cluster.management.condition import EventCondition, Healthy, StatusCondition, parse
+from conclave.cluster.management.params import Down, Health, Params, Resolve, Transfer, Wait
 from conclave.cluster.model.document import LEADER_SCHEMA, LeaderDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
 from conclave.cluster.model.selector import Candidate, resolve
@@ -16,6 +19,8 @@ from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.table import Node
 
 RETRY_S = 0.05
+HEARTBEATS_MS_MAX = 2_000.0
+"""The longest wait for the heartbeats that show whether a limit is met now."""
 CONFIRMATION_MS_MAX = 5_000.0
 """The longest wait for a majority to confirm the leader, however long the election timeout is."""
 
@@ -65,8 +70,14 @@ class ClusterCommands:
     async def _status(self, _: Params) -> Result:
         return self._daemon.status()
 
-    async def _health(self, _: Params) -> Result:
-        return self._supervisor.health.look()
+    async def _health(self, params: Health) -> Result:
+        monitor, limit_ms = self._supervisor.health, params.heartbeat_max_ms
+        if limit_ms is None:
+            return monitor.look()
+        look = partial(monitor.look_with_limit, limit_ms, time.monotonic_ns())
+        with suppress(WaitTimeout):
+            await self._supervisor.until(lambda: look()[1], HEARTBEATS_MS_MAX, "heartbeats")
+        return look()[0]
 
     async def _leader(self, _: Params) -> Result:
         """A leader that is cut off, or hangs, reports nothing new for an election timeout. So the
@@ -146,7 +157,7 @@ class ClusterCommands:
 
     async def _wait(self, params: Wait) -> Result:
         began_ms = self._supervisor.events.now_ms()
-        await self._until(params.condition, params.timeout_ms, params.for_ms)
+        await self._until(params)
         waited_ms = round(self._supervisor.events.now_ms() - began_ms, 3)
         return {"condition": params.condition, "waited_ms": waited_ms}
 
@@ -180,17 +191,31 @@ class ClusterCommands:
             )
         return node
 
-    async def _until(self, text: str, timeout_ms: int, for_ms: int = 0) -> None:
-        condition = parse(text)
+    async def _until(self, params: Wait) -> None:
+        condition = parse(params.condition)
+        if params.heartbeat_max_ms is not None:
+            if params.condition.strip() != "healthy":
+                raise BadRequest(
+                    f"a heartbeat limit applies only to 'healthy', not to {params.condition!r}",
+                    hint=f"conclave wait healthy --heartbeat-max {params.heartbeat_max_ms:g}ms",
+                )
+            condition = self._healthy_within(params.heartbeat_max_ms)
         match condition:
             case StatusCondition(holds):
-                await self._until_holds(holds, text, timeout_ms, for_ms)
+                await self._until_holds(holds, params)
             case EventCondition(matches):
-                await self._until_event(matches, text, timeout_ms)
+                await self._until_event(matches, params)
 
-    async def _until_holds(
-        self, holds: Callable[[StatusDocument], bool], text: str, timeout_ms: int, for_ms: int
-    ) -> None:
+    def _healthy_within(self, limit_ms: float) -> StatusCondition:
+        healthy, since_ns = Healthy(), time.monotonic_ns()
+
+        def holds(status: StatusDocument) -> bool:
+            health, conclusive = self._supervisor.health.look_with_limit(limit_ms, since_ns)
+            return healthy.holds({**status, "health": health}) and conclusive
+
+        return StatusCondition(holds)
+
+    async def _until_holds(self, holds: Callable[[StatusDocument], bool], params: Wait) -> None:
         clock = self._supervisor.events.now_ms
         since: float | None = None
 
@@ -200,31 +225,33 @@ class ClusterCommands:
                 since = None
                 return False
             since = clock() if since is None else since
-            return clock() - since >= for_ms
+            return clock() - since >= params.for_ms
 
-        await self._until_true(held, text, timeout_ms)
+        await self._until_true(held, params)
 
-    async def _until_event(
-        self, matches: Callable[[Any], bool], text: str, timeout_ms: int
-    ) -> None:
+    async def _until_event(self, matches: Callable[[Any], bool], params: Wait) -> None:
         seen: list[Any] = []
         unfollow = self._supervisor.events.follow(
             lambda event: seen.append(event) if matches(event) else None
         )
         try:
-            await self._until_true(lambda: bool(seen), text, timeout_ms)
+            await self._until_true(lambda: bool(seen), params)
         finally:
             unfollow()
 
-    async def _until_true(self, true: Callable[[], bool], text: str, timeout_ms: int) -> None:
+    async def _until_true(self, true: Callable[[], bool], params: Wait) -> None:
+        text, limit_ms = params.condition, params.heartbeat_max_ms
         try:
-            await self._supervisor.until(true, timeout_ms, text)
+            await self._supervisor.until(true, params.timeout_ms, text)
         except WaitTimeout as error:
             status = self._daemon.status()
+            if limit_ms is not None:
+                status["health"], _ = self._supervisor.health.look_with_limit(limit_ms, 0)
             error.data = {"condition": text, "status": status}
             if text.strip() in ("healthy", "ready"):
                 reasons = [reason["text"] for reason in status["health"]["reasons"]]
                 error.message, error.hint = "; ".join([error.message, *reasons]), "conclave health"
+                error.hint += "" if limit_ms is None else f" --heartbeat-max {limit_ms:g}ms"
             raise
 
 

@@ -2,7 +2,7 @@
 
     GET  /v1/status  /v1/nodes/{n}  /v1/nodes/{n}/log  /v1/faults  /v1/history  /v1/trend?since_ms=
     GET  /v1/leader  /v1/events?since=&follow=1&status_ms=
-    GET  /health  /metrics  /livez  /readyz
+    GET  /health?heartbeat_max_ms=  /metrics  /livez  /readyz
     POST /v1/rpc     {"id", "method", "params", "deadline_ms"} → {"id", "ok", "result" | "error"}
 
 The socket has mode 0600 in a directory of mode 0700. In addition, the kernel is asked for the user
@@ -217,19 +217,41 @@ class ManagementSocket:
             send_json(response, 200, {"id": envelope.id, "ok": True, "result": result})
 
     def _leader(self, _: Request, response: Responder) -> None:
-        self._keep(asyncio.create_task(self._send_leader(response)), response)
+        self._get_by_call("leader", {}, response, lambda found: send_json(response, 200, found))
 
-    async def _send_leader(self, response: Responder) -> None:
-        try:
-            send_json(response, 200, await self._api.call("leader", {}))
-        except ClusterError as error:
-            send_error(response, error)
-        except Exception as error:  # as in `handle`
-            send_error(response, unexpected_error("/v1/leader", error))
+    def _health(self, request: Request, response: Responder) -> None:
+        def send(health: Mapping[str, Any]) -> None:
+            send_json(response, 200 if health["state"] == "healthy" else 503, health)
 
-    def _health(self, _: Request, response: Responder) -> None:
-        health = self._api.health()
-        send_json(response, 200 if health["state"] == "healthy" else 503, health)
+        # A misspelled limit is refused, because the response would look like a passed check.
+        params = {
+            name: decode(values[-1].encode(), float, f"{name} (use heartbeat_max_ms=NUMBER)")
+            for name, values in request.query.items()
+            if "heartbeat" in name.lower()
+        }
+        if params:
+            self._get_by_call("health", params, response, send)
+        else:
+            send(self._api.health())
+
+    def _get_by_call(
+        self,
+        method: str,
+        params: Mapping[str, Any],
+        response: Responder,
+        send: Callable[[Mapping[str, Any]], None],
+    ) -> None:
+        """Respond to a GET with the result of a command, which may have to wait."""
+
+        async def run() -> None:
+            try:
+                send(await self._api.call(method, params))
+            except ClusterError as error:
+                send_error(response, error)
+            except Exception as error:  # as in `handle`
+                send_error(response, unexpected_error(method, error))
+
+        self._keep(asyncio.create_task(run()), response)
 
     def _faults(self, _: Request, response: Responder) -> None:
         status = self._api.status()

@@ -29,7 +29,7 @@ AFFECTED, CHANGED = document.Affected, document.FaultsChanged
 SECTIONS: Mapping[str, Mapping[str, Method]] = {
     "Cluster": {
         "status": Method(Params, document.StatusDocument, "Same as `GET /v1/status`."),
-        "health": Method(Params, document.HealthDocument, "Same as `GET /health`."),
+        "health": Method(params.Health, document.HealthDocument),
         "leader": Method(Params, document.LeaderDocument, "Same as `GET /v1/leader`."),
         "history": Method(Params, document.HistoryDocument, "Same as `GET /v1/history`."),
         "ping": Method(Params, "pid uptime_ms", "Check that the supervisor responds."),

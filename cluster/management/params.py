@@ -195,6 +195,14 @@ class Replace(Change, frozen=True):
     """Replace each node with an empty one with a new member ID."""
 
 
+class Health(Params, frozen=True):
+    """Same as `GET /health`."""
+
+    heartbeat_max_ms: Period | None = None
+    """The cluster is degraded if heartbeats on a link take longer than this, or go unanswered.
+    The response waits for the next heartbeats, at most 2 s."""
+
+
 class Wait(Params, frozen=True):
     """Wait until a condition holds."""
 
@@ -205,6 +213,8 @@ class Wait(Params, frozen=True):
     """Time out after this duration."""
     for_ms: Milliseconds = 0
     """The condition must hold for this long."""
+    heartbeat_max_ms: Period | None = None
+    """With `healthy`: the limit on heartbeat latency, as for `health`."""
 
 
 class Resolve(Params, frozen=True):

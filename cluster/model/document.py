@@ -62,6 +62,8 @@ class HealthReason(TypedDict):
     code: ReasonCode
     text: str
     """A human-readable sentence that names the member."""
+    link: NotRequired[str]
+    """The leader and the member, such as `n1-n2`, if the reason is about `heartbeat_max_ms`."""
 
 
 class MemberHealth(TypedDict):
@@ -91,6 +93,8 @@ class HealthDocument(TypedDict):
     """Links that `may_fail` relies on but that are not monitored, as human-readable text."""
     reasons: list[HealthReason]
     members: list[MemberHealth]
+    heartbeat_max_ms: NotRequired[float]
+    """The limit on heartbeat latency that was checked, if the request had one."""
 
 
 class Quorum(TypedDict):
@@ -142,6 +146,8 @@ class RoundTrip(TypedDict):
     max_ms: float | None
     period_ms: NotRequired[float]
     """All of the round trips ended within this time before the response. Usually 2000."""
+    unanswered_ratio: NotRequired[float | None]
+    """The fraction of the heartbeats of the last 3 s without a response, from 0 to 1."""
 
 
 class NodeDocument(TypedDict):
@@ -205,6 +211,7 @@ LinkDocument = TypedDict(
         "period_ms": NotRequired[float],
         "age_ms": float | None,
         "count": int,
+        "unanswered_ratio": NotRequired[float | None],
     },
 )
 

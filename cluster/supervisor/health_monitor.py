@@ -20,6 +20,7 @@ from conclave.cluster.model.document import HealthDocument
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
+from conclave.cluster.supervisor.heartbeats import Heartbeats, apply_limit, recent
 from conclave.cluster.supervisor.readiness import Readiness
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.cluster.supervisor.tolerance import Pair
@@ -28,6 +29,8 @@ from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus
 ETCD_ELECTION_MS = 1_000
 """etcd's default. Assumed for a target (an etcd that others run), whose timeout is not known."""
 MARKS_MAX = 1_000
+FIRST_HEARTBEATS_NS = 1_000_000_000
+"""A link that has no known heartbeats after this time is judged by its other probes."""
 Links = Mapping[int, Mapping[int, LinkFigures]]
 """The links on the page of each node, by the IDs of the node and of its peer."""
 
@@ -108,6 +111,44 @@ class HealthMonitor:
             )
         return health
 
+    def look_with_limit(self, limit_ms: float, since_ns: int) -> tuple[HealthDocument, bool]:
+        """Return the health under a caller's limit on heartbeat latency, and whether it is
+        conclusive (`apply_limit`). The limit causes no event."""
+        health = self.look()
+        return health, apply_limit(health, self.heartbeats(), limit_ms, since_ns)
+
+    def heartbeats(self) -> dict[Pair, Heartbeats]:
+        """The recent heartbeats, by the names of the leader and of each other member."""
+        leader = self._nodes.get(self._readiness.leadership.leader)
+        if leader is None:
+            return {}
+        return {
+            (leader.name, name): self._heartbeats_to(leader, member, self._nodes.get(name))
+            for member, name in self._member_names().items()
+            if member != leader.member_id
+        }
+
+    def _heartbeats_to(self, leader: Node, member: int, node: Node | None) -> Heartbeats:
+        now_ns = time.monotonic_ns()
+        led_ms = self._events.now_ms() - self._readiness.election["t_ms"]
+        page = node.page.status() if node else None
+        began_ns = max(now_ns - int(led_ms * 1e6), page.started_at_ns if page else 0)
+        if node is not None and not node.live:
+            return Heartbeats()
+        if node is not None and self._config.engine == "etcd":  # observed at the follower
+            log = node.page.heartbeats(leader.member_id)
+        else:
+            log = leader.page.heartbeats(member)
+        found = recent(log, began_ns, now_ns, int(self.limits.round_trip_ms * 1e6))
+        if found == Heartbeats() and now_ns - began_ns > FIRST_HEARTBEATS_NS:
+            link = _links(leader, now_ns).get(member)
+            return Heartbeats(probe_ms=link.p50_ms if link else None)
+        return found
+
+    def _member_names(self) -> dict[int, str]:
+        names = {node.member_id: node.name for node in self._nodes}
+        return names | {member: f"{member:x}" for member in sorted(self._nodes.external_members)}
+
     def ready(self, health: HealthDocument | None = None) -> bool:
         """Whether the cluster serves: the leader has committed a write in its term, and the health
         is not unavailable. `health` is the result of `look`, if the caller has it."""
@@ -160,8 +201,7 @@ class HealthMonitor:
     def _link_ages_ms(self, links: Links) -> dict[Pair, float]:
         """Return `ClusterFacts.link_ages_ms`. An external member that has never responded to a
         check may be a program that does not know them."""
-        names = {node.member_id: node.name for node in self._nodes}
-        names |= {member: f"{member:x}" for member in sorted(self._nodes.external_members)}
+        names = self._member_names()
         ages_ms = {}
         for a, b in combinations(names, 2):
             ends = [links.get(a, {}).get(b), links.get(b, {}).get(a)]

@@ -228,15 +228,22 @@ def _links(status: StatusDocument) -> Iterable[Metric]:
     counts = CounterMetricFamily(
         "conclave_heartbeat_rtt_samples", "Number of round trips measured.", labels=["from", "to"]
     )
+    unanswered = GaugeMetricFamily(
+        "conclave_heartbeat_unanswered_ratio",
+        "Fraction of the heartbeats of the last 3 s without a response.",
+        labels=["from", "to"],
+    )
     for link in status["links"]:
         ends = [link["from"], link["to"]]
         counts.add_metric(ends, link["count"])
+        if (ratio := link.get("unanswered_ratio")) is not None:
+            unanswered.add_metric(ends, ratio)
         for field, quantile in QUANTILES.items():
             value = link[field]  # type: ignore[literal-required]
             if value is not None:
                 labels = {"from": link["from"], "to": link["to"], "quantile": quantile}
                 trips.add_sample(trips.name, labels, value / 1e3)
-    yield from (trips, counts)
+    yield from (trips, counts, unanswered)
 
 
 def _transport(frames: Mapping[Via, int]) -> Metric:

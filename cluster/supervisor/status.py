@@ -269,11 +269,13 @@ def _round_trip(leader: str | None, name: str, links: list[LinkDocument]) -> Rou
     rows = [
         link for link in links if link["from"] == leader and (link["to"] == name or name == leader)
     ]
+    ratios = [ratio for row in rows if (ratio := row["unanswered_ratio"]) is not None]
     return {
         "p50_ms": max((row["p50_ms"] for row in rows if row["p50_ms"] is not None), default=None),
         "p99_ms": max((row["p99_ms"] for row in rows if row["p99_ms"] is not None), default=None),
         "max_ms": max((row["max_ms"] for row in rows if row["max_ms"] is not None), default=None),
         "period_ms": max((row["period_ms"] for row in rows), default=PERIOD_NS / 1e6),
+        "unanswered_ratio": max(ratios, default=None),
     }
 
 
@@ -313,18 +315,28 @@ def _links(
     links = [document(reading.node.name, link) for reading in readings for link in reading.links]
     leader = supervisor.readiness.leadership.leader
     if supervisor.config.engine == "etcd" and leader is not None:
-        links += _reversed_links(leader, links)
+        links = _with_reversed_links(leader, links, is_target=bool(supervisor.config.target))
+    heartbeats = supervisor.health.heartbeats()
+    for link in links:
+        found = heartbeats.get((link["from"], link["to"]))
+        link["unanswered_ratio"] = _rounded(found.unanswered_ratio) if found else None
     return links
 
 
-def _reversed_links(leader: str, links: list[LinkDocument]) -> list[LinkDocument]:
-    """The links from the leader of real etcds. Their round trips are measured at the followers."""
-    known = {link["to"] for link in links if link["from"] == leader}
-    return [
-        {**link, "from": leader, "to": link["from"]}
-        for link in links
-        if link["to"] == leader and link["from"] not in known
-    ]
+def _with_reversed_links(
+    leader: str, links: list[LinkDocument], *, is_target: bool
+) -> list[LinkDocument]:
+    """Add the links from the leader of real etcds, which are measured at the followers.
+
+    They replace the links that remain from the leader's time as a follower. Only a target's leader
+    has current ones, from etcd's own probes.
+    """
+    by_ends = {(link["from"], link["to"]): link for link in links}
+    for link in links:
+        ends = leader, link["from"]
+        if link["to"] == leader and not (is_target and ends in by_ends):
+            by_ends[ends] = {**link, "from": leader, "to": link["from"]}
+    return list(by_ends.values())
 
 
 def _faults(node: Node, page: NodeStatus | None) -> list[str]:

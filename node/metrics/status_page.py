@@ -6,6 +6,7 @@ after it has ended. All times are nanoseconds of the host's monotonic clock.
     section 0        `NodeStatus`
     section 1 … 16   heartbeats to one peer each; the first field is the peer's member ID, 0 = free
     section 17       how often each injected fault has acted, its *hits*: (id, hits), …, 0 = free
+    section 18 … 33  the `HeartbeatLog` of each peer, in the order of sections 1 … 16
 
 Round-trip times are counted in 72 buckets. Their bounds start at 50 µs and grow by the fourth root
 of two, so percentiles are exact within ±9 %. A page has the counts of two *windows*, each half
@@ -17,6 +18,7 @@ from __future__ import annotations
 import os
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from enum import IntFlag
 from itertools import chain, filterfalse
 from operator import add
@@ -26,6 +28,7 @@ import msgspec
 
 from conclave import syscalls
 from conclave.node.faults.schema import FAULTS_MAX
+from conclave.node.metrics.heartbeat_log import LOG_FIELDS, HeartbeatLog, SentHeartbeat, read_log
 from conclave.node.raft.ready import Role
 from conclave.percentile import percentile_bucket
 from conclave.transport.shared_memory.page import PageReader, PageWriter, Shape
@@ -131,7 +134,18 @@ PUBLISH_NS: Final = 10_000_000
 _STATUS_FIELDS: Final = len(NodeStatus.__struct_fields__)
 _HEAD_FIELDS: Final = len(_Heartbeats.__struct_fields__)
 _FAULTS: Final = PEERS_MAX + 1
-SHAPE: Final = Shape((_STATUS_FIELDS, *([_HEAD_FIELDS + 2 * BUCKETS] * PEERS_MAX), 2 * FAULTS_MAX))
+SHAPE_WITHOUT_LOGS: Final = Shape(
+    (_STATUS_FIELDS, *([_HEAD_FIELDS + 2 * BUCKETS] * PEERS_MAX), 2 * FAULTS_MAX)
+)
+"""The pages of a running supervisor of 0.7.0, which starts nodes from the installed files."""
+SHAPE: Final = Shape((*SHAPE_WITHOUT_LOGS.sections, *([LOG_FIELDS] * PEERS_MAX)))
+
+
+def _shape_of(path: str) -> Shape:
+    with suppress(OSError):  # mapping the file reports it
+        if os.stat(path).st_size == SHAPE_WITHOUT_LOGS.size():
+            return SHAPE_WITHOUT_LOGS
+    return SHAPE
 
 
 def create_page(file: str | int) -> None:
@@ -150,11 +164,13 @@ class LinkHistogram:
     heartbeat follows shortly.
     """
 
-    def __init__(self, writer: PageWriter, section: int, peer: int) -> None:
+    def __init__(self, writer: PageWriter, section: int, peer: int, *, has_log: bool) -> None:
         """Use a section of the page for `peer`."""
         self._writer = writer
         self.section = section
         self._peer = peer
+        self._log = HeartbeatLog()
+        self._has_log = has_log
         self._sent_at_ns = 0
         self._heard_at_ns = 0
         self._count = 0
@@ -170,11 +186,13 @@ class LinkHistogram:
         self._reached_at_ns = 0
         self._publish_at_ns = 0
         self._publish_sent_at_ns = 0
+        self._publish_log()
         self._publish()
 
     def record_sent(self, now_ns: int) -> None:
         """A heartbeat was sent to the peer."""
         self._sent_at_ns = now_ns
+        self.log_request(now_ns)
         # Limited on its own. Otherwise the answer would be shown only with the next heartbeat.
         if now_ns >= self._publish_sent_at_ns:
             self._publish_sent_at_ns = now_ns + PUBLISH_NS
@@ -189,6 +207,22 @@ class LinkHistogram:
         """The answer to a heartbeat has arrived."""
         self._count_round_trip(now_ns, round_trip_ns)
         self.record_exchange(now_ns, round_trip_ns)
+        self.log_response(now_ns - round_trip_ns, round_trip_ns)
+
+    def log_request(self, sent_ns: int) -> None:
+        """Add a heartbeat, or a request that stands for one, to the log."""
+        self._log.add(sent_ns)
+        self._publish_log()
+
+    def log_response(self, sent_ns: int, round_trip_ns: int) -> None:
+        """Add the response to the request of `sent_ns` to the log."""
+        self._log.answer(sent_ns, round_trip_ns)
+        self._publish_log()
+
+    def log_previous_response(self, now_ns: int) -> None:
+        """As `HeartbeatLog.answer_previous`."""
+        self._log.answer_previous(now_ns)
+        self._publish_log()
 
     def record_exchange(self, now_ns: int, round_trip_ns: int) -> None:
         """The peer has answered. The time does not count for the percentiles."""
@@ -226,6 +260,10 @@ class LinkHistogram:
             self._publish_at_ns = now_ns + PUBLISH_NS
             self._publish()
 
+    def _publish_log(self) -> None:
+        if self._has_log:
+            self._writer.update(_FAULTS + self.section, self._log.fields())
+
     def _publish(self) -> None:
         head = (
             self._peer,
@@ -260,7 +298,8 @@ class StatusPage:
         self.hits = before.hits()
         """Hits by fault ID before this process started."""
         before.close()
-        self._writer = PageWriter(path, SHAPE)
+        self._shape = _shape_of(path)
+        self._writer = PageWriter(path, self._shape)
         self._links: dict[int, LinkHistogram] = {}
         self._overflow: StatusPage | None = None
         empty = (0,) * _STATUS_FIELDS
@@ -305,7 +344,8 @@ class StatusPage:
         if link is None:
             taken = {held.section for held in self._links.values()}
             section = next(n for n in range(1, PEERS_MAX + 1) if n not in taken)
-            link = self._links[peer] = LinkHistogram(self._writer, section, peer)
+            link = LinkHistogram(self._writer, section, peer, has_log=self._shape is SHAPE)
+            self._links[peer] = link
         return link
 
     def drop_link(self, peer: int) -> None:
@@ -334,6 +374,10 @@ class StatusPage:
         """The answer to a heartbeat has arrived."""
         self.link(peer).record_rtt(now_ns, round_trip_ns)
 
+    def answered_previous(self, peer: int, now_ns: int) -> None:
+        """The peer has also responded to the heartbeat before the one that it answered last."""
+        self.link(peer).log_previous_response(now_ns)
+
     def heard(self, peer: int, now_ns: int) -> None:
         """A heartbeat has arrived from the peer."""
         self.link(peer).record_heard(now_ns)
@@ -357,7 +401,7 @@ class StatusPageReader:
         Raises:
             RegionUnusable: the file is not a status page.
         """
-        self._reader = PageReader(path, SHAPE)
+        self._reader = PageReader(path, _shape_of(path))
 
     def status(self) -> NodeStatus | None:
         """Return the last status; None = the node has not written any."""
@@ -376,6 +420,14 @@ class StatusPageReader:
         """Return the figures of all peers that the node has sent to, in order of member IDs."""
         figures = (self._link(section, now_ns) for section in self._peer_sections())
         return sorted((link for link in figures if link is not None), key=lambda link: link.peer)
+
+    def heartbeats(self, peer: int) -> list[SentHeartbeat]:
+        """Return the last heartbeats to a peer, oldest first."""
+        for section in self._peer_sections():
+            head = self._reader.read(section)
+            if head and head.fields[0] == peer and (log := self._reader.read(_FAULTS + section)):
+                return read_log(log.fields)
+        return []
 
     def close(self) -> None:
         self._reader.close()

@@ -118,6 +118,9 @@ class LinkMeter(Protocol):
     def answered(self, peer: int, now_ns: int, round_trip_ns: int) -> None:
         """The answer to a heartbeat has arrived from `peer`."""
 
+    def answered_previous(self, peer: int, now_ns: int) -> None:
+        """`peer` has also responded to the heartbeat before the one that it answered last."""
+
     def heard(self, peer: int, now_ns: int) -> None:
         """A heartbeat has arrived from `peer`, or its first message of a term about the log."""
 
@@ -253,6 +256,10 @@ class Peers:
             if sender not in self.round_trips:
                 self.round_trips[sender] = Histogram(ROUND_TRIP_BOUNDS_SECONDS)
             self.round_trips[sender].add(round_trip_ns / 1e9)
+        # A peer that handles several heartbeats at once echoes only the stamp of the last.
+        replies = sum(isinstance(message, HeartbeatReply) for message in messages)
+        for _ in range(replies - bool(parcel.echo)):
+            self._links.answered_previous(sender, now_ns)
         if parcel.stamp:
             self._links.heard(sender, now_ns)
             self._echoes[sender] = parcel.stamp

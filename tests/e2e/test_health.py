@@ -14,7 +14,7 @@ import pytest
 
 from conclave.cluster.client.unix_http import request
 from conclave.cluster.model.document import HealthDocument
-from conclave.cluster.model.errors import Unsafe, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, Unsafe, WaitTimeout
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.api.async_cluster import AsyncCluster
@@ -339,3 +339,55 @@ def test_kv_put_without_a_response_says_that_its_outcome_is_unknown(healthy: Liv
 
     assert put.returncode == 4
     assert "may or may not have been committed" in put.stderr
+
+
+def late_links(health: HealthDocument) -> list[str | None]:
+    return [reason.get("link") for reason in health["reasons"] if reason["code"] == "late"]
+
+
+@on_every_engine
+@pytest.mark.quiet
+def test_heartbeat_limit_finds_the_slow_link_to_a_former_leader(
+    healthy: LiveCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(healthy.home.runtime))
+    python, former, leader = Cluster(healthy.name), healthy.leader, healthy.followers[0]
+    python.transfer(leader).wait("healthy", heartbeat_max="200ms")
+    link = f"{leader}-{former}"
+
+    healthy.client.link([link], delay_ms=175)
+
+    assert link in late_links(python.health(heartbeat_max="200ms"))
+    ran = healthy.home("health", "-c", healthy.name, "--heartbeat-max", "200ms")
+    assert (ran.returncode, f"link {link} " in ran.stdout) == (5, True)
+    path = "/health?heartbeat_max_ms=200"
+    response = request(healthy.runtime / "ctl.sock", "GET", path, timeout_s=DEADLINE_S)
+    assert (response.status, link in late_links(json.loads(response.body()))) == (503, True)
+    with pytest.raises(WaitTimeout, match=link):
+        healthy.client.wait("healthy", timeout_ms=300, heartbeat_max_ms=200)
+    for name in (former, leader):
+        assert (healthy.client.node(name)["hb_rtt"]["p99_ms"] or 0) > 250
+    healthy.client.heal()
+    healthy.home.done("wait", "healthy", "-c", healthy.name, "--heartbeat-max", "200ms")
+
+
+@on_every_engine
+def test_lost_heartbeats_are_counted_and_late(healthy: LiveCluster) -> None:
+    leader, node = healthy.leader, healthy.followers[0]
+
+    healthy.client.link([f"{node}:{leader}"], loss=1.0)
+
+    gauge = f'conclave_heartbeat_unanswered_ratio{{from="{leader}",to="{node}"}} 1.0'
+    healthy.await_true(lambda: gauge in healthy.client.metrics(), gauge)
+    assert "100% unanswered" in healthy.home.done("status", "-c", healthy.name)
+    assert f"{leader}-{node}" in late_links(healthy.client.health(heartbeat_max_ms=60_000))
+
+
+@on_own_engine
+def test_heartbeat_limit_that_cannot_apply_is_refused(healthy: LiveCluster) -> None:
+    for query in ("_max=100", "_max_ms=100ms", "_max_ms=", "_max_ms=-1", "_max_ms=null"):
+        path = f"/health?heartbeat{query}"
+        response = request(healthy.runtime / "ctl.sock", "GET", path, timeout_s=DEADLINE_S)
+        assert (response.status, b"heartbeat_max_ms" in response.body()) == (400, True)
+    with pytest.raises(BadRequest, match="only to 'healthy'"):
+        healthy.client.wait("ready", heartbeat_max_ms=100)

@@ -105,6 +105,7 @@ def test_commands_work_with_a_replaced_0_7_0(home: ConclaveHome, release_0_7_0: 
     use_late_imports(home)
 
     assert "conclave down, then conclave up" in home("status").stdout
+    assert "not support a heartbeat limit" in home("health", "--heartbeat-max", "1s").stderr
     assert "conclave down" in home("recover", "--yes").stderr
     home.done("down")
     home.done("up", "--timeout", "50s")

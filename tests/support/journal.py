@@ -41,6 +41,9 @@ class RoundTripRecord:
     def answered(self, peer: int, now_ns: int, round_trip_ns: int) -> None:
         self.round_trips.setdefault(peer, []).append(round_trip_ns)
 
+    def answered_previous(self, peer: int, now_ns: int) -> None:
+        pass
+
     def heard(self, peer: int, now_ns: int) -> None:
         self.heard_at[peer] = now_ns
 

@@ -275,9 +275,10 @@ class Cluster(Nodes):
         """The status document."""
         return self.client.status()
 
-    def health(self) -> HealthDocument:
-        """The cluster's health: `state` is healthy, degraded or unavailable, with `reasons`."""
-        return self.client.health()
+    def health(self, *, heartbeat_max: Duration | None = None) -> HealthDocument:
+        """The cluster's health: `state` is healthy, degraded or unavailable, with `reasons`.
+        It is degraded if heartbeats take longer than `heartbeat_max`, or go unanswered."""
+        return self.client.health(heartbeat_max_ms=_limit_ms(heartbeat_max))
 
     def events(self, since: int = 0) -> list[Event]:
         """The events with a sequence number greater than `since`."""
@@ -453,11 +454,24 @@ class Cluster(Nodes):
 
     # Waiting.
 
-    def wait(self, condition: str, timeout: Duration = TIMEOUT_S, *, for_: Duration = 0.0) -> Self:
-        """Wait until a condition, such as `healthy` or `term>7`, has held for `for_`."""
+    def wait(
+        self,
+        condition: str,
+        timeout: Duration = TIMEOUT_S,
+        *,
+        for_: Duration = 0.0,
+        heartbeat_max: Duration | None = None,
+    ) -> Self:
+        """Wait until a condition, such as `healthy` or `term>7`, has held for `for_`. `healthy`
+        takes `heartbeat_max`, as `health` does."""
         with with_diagnostics(self.client):
             timeout_ms, for_ms = milliseconds(timeout), milliseconds(for_)
-            self.client.wait(condition, timeout_ms=timeout_ms, for_ms=for_ms)
+            self.client.wait(
+                condition,
+                timeout_ms=timeout_ms,
+                for_ms=for_ms,
+                heartbeat_max_ms=_limit_ms(heartbeat_max),
+            )
         return self
 
     def wait_for(
@@ -563,6 +577,11 @@ class Cluster(Nodes):
 
         clear(self.status(), self.client.token())
         return self
+
+
+def _limit_ms(limit: Duration | None) -> float | None:
+    """Not rounded, because a heartbeat usually takes less than a millisecond."""
+    return None if limit is None else 1e3 * seconds(limit)
 
 
 def recover(name: str | None = None, *, dry_run: bool = False) -> Recovery:

@@ -46,7 +46,7 @@ ROUTES: Mapping[str, str] = {
     "`?since_ms=N`: only those after `t_ms` N",
     "/v1/rpc": "runs a [method](#methods)",
     "/health": "[HealthDocument](#healthdocument), with status 200 while the cluster is healthy, "
-    "otherwise 503",
+    "otherwise 503. `?heartbeat_max_ms=100` sets a limit on heartbeat latency",
     "/metrics": "Prometheus text",
     "/livez": "status 200 while the supervisor can start nodes, otherwise 503",
     "/readyz": "status 200 while the cluster is ready (healthy or degraded), otherwise 503",
@@ -286,7 +286,10 @@ def summary_of(kind: type) -> str:
     return summary(kind) if kind is not document.LinkDocument else LINK
 
 
-LINK = "Heartbeat round trips of the last `period_ms` from one node to another."
+LINK = (
+    "Heartbeat round trips of the last `period_ms` from one node to another. Only the leader's "
+    "links have an `unanswered_ratio`, as in [RoundTrip](#roundtrip)."
+)
 
 
 def document_table(kind: type) -> str:

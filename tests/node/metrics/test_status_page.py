@@ -67,7 +67,7 @@ def test_page_of_a_node_that_never_started_is_empty(path: str) -> None:
 
 
 def test_page_size_is_fixed_and_modest(path: str) -> None:
-    assert Path(path).stat().st_size == SHAPE.size() <= 64 * 1024
+    assert Path(path).stat().st_size == SHAPE.size() <= 96 * 1024
 
 
 def test_newest_status_is_read_whole(path: str) -> None:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from conclave.node.metrics.status_page import StatusPage, StatusPageReader, create_page
 from conclave.node.peers.messages import (
     PARCEL_BYTES_MAX,
     LeaderAsk,
@@ -306,3 +309,19 @@ def test_only_raft_messages_may_arrive_twice(
     channel: Channel, parcel: Parcel, expected: bool
 ) -> None:
     assert repeatable(channel, msgspec.msgpack.encode(parcel)) is expected
+
+
+def test_heartbeats_that_are_handled_together_all_count_as_answered(tmp_path: Path) -> None:
+    path = str(tmp_path / "page")
+    create_page(path)
+    leader, follower = Wire(1), Wire(2)
+    leader.peers = Peers(leader, StatusPage(path), leader.states, STALE_NS)
+    for sent_ms in (1, 2, 3):
+        leader.peers.send([Heartbeat(1, 2, 3, 0)], sent_ms * MS)
+
+    for frame in leader.received()[1:]:  # the first is lost
+        follower.peers.open(frame, 8 * MS)
+    follower.peers.send([HeartbeatReply(2, 1, 3, 0)] * 2, 8 * MS)
+    leader.peers.open(follower.received()[0], 9 * MS)
+
+    assert StatusPageReader(path).heartbeats(2) == [(MS, 0), (2 * MS, 7 * MS), (3 * MS, 6 * MS)]

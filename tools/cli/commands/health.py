@@ -7,15 +7,22 @@ import click
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.quick.health import health
+from conclave.tools.settings.click_types import duration
 
 
 @click.command("health", cls=Command)
+@click.option(
+    "--heartbeat-max",
+    type=duration,
+    help="Limit on heartbeat latency, such as 100ms. The cluster is degraded if heartbeats on a "
+    "link take longer, or go unanswered.",
+)
 @click.pass_context
-def health_command(ctx: click.Context) -> None:
+def health_command(ctx: click.Context, heartbeat_max: float | None) -> None:
     """Print the cluster's health, the reasons for it, and how many more failures it tolerates.
 
     The exit code is 0 if the cluster is healthy, 5 if it is degraded, and 6 if it is unavailable. A
     degraded cluster still serves requests, but a member is unhealthy, a link is cut or an alarm is
     active.
     """
-    ctx.exit(health(ctx.ensure_object(Session), {}))
+    ctx.exit(health(ctx.ensure_object(Session), {"heartbeat_max": heartbeat_max}))

@@ -55,7 +55,7 @@ def status_command(ctx: click.Context, watch: float | None, output: str) -> None
     APPLIED        Index of the last log entry that the node applied
     LAG            Committed entries that the node has not applied yet
     HEARTBEAT AGE  Time since the last heartbeat from the leader
-    RTT            Recent heartbeat round-trip time; for the leader, its worst link
+    RTT            Heartbeat latency and loss; for the leader, its worst link
     FSYNC p99      99th percentile of disk sync latency
     CPU, RSS       Percentage of one core, and resident memory
     CLIENT         Address that clients connect to

@@ -31,9 +31,18 @@ from conclave.tools.settings.quantity import format_duration
     default="0",
     help="Require the condition to hold for this duration.",
 )
+@click.option(
+    "--heartbeat-max",
+    type=duration,
+    help="With healthy: the limit on heartbeat latency, as for `conclave health`.",
+)
 @pass_session
 def wait_command(
-    session: Session, condition: tuple[str, ...], timeout: float, period: float
+    session: Session,
+    condition: tuple[str, ...],
+    timeout: float,
+    period: float,
+    heartbeat_max: float | None,
 ) -> None:
     """Wait until the condition COND is met.
 
@@ -43,7 +52,9 @@ def wait_command(
     """
     text = " ".join(condition)
     try:
-        met = connect(session).wait(text, timeout_ms=int(timeout), for_ms=int(period))
+        met = connect(session).wait(
+            text, timeout_ms=int(timeout), for_ms=int(period), heartbeat_max_ms=heartbeat_max
+        )
     except NotRunning:
         if text != "down":
             raise

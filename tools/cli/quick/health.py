@@ -13,8 +13,8 @@ from conclave.tools.terminal.view.health_view import health_lines
 EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit.DEGRADED}
 
 
-def health(session: Session, _: Mapping[str, Any]) -> Exit:
+def health(session: Session, options: Mapping[str, Any]) -> Exit:
     """Print the health, and return the exit code."""
-    document = connect(session).health()
+    document = connect(session).health(heartbeat_max_ms=options["heartbeat_max"])
     session.done(document, health_lines(document, session.out))
     return EXITS[document["state"]]

@@ -102,7 +102,7 @@ class Form:
 
 FORMS: Mapping[tuple[str, ...], Form] = {
     ("status",): Form(STATUS, unset=["watch"]),
-    ("health",): Form({}),
+    ("health",): Form({"--heartbeat-max": ("heartbeat_max", parse_duration, None)}),
     ("leader",): Form({}),
     ("kv", "get"): Form(GET, ["key", "range_end"], CREDENTIALS),
     ("kv", "put"): Form(PUT, ["key", "value"], CREDENTIALS),

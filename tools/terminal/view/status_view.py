@@ -219,9 +219,12 @@ def applied_cell(node: NodeDocument, _: Paint) -> str:
 
 
 def rtt_cell(node: NodeDocument, _: Paint) -> str:
-    """Round trip of heartbeats, median and 99th percentile."""
+    """Round trip of heartbeats, median and 99th percentile, and the unanswered ones if any."""
     p50, p99 = node["hb_rtt"]["p50_ms"], node["hb_rtt"]["p99_ms"]
-    return NONE if p50 is None or p99 is None else f"{p50:.2f} / {p99:.1f} ms"
+    parts = [] if p50 is None or p99 is None else [f"{p50:.2f} / {p99:.1f} ms"]
+    if ratio := node["hb_rtt"].get("unanswered_ratio"):
+        parts.append(f"{ratio:.0%} unanswered")
+    return ", ".join(parts) or NONE
 
 
 def fsync_cell(node: NodeDocument, paint: Paint) -> str:
@@ -287,7 +290,7 @@ def link_lines(links: Sequence[LinkDocument], period: str, paint: Paint) -> list
     """The table of links, with the round trips of heartbeats."""
     if not links:
         return []
-    titles = ("LINK", "p50", "p99", f"MAX {period}", "AGE", "COUNT")
+    titles = ("LINK", "p50", "p99", f"MAX {period}", "AGE", "COUNT", "UNANSWERED")
     rows = [
         [
             printable(f"{link['from']}→{link['to']}"),
@@ -296,6 +299,7 @@ def link_lines(links: Sequence[LinkDocument], period: str, paint: Paint) -> list
             format_measured(link["max_ms"]),
             format_measured(link["age_ms"]),
             number(link["count"]),
+            NONE if (ratio := link.get("unanswered_ratio")) is None else f"{ratio:.0%}",
         ]
         for link in links
     ]
