@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess
     from conclave.cluster.model.document import (
         Affected,
+        Alarm,
         AnswersDocument,
         ConditionMet,
         DiskFailure,
@@ -448,11 +449,36 @@ class ClusterClient:
             hint=f"run kill -9 {pid} in that container",
         )
 
-    def compact(self) -> int:
-        """Compact the history of all keys up to the newest revision; returns it."""
+    def compact(
+        self,
+        revision: int | None = None,
+        *,
+        timeout_ms: int = 5_000,
+        login: tuple[str, str] | None = None,
+    ) -> int:
+        """Compact the history of all keys up to a revision, by default the newest; returns it.
+        Only a real etcd with authentication needs `login`, a user and a password."""
         from conclave.cluster.client.contents import compact  # loads the messages of etcd's API
 
-        return compact(self.status(), self.token())
+        return compact(
+            self.status(), self.token(), revision, timeout_s=timeout_ms / 1e3, login=login
+        )
+
+    def alarms(self, *, login: tuple[str, str] | None = None) -> list[Alarm]:
+        """The active alarms."""
+        from conclave.cluster.client.alarms import active
+
+        return active(self.status(), self.token(), login)
+
+    def disarm(self, *, force: bool = False, login: tuple[str, str] | None = None) -> list[Alarm]:
+        """Disarm all alarms; returns them.
+
+        Raises:
+            Conflict: without `force`, a database is still full, or may be corrupt.
+        """
+        from conclave.cluster.client.alarms import disarm
+
+        return disarm(self.status, self.token(), login, force=force)
 
     def add_service(self, settings: ServiceSettings, *, start: bool = True) -> dict[str, Any]:
         """Start a service; returns its name, port and pid when it is ready. Without `start`, it is

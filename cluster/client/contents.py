@@ -7,16 +7,17 @@ from __future__ import annotations
 
 import time
 
-from conclave.cluster.client.etcd_access import open_client, serving_endpoints
+from conclave.cluster.client.etcd_access import CALL_S, as_owner, open_client, serving_endpoints
 from conclave.cluster.client.permission import KEYS, check_owned
 from conclave.cluster.model.document import NodeDocument, StatusDocument
-from conclave.cluster.model.errors import ClusterError, Inconsistent, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, ClusterError, Inconsistent, WaitTimeout
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
 PAUSE_S = 0.02
 UNRELATED = KEYS + b"unrelated"
+COUNT_NOTHING = rpc.RangeRequest(key=b"\0", count_only=True)
 
 
 def compare(status: StatusDocument, timeout_s: float, token: str = "") -> int:
@@ -69,18 +70,29 @@ def clear(status: StatusDocument, token: str = "") -> None:
         raise ClusterError(f"failed to delete the keys: {error}") from error
 
 
-def compact(status: StatusDocument, token: str = "") -> int:
-    """Compact the history up to the newest revision, and return it. `token` is the supervisor's.
+def compact(
+    status: StatusDocument,
+    token: str = "",
+    revision: int | None = None,
+    *,
+    timeout_s: float = CALL_S,
+    login: tuple[str, str] | None = None,
+) -> int:
+    """Compact the history up to a revision, by default the newest, and return it.
 
     Raises:
-        ClusterError: the cluster refused or did not answer.
+        BadRequest: the revision does not exist yet.
+        ClusterError: as `as_owner`.
     """
-    try:
-        revision = _revision(status, token)
-        with open_client(status, serving_endpoints(status), token=token) as client:
-            _compact(client, revision)
-    except ClientError as error:
-        raise ClusterError(f"failed to compact the history: {error}") from error
+    with as_owner("compact the history", status, token, login, timeout_s=timeout_s) as client:
+        newest = int(client.range(COUNT_NOTHING).header.revision)
+        revision = newest if revision is None else revision
+        if revision > newest:
+            raise BadRequest(
+                f"revision {revision} does not exist yet: the latest is {newest}",
+                hint="choose an earlier revision, or omit it",
+            )
+        _compact(client, revision)
     return revision
 
 
@@ -121,7 +133,7 @@ def _is_running_voter(node: NodeDocument) -> bool:
 def _revision(status: StatusDocument, token: str) -> int:
     """The revision of the newest acknowledged write, from a linearizable read."""
     with open_client(status, serving_endpoints(status), token=token) as client:
-        return int(client.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.revision)
+        return int(client.range(COUNT_NOTHING).header.revision)
 
 
 def _hash(status: StatusDocument, node: NodeDocument, revision: int, token: str) -> tuple[int, int]:

@@ -19,6 +19,7 @@ from conclave.cluster.model.errors import (
     Degraded,
     OutcomeUnknown,
 )
+from conclave.cluster.model.hints import AS_ROOT
 from conclave.cluster.model.node_choice import serving_first
 from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import (
@@ -52,6 +53,35 @@ def connect(status: StatusDocument, token: str, timeout_s: float) -> EtcdClient:
         Degraded: no voter runs.
     """
     return open_client(status, serving_endpoints(status), token=token, timeout_s=timeout_s)
+
+
+@contextmanager
+def as_owner(
+    what: str,
+    status: StatusDocument,
+    token: str,
+    login: tuple[str, str] | None,
+    *,
+    endpoints: Sequence[str] = (),
+    timeout_s: float = CALL_S,
+) -> Iterator[EtcdClient]:
+    """A client for maintenance, by default of the running voters. `what` names the task.
+
+    conclave's nodes accept the supervisor's `token`. A real etcd with users needs a `login`.
+
+    Raises:
+        ClusterError: the cluster refused or did not respond.
+    """
+    endpoints = endpoints or serving_endpoints(status)
+    try:
+        with open_client(status, endpoints, token=token, timeout_s=timeout_s) as client:
+            if login is not None and status["engine"] == "etcd":
+                client.log_in(*login)
+            yield client
+    except ClientError as error:
+        needs_root = str(error).endswith((USER_NAME_EMPTY, "permission denied"))
+        hint = AS_ROOT if needs_root else "conclave status"
+        raise ClusterError(f"failed to {what}: {error}", hint=hint) from error
 
 
 def serving_endpoints(status: StatusDocument) -> list[str]:

@@ -30,6 +30,7 @@ from typing import Any
 
 from conclave import syscalls
 from conclave.cluster.host.digest_key import digest_key
+from conclave.cluster.host.systemd import child_environment
 from conclave.cluster.model.errors import StartFailed
 from conclave.start import python_command
 from conclave.transport.readable import readable
@@ -64,7 +65,7 @@ class ForkServer:
         )
         try:
             self._first: int | None = os.posix_spawn(
-                sys.executable, command, os.environ, file_actions=actions
+                sys.executable, command, child_environment(), file_actions=actions
             )
         except OSError as error:
             self._channel.close()
@@ -147,7 +148,7 @@ def fork_supervisor(
         "config": config,
         "owner": owner,
         "conclave": list(conclave),
-        "environment": dict(os.environ),
+        "environment": child_environment(),
         "digest_key": digest_key().hex(),
         "limits": limits(),
     }

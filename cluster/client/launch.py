@@ -253,6 +253,9 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: float) -> 
             f"{config.nodes}",
             hint="conclave add, or conclave remove; or use another name (-c)",
         )
+    for reason in status["health"]["reasons"] if "health" in status else ():
+        if reason["code"] == "certificate":  # waiting would not help
+            raise StartFailed(reason["text"], hint=reason["hint"])
     if status["state"] != "READY":
         left_s = max(0.0, deadline - began)
         wait = {"condition": "ready", "timeout_ms": int(left_s * 1e3)}

@@ -197,6 +197,13 @@ class Daemon:
         )
         self._turns.reconcilers += [recovery, controller]
         self.supervisor.health.unfinished = lambda: [each.text for each in self._turns.unfinished()]
+        self._expiries = None
+        if credentials is not None and not config.target:
+            from conclave.cluster.settings.expiry import Expiries  # loads cryptography
+
+            expiries = Expiries(credentials, reloads_authorities=config.engine != "etcd")
+            self.supervisor.health.expired = lambda: expiries.reasons(config, time.time())
+            self._expiries = expiries
         self._commands.register(token=self._own_credential, history=self._history)
         self._meter = Meter()
         self._orphans = Orphans()
@@ -420,6 +427,8 @@ class Daemon:
         )
         pids = [node.pid for node in nodes if node.pid]
         self._meter.keep([*pids, *(service.pid for service in self._services if service.pid)])
+        if self._tls and self._expiries and (expiries := self._expiries.current()):
+            self._tls["not_after"] = expiries[0].not_after.isoformat()
         now_ns = time.monotonic_ns()
         document = status_document(
             self.supervisor,

@@ -106,7 +106,8 @@ class Startup:
             lambda: self._supervisor.readiness.ready, TIMEOUT_MS, "waiting for the first write"
         )
         await self._await_contact()
-        self._report_phase("write")
+        reasons = self._supervisor.health.look()["reasons"]
+        self._report_phase("write", alarms=[r["text"] for r in reasons if r["code"] == "alarm"])
         ms = (time.monotonic() - self._launched_at) * 1e3
         self._progress.report("ready", ms, status=status())
 

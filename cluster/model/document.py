@@ -48,6 +48,7 @@ ReasonCode: TypeAlias = Literal[
     "alarm",
     "unseen",
     "unfinished",
+    "certificate",
 ]
 Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore"]
 EVENT_SNAPSHOT = "snapshot"
@@ -64,6 +65,17 @@ class HealthReason(TypedDict):
     """A human-readable sentence that names the member."""
     link: NotRequired[str]
     """The leader and the member, such as `n1-n2`, if the reason is about `heartbeat_max_ms`."""
+    hint: NotRequired[str]
+    """How to repair it."""
+
+
+class Alarm(TypedDict):
+    """One of etcd's alarms."""
+
+    member: str
+    """The node that raised it, or the ID of a member without one."""
+    alarm: str
+    """NOSPACE or CORRUPT."""
 
 
 class MemberHealth(TypedDict):
@@ -331,7 +343,7 @@ class TlsDocument(TypedDict):
     client_cert_auth: bool
     """The common name of the client certificate is the etcd user."""
     not_after: str
-    """When the first certificate expires, RFC 3339 UTC."""
+    """When the first certificate in use expires, CAs included, RFC 3339 UTC."""
 
 
 OpenTo = Literal["containers", "users", "certificates", "anyone"]
@@ -550,7 +562,7 @@ class Progress(TypedDict, total=False):
     - "node-failed": node (or `service NAME`), reason. A quorum may still form.
     - "nodes": all nodes serve or have failed (ms since the zygote had loaded).
     - "leader": node, term, ms since the nodes serve.
-    - "write": the first write is committed (ms since the leader).
+    - "write": the first write is committed (ms since the leader, alarms).
     - "ready": status, ms since the launch.
     - "already-up": status.
     """
@@ -560,6 +572,7 @@ class Progress(TypedDict, total=False):
     node: str
     reason: str
     term: int
+    alarms: list[str]
     status: StatusDocument
 
 

@@ -8,8 +8,8 @@ The server's certificate is also valid for a client, because etcd's JSON gateway
 connects to its own member.
 
 They are generated once and reused as long as they are valid, so that clients need not import a new
-authority. They appear by one rename: all or none. Besides lists of revoked certificates, only this
-module needs the package `cryptography` (ADR 11). A handshake checks the certificates afterwards
+authority. They appear by one rename: all or none. The package `cryptography` generates them
+(ADR 11). A handshake checks the certificates afterwards
 (`transport.tls.check`), like those of the user.
 """
 

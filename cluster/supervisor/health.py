@@ -24,6 +24,7 @@ from conclave.cluster.model.document import (
     MemberHealth,
     ReasonCode,
 )
+from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
 
@@ -119,6 +120,8 @@ class ClusterFacts:
     a missing pair is not checked."""
     unfinished: Sequence[str] = ()
     """A sentence for each operation that has begun and not ended."""
+    expired: Sequence[HealthReason] = ()
+    """A reason for each expired certificate."""
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
@@ -145,7 +148,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
             }
         )
     voters = [member["state"] for member in members if member["voter"]]
-    general = list(_cluster_reasons(cluster, leader, voters, limits))
+    general = [*cluster.expired, *_cluster_reasons(cluster, leader, voters, limits)]
     stalled = cluster.stalled_ms > limits.behind_ms
     if stalled and not reasons and _state(general) != "unavailable":
         general.append(_cluster_reason("behind", _no_commit_text(cluster)))
@@ -292,7 +295,10 @@ def _cluster_reasons(
             "unseen", f"alarms are unknown because etcd refused the request: {refusal}"
         )
     for alarm in sorted({alarm for member in running for alarm in member.alarms}):
-        yield _cluster_reason("alarm", f"the {alarm} alarm is active")
+        reason = _cluster_reason("alarm", f"the {alarm} alarm is active")
+        if alarm == "NOSPACE":
+            reason["hint"] = for_cluster(cluster.name, FREE_SPACE_HINT)
+        yield reason
 
 
 def _member_reason(member: MemberFacts, code: ReasonCode, text: str) -> HealthReason:

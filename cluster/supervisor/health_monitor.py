@@ -16,7 +16,7 @@ from itertools import combinations
 from math import inf
 
 from conclave.cluster.host.event import EventLog
-from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.model.document import HealthDocument, HealthReason
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
@@ -86,6 +86,8 @@ class HealthMonitor:
         self._recorded: object = None
         self.unfinished: Callable[[], list[str]] = list
         """Returns `ClusterFacts.unfinished`."""
+        self.expired: Callable[[], list[HealthReason]] = list
+        """Returns `ClusterFacts.expired`."""
 
     @property
     def limits(self) -> Limits:
@@ -140,7 +142,7 @@ class HealthMonitor:
         else:
             log = leader.page.heartbeats(member)
         found = recent(log, began_ns, now_ns, int(self.limits.round_trip_ms * 1e6))
-        if found == Heartbeats() and now_ns - began_ns > FIRST_HEARTBEATS_NS:
+        if found.unanswered_ratio is None and now_ns - began_ns > FIRST_HEARTBEATS_NS:
             link = _links(leader, now_ns).get(member)
             return Heartbeats(probe_ms=link.p50_ms if link else None)
         return found
@@ -196,6 +198,7 @@ class HealthMonitor:
             stalled_ms=stalled_ms,
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
             unfinished=self.unfinished(),
+            expired=self.expired(),
         )
 
     def _link_ages_ms(self, links: Links) -> dict[Pair, float]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from datetime import datetime
 from typing import get_args
 
 from prometheus_client import CollectorRegistry, generate_latest
@@ -79,6 +80,7 @@ class _Page(Collector):
         yield from _nodes(self._status["nodes"], self._status["health"])
         yield from _services(self._status["services"])
         yield from _links(self._status)
+        yield _certificates(self._status)
         yield _transport(self._frames)
         yield from _faults(self._status)
 
@@ -244,6 +246,16 @@ def _links(status: StatusDocument) -> Iterable[Metric]:
                 labels = {"from": link["from"], "to": link["to"], "quantile": quantile}
                 trips.add_sample(trips.name, labels, value / 1e3)
     yield from (trips, counts, unanswered)
+
+
+def _certificates(status: StatusDocument) -> Metric:
+    expiry = GaugeMetricFamily(
+        "conclave_certificate_expiry_timestamp_seconds",
+        "When the first certificate in use expires, CAs included.",
+    )
+    if status["tls"] is not None and "target" not in status:
+        expiry.add_metric([], datetime.fromisoformat(status["tls"]["not_after"]).timestamp())
+    return expiry
 
 
 def _transport(frames: Mapping[Via, int]) -> Metric:

@@ -66,6 +66,19 @@ groups:
         annotations:
           summary: "Heartbeats from {{ $labels.from }} to {{ $labels.to }} take {{ $value }} s."
           next: conclave faults; conclave doctor
+      - alert: ConclaveUnansweredHeartbeats
+        expr: avg_over_time(conclave_heartbeat_unanswered_ratio[1m]) > 0.05
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the heartbeats from {{ $labels.from }} to {{ $labels.to }} are unanswered."
+          next: conclave faults; conclave status -o wide
+      - alert: ConclaveCertificateExpiring
+        expr: conclave_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: A certificate expires within 30 days, or has expired.
+          next: conclave doctor
       - alert: ConclaveSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[1m])) > 0.1
         for: 1m
@@ -78,12 +91,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has used more than 90% of its storage quota."
-          next: etcdctl compact REVISION; etcdctl defrag --cluster
+          next: conclave compact; conclave defrag all; conclave alarm disarm
       - alert: ConclaveStateDiffers
         expr: increase(conclave_state_mismatches_total[10m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "A corruption check on {{ $labels.instance }} found inconsistent data between members."
+          limitation: Cannot fire with --engine etcd, which lacks this metric. Its CORRUPT alarm fires ConclaveDegraded.
           next: conclave status; conclave replace CORRUPT_NODE
       - alert: ConclaveFaultForgotten
         expr: conclave_fault_active > 0

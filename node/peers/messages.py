@@ -236,7 +236,7 @@ class Peers:
                 if isinstance(message, Heartbeat):
                     stamp = now_ns
                 elif isinstance(message, HeartbeatReply):
-                    echo = self._echoes.pop(to, 0)
+                    echo = self._echoes.pop(to, echo)
                 else:
                     continue
                 digest = digest or self._states.own_digest()

@@ -13,6 +13,7 @@ import yaml
 FOLDER = Path(__file__).parents[2] / "docs" / "observability"
 RULES = yaml.safe_load((FOLDER / "alerts.yml").read_text())["groups"][0]["rules"]
 SYNCS = "etcd_disk_wal_fsync_duration_seconds_bucket"
+EXPIRY = "conclave_certificate_expiry_timestamp_seconds"
 WELL = {
     'up{job="conclave"}': "1x240",
     'conclave_health{state="healthy"}': "1x240",
@@ -25,6 +26,8 @@ WELL = {
     "conclave_leader_elections_total": "1x230 2x10",
     'conclave_node_lag_entries{node="n3"}': "900x240",
     'conclave_heartbeat_rtt_seconds{quantile="0.99"}': "0.002x240",
+    "conclave_heartbeat_unanswered_ratio": "0x234 1 0x5",
+    EXPIRY: f"{31 * 86_400}x240",
     f'{SYNCS}{{le="0.008"}}': "0+10x240",
     f'{SYNCS}{{le="0.512"}}': "0+10x240",
     f'{SYNCS}{{le="+Inf"}}': "0+10x240",
@@ -53,6 +56,8 @@ CASES: dict[str, tuple[dict[str, str], list[str]]] = {
     "elections": ({"conclave_leader_elections_total": "1+1x240"}, ["ManyElections"]),
     "lag": ({'conclave_node_lag_entries{node="n3"}': "20000x240"}, ["NodeBehind"]),
     "slow link": ({'conclave_heartbeat_rtt_seconds{quantile="0.99"}': "1x240"}, ["SlowHeartbeats"]),
+    "loss": ({"conclave_heartbeat_unanswered_ratio": "0.3x240"}, ["UnansweredHeartbeats"]),
+    "old certificate": ({EXPIRY: f"{29 * 86_400}x240"}, ["CertificateExpiring"]),
     "slow disk": ({f'{SYNCS}{{le="0.008"}}': "0x240"}, ["SlowDisk"]),
     "full": ({"etcd_mvcc_db_total_size_in_bytes": "95x240"}, ["StoreFull"]),
     "corrupt": ({"conclave_state_mismatches_total": "0x230 1x10"}, ["StateDiffers"]),

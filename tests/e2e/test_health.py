@@ -5,12 +5,17 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Callable
+from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
+import yaml
 
 from conclave.cluster.client.unix_http import request
 from conclave.cluster.model.document import HealthDocument
@@ -20,6 +25,7 @@ from conclave.node.proto import rpc
 from conclave.tools.api.async_cluster import AsyncCluster
 from conclave.tools.api.cluster import Cluster
 from tests.e2e.conftest import ENGINES, on_every_engine
+from tests.support.certificates import expire
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
 
@@ -391,3 +397,50 @@ def test_heartbeat_limit_that_cannot_apply_is_refused(healthy: LiveCluster) -> N
         assert (response.status, b"heartbeat_max_ms" in response.body()) == (400, True)
     with pytest.raises(BadRequest, match="only to 'healthy'"):
         healthy.client.wait("ready", heartbeat_max_ms=100)
+
+
+@on_every_engine
+def test_each_alert_has_its_series_or_says_that_it_cannot_fire(healthy: LiveCluster) -> None:
+    alerts = Path(__file__).parents[2] / "docs" / "observability" / "alerts.yml"
+    rules = yaml.safe_load(alerts.read_text())["groups"][0]["rules"]
+    healthy.client.wait("healthy", heartbeat_max_ms=1_000)
+
+    with urlopen(f"http://{healthy.endpoints[0]}/metrics", timeout=DEADLINE_S) as page:
+        series = set(re.findall(r"(?m)^\w+", healthy.client.metrics() + page.read().decode()))
+
+    names = re.compile(r"\b(?:conclave|etcd)_\w+")
+    blind = {rule["alert"] for rule in rules if set(names.findall(rule["expr"])) - series}
+    limited = {rule["alert"] for rule in rules if "limitation" in rule["annotations"]}
+    is_etcd = healthy.status()["engine"] == "etcd"
+    assert blind == {"ConclaveCertificateExpiring", *(limited if is_etcd else ())}  # TLS is off
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_expired_authority_fails_health_until_the_hint_is_followed(
+    fresh: Callable[..., LiveCluster], engine: str
+) -> None:
+    cluster = fresh(1, "--engine", engine, "--tls")
+    home, chosen = cluster.home, ("-c", cluster.name)
+    tls = Path(cluster.status()["directory"]) / "tls"
+    home.done("kv", "put", "key", "kept", *chosen)
+
+    def expiry() -> float:
+        return float(re.findall(r"(?m)^conclave_certificate\w+ (.*)", cluster.client.metrics())[0])
+
+    expire(tls / "ca.crt", (tls / "ca.key").read_bytes())
+
+    ran = home("health", *chosen)
+    assert (ran.returncode, f"{tls}/ca.crt expired" in ran.stdout) == (6, True)
+    assert expiry() < time.time()
+    assert "ca.crt expired" in home("up", *chosen).stderr
+    assert home.shell(re.findall(r"try: (.*)", ran.stdout)[0]).returncode == 0
+    assert expiry() > time.time()
+    assert home.done("kv", "get", "key", "--print-value-only", *chosen) == "kept\n"
+
+
+def test_heartbeat_limit_is_checked_before_the_first_rare_heartbeat(
+    fresh: Callable[..., LiveCluster],
+) -> None:
+    cluster = fresh(2, "--heartbeat-interval", "3000", "--election-timeout", "30000")
+
+    assert cluster.client.health(heartbeat_max_ms=5_000)["reasons"] == []

@@ -6,6 +6,7 @@ import json
 import os
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -13,9 +14,10 @@ from urllib.request import urlopen
 
 import pytest
 
-from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.bench.etcd import EtcdCluster
+from tests.e2e.conftest import ENGINES
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
 
@@ -128,3 +130,35 @@ def health(endpoint: str) -> tuple[int, dict[str, str]]:
             return answer.status, json.load(answer)
     except HTTPError as refused:
         return refused.code, json.load(refused)
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_commands_name_the_alarm_and_their_hint_leads_out(
+    fresh: Callable[..., LiveCluster], engine: str
+) -> None:
+    cluster = fresh(1, "--engine", engine, "--quota-backend-bytes", "4MiB")
+    home, chosen = cluster.home, ("-c", cluster.name)
+    with EtcdClient(cluster.endpoints) as client, suppress(CallFailed):
+        for _ in range(1_000):
+            client.put(rpc.PutRequest(key=b"k", value=os.urandom(200_000)))
+    cluster.client.down()
+
+    up = home("up", *chosen, "--quota-backend-bytes", "2MiB")
+    outputs = [
+        up.stderr,
+        home("health", *chosen).stdout,
+        home("kv", "put", "a", "1", *chosen).stderr,
+    ]
+
+    assert "first write committed" not in up.stderr
+    assert all("NOSPACE" in text for text in outputs), outputs
+    assert home.done("alarm", "list", *chosen) == "NOSPACE on n1\n"
+    assert "still exceeds the quota" in home("alarm", "disarm", *chosen).stderr
+    assert "does not exist yet" in home("compact", "99999", *chosen).stderr
+    (hint,) = {re.findall(r"try: (.*)", text)[0] for text in outputs}
+    assert hint.count(f"-c {cluster.name}") == 3
+    followed = home.shell(hint)
+    assert followed.returncode == 0, followed.stderr
+    assert "alarm" not in [each["code"] for each in cluster.client.health()["reasons"]]
+    home.done("kv", "put", "a", "1", *chosen)
+    assert home.document("kv", "get", "k", *chosen)["count"] == 1

@@ -7,6 +7,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from conclave.cluster.settings.certificate import (
     LOCAL_NAMES,
@@ -56,3 +59,21 @@ class ServerCertificates:
         write_private(paths[0], certificate_pem(certificate))
         write_private(paths[1], key)
         return paths
+
+
+def expire(path: Path, signer_key: bytes) -> None:
+    """Replace a certificate by a copy that expired a minute ago. The key is in PEM format."""
+    old = x509.load_pem_x509_certificate(path.read_bytes())
+    until = datetime.now(UTC) - timedelta(minutes=1)
+    builder = x509.CertificateBuilder(
+        old.issuer,
+        old.subject,
+        old.public_key(),
+        1,
+        old.not_valid_before_utc,
+        until,
+        [*old.extensions],
+    )
+    key = load_pem_private_key(signer_key, None)
+    assert isinstance(key, EllipticCurvePrivateKey)
+    path.write_bytes(certificate_pem(builder.sign(key, SHA256())))

@@ -156,6 +156,7 @@ class AsyncCluster:
     wait_applied = _async_method_without_result(Cluster.wait_applied)
     check_consistent = _async_method(Cluster.check_consistent)
     compact = _async_method(Cluster.compact)
+    disarm = _async_method_without_result(Cluster.disarm)
     clear = _async_method_without_result(Cluster.clear)
 
     @property

@@ -570,6 +570,11 @@ class Cluster(Nodes):
         older revision are then rejected."""
         return self.client.compact()
 
+    def disarm(self, *, force: bool = False) -> Self:
+        """Disarm the alarms. Without `force`, a full or corrupt database raises `Conflict`."""
+        self.client.disarm(force=force)
+        return self
+
     def clear(self) -> Self:
         """Delete all keys, leases and alarms. Users and roles are kept, and the revision is not
         reset."""

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.host import exit_message
+from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import EVENT_SNAPSHOT
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.exit import Failure
@@ -27,8 +27,10 @@ CLEARING_S = 600.0
 """Time for the supervisor to exit after its last event. It may have to delete many gigabytes."""
 
 
-def attach(session: Session, client: ClusterClient, announce: Callable[[], None]) -> None:
-    """Show the events of a cluster until it ends.
+def attach(
+    session: Session, client: ClusterClient, announce: Callable[[], None], notify_socket: str = ""
+) -> None:
+    """Show the events of a cluster until it ends. `notify_socket` is systemd's, if there is one.
 
     The number of interruptions decides what to do: show, stop, kill. The `except` clause only
     counts, so that another interruption cannot keep the cluster from being stopped.
@@ -48,8 +50,10 @@ def attach(session: Session, client: ClusterClient, announce: Callable[[], None]
         try:
             if not interrupted:
                 announce()
+                systemd.notify(notify_socket, "READY=1")
                 show_until_end(session, client)
             else:
+                systemd.notify(notify_socket, "STOPPING=1")
                 end(session, client, gently=len(interrupted) == 1)
             break
         except (KeyboardInterrupt, Terminated) as interruption:

@@ -48,6 +48,8 @@ SECTIONS = {
         "kv": "Read, write and watch keys.",
         "snapshot": "Save, check or restore an etcd snapshot.",
         "recover": "Bring back a cluster that has lost its majority.",
+        "compact": "Discard the old revisions of all keys.",
+        "alarm": "List or disarm alarms, such as NOSPACE.",
         "mirror": "Copy keys to another etcd continuously.",
         "bench": "Measure throughput and latency.",
         "check": "Check that the cluster's responses are consistent.",

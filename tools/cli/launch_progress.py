@@ -65,6 +65,8 @@ class Launch:
             self.ready_ms = ms
         else:
             self.phases[phase] = ms
+            if alarms := progress.get("alarms"):  # the supervisor's write passes, but puts do not
+                return f" {paint('!', 'yellow')} {printable('; '.join(alarms))}"
             return phase_line(self.label(progress), ms, self.detail(phase), paint)
         return ""
 

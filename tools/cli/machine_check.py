@@ -370,10 +370,15 @@ def check_certificates(tls: ClusterTls, data: Path, host: str, now: float) -> Fi
         return Finding("certificates", "fail", error.message, error.hint)
     if certificates is None:
         return Finding("certificates", "ok", "none: the cluster does not use TLS")
-    until = time.strftime("%Y-%m-%d", time.gmtime(certificates.not_after))
-    if certificates.not_after - now < CERTIFICATE_DAYS_LEFT * 86_400:
+    from conclave.cluster.settings.expiry import Expiries  # loads cryptography
+
+    expiries = Expiries(certificates).current()
+    not_after = expiries[0].not_after.timestamp() if expiries else certificates.not_after
+    until = time.strftime("%Y-%m-%d", time.gmtime(not_after))
+    if not_after - now < CERTIFICATE_DAYS_LEFT * 86_400:
         renewal = f"conclave down, rm -r {quote(str(data / 'tls'))}, conclave up"
-        fix = renewal if tls.own else "replace the files; the nodes reload them automatically"
+        replacement = "replace the files; the nodes reload them, but --engine etcd needs a restart"
+        fix = renewal if tls.own else replacement
         return Finding("certificates", "warn", f"the earliest expires on {until}", fix)
     return Finding("certificates", "ok", f"valid until {until}")
 

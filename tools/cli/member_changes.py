@@ -28,11 +28,16 @@ root_option = click.option(
 )
 
 
+def root_login(user: str | None) -> tuple[str, str] | None:
+    """The name and the password for the value of `root_option`."""
+    return read_login({"user": user, "password": None})
+
+
 @contextmanager
 def changing(session: Session, command: str, user: str | None) -> Iterator[None]:
     """Log in before the block. If the block is interrupted, say what has happened."""
     client, began = connect(session), time.monotonic()
-    if login := read_login({"user": user, "password": None}):
+    if login := root_login(user):
         client.authenticate(*login)
     try:
         yield

@@ -16,14 +16,14 @@ from __future__ import annotations
 import os
 import platform
 import signal
-import socket
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
+from conclave.cluster.host import systemd
 from conclave.node.config import ETCD_VERSION, IN_POD_VARIABLE
 from conclave.tools.etcd.data_directory import former_peer_port
 from conclave.tools.etcd.errors import Refused, UsageError
@@ -231,13 +231,11 @@ def report_ready(journal: Journal, settings: Settings) -> None:
 
 def notify(journal: Journal) -> None:
     """Tell an init daemon (systemd's Type=notify) that the member is ready."""
-    address = os.environ.get("NOTIFY_SOCKET", "")
+    address = os.environ.get(systemd.NOTIFY_SOCKET, "")
     if not address:
         return
     journal.write("info", "notifying init daemon")
-    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as daemon:
-        daemon.connect("\0" + address[1:] if address.startswith("@") else address)
-        daemon.send(b"READY=1")
+    systemd.notify(address, "READY=1")
 
 
 def refuse(journal: Journal, message: str, error: Refused | OSError) -> int:

@@ -135,6 +135,9 @@ DOCUMENTS = (
         "snapshot status", "snapshot.status", "path bytes sha256 revision keys checksum warnings"
     ),
     Document("snapshot restore", "snapshot.restore", f"path ms {keys_of(Replaced)}"),
+    Document("compact", "compact", "revision"),
+    Document("alarm list", "alarm.list", "alarms"),
+    Document("alarm disarm", "alarm.disarm", "alarms"),
     Document("recover", "recover", keys_of(Recovery)),
     Document("mirror", "mirror", "phase revision puts deletes extras"),
     Document("bench", "bench", keys_of(BenchReport)),

@@ -23,6 +23,6 @@ def health_command(ctx: click.Context, heartbeat_max: float | None) -> None:
 
     The exit code is 0 if the cluster is healthy, 5 if it is degraded, and 6 if it is unavailable. A
     degraded cluster still serves requests, but a member is unhealthy, a link is cut or an alarm is
-    active.
+    active. An expired certificate makes the cluster unavailable.
     """
     ctx.exit(health(ctx.ensure_object(Session), {"heartbeat_max": heartbeat_max}))

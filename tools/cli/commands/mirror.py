@@ -316,7 +316,7 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
         raise Failure(str(error), code=Exit.CONFLICT) from error
     except CallFailed as error:
         login = "--source-user or --dest-user"
-        raise call_failure(error.status, error.text, login=login) from error
+        raise call_failure(error.status, error.text, login=login, external=True) from error
     except ClientError as error:
         raise Failure(
             "source or destination is unreachable",

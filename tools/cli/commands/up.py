@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.host import exit_message
+from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, for_cluster
 from conclave.cluster.settings.config import (
     ANY_PORTS,
     ClusterConfig,
@@ -48,6 +49,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     If the cluster is already running with the same settings, this command does nothing.
     """
     session = ctx.ensure_object(Session)
+    notify_socket = os.environ.pop(systemd.NOTIFY_SOCKET, "")  # services must not inherit it
     config = cluster_config(created_name(session), options)
     services = []
     if session.services:
@@ -75,6 +77,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
 
     def announce() -> None:
         warnings = ignored_snapshot(config) if options["seed_path"] else []
+        warnings += alarm_warnings(status)
         document = up_document(launched, status) | ({"warnings": warnings} if warnings else {})
         session.done(document, ready_lines(launched, status, session.out))
         warn_about_byte_order_marks(session, status)
@@ -83,9 +86,21 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     if options["attach"]:
         from conclave.tools.cli.attach import attach
 
-        attach(session, ClusterClient(config.name), announce)
+        attach(session, ClusterClient(config.name), announce, notify_socket)
     else:
         announce()
+
+
+def alarm_warnings(status: StatusDocument) -> list[str]:
+    """Warnings about alarms, under which clients fail although the cluster is ready."""
+    if any("nospace" in node["faults"] for node in status["nodes"] if node["state"] == "running"):
+        return [f"{NOSPACE}; try: {for_cluster(status['cluster'], FREE_SPACE_HINT)}"]
+    hint = for_cluster(status["cluster"], "conclave status")
+    return [
+        f"{reason['text']}; try: {hint}"
+        for reason in (status["health"]["reasons"] if "health" in status else ())
+        if reason["code"] == "alarm"
+    ]
 
 
 def ignored_snapshot(config: ClusterConfig) -> list[str]:

@@ -5,20 +5,28 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from conclave.cluster.model.errors import USER_NAME_EMPTY
+from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE
 from conclave.tools.cli.framework.exit import Exit, Failure
 
 DEADLINE_EXCEEDED = 4
 UNAVAILABLE = 14
 """gRPC status codes. They are defined here, because importing the codec would be slow."""
+FREE_SPACE_THERE = "run etcdctl compact REVISION, defrag and alarm disarm with those endpoints"
 
 
 def call_failure(
-    status: int, text: str, hint: str = "conclave status", login: str = "--user"
+    status: int,
+    text: str,
+    hint: str = "conclave status",
+    login: str = "--user",
+    *,
+    external: bool = False,
 ) -> Failure:
     """A gRPC error as a failure, with etcd's own message. `hint` is for errors of the cluster.
 
     Args:
         login: the command's option for a user.
+        external: the endpoints may not be those of the chosen cluster.
     """
     data = {"grpc_status": status}
     if status == DEADLINE_EXCEEDED:
@@ -29,6 +37,9 @@ def call_failure(
         code = Exit.DEGRADED
     elif text.endswith(USER_NAME_EMPTY):
         return Failure(text, hint=f"{login} NAME[:PASSWORD]", data=data)
+    elif text.endswith("database space exceeded"):
+        hint = FREE_SPACE_THERE if external else FREE_SPACE_HINT
+        return Failure(text, cause=NOSPACE, hint=hint, data=data)
     else:
         return Failure(text, data=data)
     return Failure(text, code=code, cause=cause, hint=hint, data=data)

@@ -32,6 +32,9 @@ COMMANDS: Final[Mapping[str, str]] = {
     "resume {all}": "resume, unpause, unfreeze, thaw, continue, service resume, service unpause",
     "transfer {}": "move-leader, failover",
     "defrag {all}": "defrag, defragment",
+    "compact {}": "compaction",
+    "alarm list": "alarms, alarm ls",
+    "alarm disarm": "disarm",
     "add": "add, member add, join",
     "remove {NODE}": "member rm, member delete, node rm, node delete, container rm, docker rm",
     "service add {NAME}": "service create",
@@ -77,8 +80,7 @@ COMMANDS: Final[Mapping[str, str]] = {
 """A command → what users type for it. The user's arguments take the place of the braces, which
 hold a default. Without braces, only the options are kept."""
 ETCDCTL: Final = (
-    "alarm, auth, compact, compaction, downgrade, elect, endpoint hashkv, lease, lock, "
-    "member update, role, txn, user"
+    "auth, downgrade, elect, endpoint hashkv, lease, lock, member update, role, txn, user"
 )
 """Commands that only etcdctl has. They work on a cluster of conclave."""
 KUBECTL: Final = (

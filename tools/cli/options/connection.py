@@ -63,7 +63,9 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
                 client.log_in(*login)
             yield client
     except CallFailed as error:
-        raise call_failure(error.status, error.text, status_command(options)) from error
+        raise call_failure(
+            error.status, error.text, status_command(options), external=bool(options["endpoints"])
+        ) from error
     except ClientError as error:
         raise unreachable(str(error), endpoints, status_command(options)) from error
 

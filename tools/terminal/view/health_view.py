@@ -17,7 +17,9 @@ HEALTH_COLOURS: Mapping[str, str] = {"healthy": "green", "degraded": "yellow", "
 def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
     """The output of `conclave health`."""
     name = paint(printable(health["cluster"]), "bold")
-    return [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health)]
+    hints = dict.fromkeys(reason["hint"] for reason in health["reasons"] if "hint" in reason)
+    repairs = [f"  try: {printable(hint)}" for hint in hints]
+    return [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health), *repairs]
 
 
 def verdict(health: HealthDocument) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
 from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
@@ -162,7 +162,7 @@ def corrupt_states(nodes: Sequence[NodeDocument]) -> list[str]:
     if len(names) > 1 and len(names) == sum("alarm" in node["faults"] for node in nodes):
         return [
             "the members' data is inconsistent and no majority agrees, so none serves clients: "
-            "conclave replace NODE for the one with wrong data, then etcdctl alarm disarm"
+            "conclave replace NODE for the one with wrong data, then conclave alarm disarm --force"
         ]
     return [
         f"{name}: corrupt: its data differs from the others, so it refuses clients: "
@@ -176,8 +176,7 @@ def full_store(nodes: Sequence[NodeDocument]) -> list[str]:
     if not any("nospace" in node["faults"] for node in nodes):
         return []
     return [
-        "the database quota is exceeded, so writes that need space are rejected: etcdctl compact "
-        "REVISION, etcdctl defrag --cluster, then etcdctl alarm disarm"
+        "the database quota is exceeded, so writes that need space are rejected: " + FREE_SPACE_HINT
     ]
 
 

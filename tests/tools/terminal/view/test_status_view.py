@@ -128,7 +128,7 @@ def test_status_lines_wide_adds_own_views_and_links() -> None:
     lines = status_lines(status_document(links=[link]), wide=True)
 
     assert {"TERM", "LEADER"} <= set(lines[1].split())
-    assert " ".join(lines[-1].split()) == "n1→n2 0.2 ms 0.9 ms 3.0 ms 12 ms 4 711"
+    assert " ".join(lines[-1].split()) == "n1→n2 0.2 ms 0.9 ms 3.0 ms 12 ms 4 711 -"
 
 
 def test_status_lines_foreign_text_cannot_steer_the_terminal() -> None:
@@ -152,7 +152,7 @@ def test_status_lines_full_store_with_the_way_out() -> None:
     lines = status_lines(status_document(*full))
 
     assert [line for line in lines if "the database quota is exceeded" in line] == lines[-1:]
-    assert lines[-1].endswith("etcdctl alarm disarm")
+    assert lines[-1].endswith("conclave alarm disarm --force")
     assert "full" not in "\n".join(status_lines(status_document()))
 
 
@@ -161,7 +161,7 @@ def test_status_lines_states_that_differ_without_a_majority() -> None:
     lines = status_lines(status_document(*torn))
 
     assert "no majority" in lines[-1]
-    assert "etcdctl alarm disarm" in lines[-1]
+    assert "conclave alarm disarm" in lines[-1]
     assert not any("conclave replace n1" in line for line in lines)
 
 

@@ -1,0 +1,132 @@
+"""Finds the certificate of a cluster that expires first.
+
+The server's and the client's certificate count, each with the authorities that have signed it.
+Other authorities in a bundle do not, because bundles often keep expired ones.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from shlex import quote
+from typing import NamedTuple
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+
+from conclave.cluster.model.document import HealthReason
+from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.settings.config import ClusterConfig
+from conclave.cluster.settings.tls import Credentials
+from conclave.transport.text_file import to_utf8
+from conclave.transport.tls.context import BadCertificate, client_context, server_context
+
+Stored = tuple[x509.Certificate, str]
+"""A certificate and the path of its file."""
+
+
+class Expiry(NamedTuple):
+    """When one certificate expires."""
+
+    not_after: datetime
+    path: str
+    subject: str
+
+
+class Expiries:
+    """Follows the certificate files, as the nodes do."""
+
+    def __init__(self, credentials: Credentials, *, reloads_authorities: bool = True) -> None:
+        """A real etcd reads --trusted-ca-file only at its start: not `reloads_authorities`."""
+        self._credentials = credentials
+        self._reloads_authorities = reloads_authorities
+        self._trusted: list[Stored] = []
+        self._stamps: object = None
+        self._expiries: list[Expiry] = []
+        self.current()
+
+    def current(self) -> list[Expiry]:
+        """The certificates in use, the first to expire first. Files that cannot be used change
+        nothing, because the nodes do not load them either."""
+        server, client = self._credentials.server, self._credentials.client
+        paths = server.cert_file, server.key_file, server.trusted_ca_file
+        paths_of_client = client.cacert, client.cert, client.key
+        with suppress(OSError, ValueError, BadCertificate, x509.InvalidVersion):
+            found = map(os.stat, filter(None, (*paths, *paths_of_client)))
+            stamps = [(each.st_ctime_ns, each.st_ino, each.st_size) for each in found]
+            if stamps != self._stamps:
+                self._stamps = stamps
+                server_context(server)
+                client_context(client)
+                self._expiries = sorted(set(self._read()))
+        return self._expiries
+
+    def _read(self) -> Iterator[Expiry]:
+        server, client = self._credentials.server, self._credentials.client
+        leaf, *others = _load(server.cert_file)
+        yield from _chain(leaf, [*others, *_load(client.cacert)])
+        if server.trusted_ca_file:
+            if self._reloads_authorities or not self._trusted:
+                self._trusted = _load(server.trusted_ca_file)
+            elif not _is_trusted(_load(client.cert), self._trusted):
+                yield from self._expiries  # etcd accepts the new files only after a restart
+            leaf, *others = _load(client.cert)
+            yield from _chain(leaf, [*others, *self._trusted])
+
+    def reasons(self, config: ClusterConfig, now_s: float) -> list[HealthReason]:
+        """A reason for each expired certificate. `now_s` is in seconds since 1970."""
+        expired = [each for each in self.current() if each.not_after.timestamp() <= now_s]
+        return [
+            {
+                "member": None,
+                "code": "certificate",
+                "text": f"the certificate {each.subject!r} in {each.path} expired at "
+                f"{each.not_after:%Y-%m-%d %H:%M:%S} UTC",
+                "hint": _renewal(config, sorted({each.path for each in expired})),
+            }
+            for each in expired
+        ]
+
+
+def _renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
+    replace = f"renew {' and '.join(paths)}"
+    if config.tls.own:
+        hint = f"conclave down && rm -r {quote(os.path.dirname(paths[0]))} && conclave up"
+    elif config.engine == "etcd":
+        hint = f"{replace}, then conclave down && conclave up"
+    else:
+        return f"{replace}; the nodes reload the files"
+    if config.ephemeral:
+        return f"{replace}; a restart would delete the data of this ephemeral cluster"
+    return for_cluster(config.name, hint)
+
+
+def _load(path: str) -> list[Stored]:
+    text = to_utf8(Path(path).read_bytes())
+    return [(each, path) for each in x509.load_pem_x509_certificates(text)]
+
+
+def _chain(first: Stored, pool: Sequence[Stored]) -> list[Expiry]:
+    """A certificate and its authorities. Of several chains, the one that is valid longest."""
+    certificate, path = first
+    own = Expiry(certificate.not_valid_after_utc, path, certificate.subject.rfc4514_string())
+    if _has_signed(certificate, certificate):
+        return [own]
+    others = [each for each in pool if each[0] != certificate]
+    chains = (_chain(each, others) for each in others if _has_signed(each[0], certificate))
+    return [own, *max(chains, key=min, default=[])]
+
+
+def _is_trusted(chain: Sequence[Stored], trusted: Sequence[Stored]) -> bool:
+    return any(_has_signed(authority, each) for authority, _ in trusted for each, _ in chain)
+
+
+def _has_signed(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(authority)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True

@@ -1,0 +1,44 @@
+"""`conclave alarm`: list and disarm etcd's alarms."""
+
+from __future__ import annotations
+
+import click
+
+from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.tools.cli.framework.command import Command, CommandGroup
+from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.member_changes import root_login, root_option
+
+NONE = "no alarm is active"
+
+
+@click.group("alarm", cls=CommandGroup)
+def alarm_command() -> None:
+    """List or disarm the alarms NOSPACE and CORRUPT."""
+
+
+@alarm_command.command("list", cls=Command)
+@root_option
+@pass_session
+def list_command(session: Session, user: str | None) -> None:
+    """List the active alarms, each with the member that raised it."""
+    alarms = connect(session).alarms(login=root_login(user))
+    lines = [f"{each['alarm']} on {each['member']}" for each in alarms]
+    session.done({"schema": "conclave/alarm.list.v1", "alarms": alarms}, lines or [NONE])
+
+
+@alarm_command.command("disarm", cls=Command)
+@click.option(
+    "--force", is_flag=True, help="Also disarm CORRUPT, and NOSPACE while a database is full."
+)
+@root_option
+@pass_session
+def disarm_command(session: Session, force: bool, user: str | None) -> None:
+    """Disarm the alarms, so that the cluster accepts writes again.
+
+    Free space first, with `conclave compact` and `conclave defrag all`. The exit code is 7 if a
+    database still exceeds the quota, or if the CORRUPT alarm is active.
+    """
+    alarms = connect(session).disarm(force=force, login=root_login(user))
+    lines = [f"disarmed {each['alarm']} on {each['member']}" for each in alarms]
+    session.done({"schema": "conclave/alarm.disarm.v1", "alarms": alarms}, lines or [NONE])
