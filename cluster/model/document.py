@@ -48,6 +48,7 @@ ReasonCode: TypeAlias = Literal[
     "alarm",
     "unseen",
     "unfinished",
+    "certificate",
 ]
 Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore"]
 EVENT_SNAPSHOT = "snapshot"
@@ -62,6 +63,19 @@ class HealthReason(TypedDict):
     code: ReasonCode
     text: str
     """A human-readable sentence that names the member."""
+    link: NotRequired[str]
+    """The leader and the member, such as `n1-n2`, if the reason is about `heartbeat_max_ms`."""
+    hint: NotRequired[str]
+    """How to repair it."""
+
+
+class Alarm(TypedDict):
+    """One of etcd's alarms."""
+
+    member: str
+    """The node that raised it, or the ID of a member without one."""
+    alarm: str
+    """NOSPACE or CORRUPT."""
 
 
 class MemberHealth(TypedDict):
@@ -91,6 +105,8 @@ class HealthDocument(TypedDict):
     """Links that `may_fail` relies on but that are not monitored, as human-readable text."""
     reasons: list[HealthReason]
     members: list[MemberHealth]
+    heartbeat_max_ms: NotRequired[float]
+    """The limit on heartbeat latency that was checked, if the request had one."""
 
 
 class Quorum(TypedDict):
@@ -142,6 +158,8 @@ class RoundTrip(TypedDict):
     max_ms: float | None
     period_ms: NotRequired[float]
     """All of the round trips ended within this time before the response. Usually 2000."""
+    unanswered_ratio: NotRequired[float | None]
+    """The fraction of the heartbeats of the last 3 s without a response, from 0 to 1."""
 
 
 class NodeDocument(TypedDict):
@@ -205,6 +223,7 @@ LinkDocument = TypedDict(
         "period_ms": NotRequired[float],
         "age_ms": float | None,
         "count": int,
+        "unanswered_ratio": NotRequired[float | None],
     },
 )
 
@@ -324,7 +343,7 @@ class TlsDocument(TypedDict):
     client_cert_auth: bool
     """The common name of the client certificate is the etcd user."""
     not_after: str
-    """When the first certificate expires, RFC 3339 UTC."""
+    """When the first certificate in use expires, CAs included, RFC 3339 UTC."""
 
 
 OpenTo = Literal["containers", "users", "certificates", "anyone"]
@@ -543,7 +562,7 @@ class Progress(TypedDict, total=False):
     - "node-failed": node (or `service NAME`), reason. A quorum may still form.
     - "nodes": all nodes serve or have failed (ms since the zygote had loaded).
     - "leader": node, term, ms since the nodes serve.
-    - "write": the first write is committed (ms since the leader).
+    - "write": the first write is committed (ms since the leader, alarms).
     - "ready": status, ms since the launch.
     - "already-up": status.
     """
@@ -553,6 +572,7 @@ class Progress(TypedDict, total=False):
     node: str
     reason: str
     term: int
+    alarms: list[str]
     status: StatusDocument
 
 

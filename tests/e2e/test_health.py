@@ -5,21 +5,27 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Callable
+from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
+import yaml
 
 from conclave.cluster.client.unix_http import request
 from conclave.cluster.model.document import HealthDocument
-from conclave.cluster.model.errors import Unsafe, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, Unsafe, WaitTimeout
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.api.async_cluster import AsyncCluster
 from conclave.tools.api.cluster import Cluster
 from tests.e2e.conftest import ENGINES, on_every_engine
+from tests.support.certificates import expire
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
 
@@ -339,3 +345,102 @@ def test_kv_put_without_a_response_says_that_its_outcome_is_unknown(healthy: Liv
 
     assert put.returncode == 4
     assert "may or may not have been committed" in put.stderr
+
+
+def late_links(health: HealthDocument) -> list[str | None]:
+    return [reason.get("link") for reason in health["reasons"] if reason["code"] == "late"]
+
+
+@on_every_engine
+@pytest.mark.quiet
+def test_heartbeat_limit_finds_the_slow_link_to_a_former_leader(
+    healthy: LiveCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(healthy.home.runtime))
+    python, former, leader = Cluster(healthy.name), healthy.leader, healthy.followers[0]
+    python.transfer(leader).wait("healthy", heartbeat_max="200ms")
+    link = f"{leader}-{former}"
+
+    healthy.client.link([link], delay_ms=175)
+
+    assert link in late_links(python.health(heartbeat_max="200ms"))
+    ran = healthy.home("health", "-c", healthy.name, "--heartbeat-max", "200ms")
+    assert (ran.returncode, f"link {link} " in ran.stdout) == (5, True)
+    path = "/health?heartbeat_max_ms=200"
+    response = request(healthy.runtime / "ctl.sock", "GET", path, timeout_s=DEADLINE_S)
+    assert (response.status, link in late_links(json.loads(response.body()))) == (503, True)
+    with pytest.raises(WaitTimeout, match=link):
+        healthy.client.wait("healthy", timeout_ms=300, heartbeat_max_ms=200)
+    for name in (former, leader):
+        assert (healthy.client.node(name)["hb_rtt"]["p99_ms"] or 0) > 250
+    healthy.client.heal()
+    healthy.home.done("wait", "healthy", "-c", healthy.name, "--heartbeat-max", "200ms")
+
+
+@on_every_engine
+def test_lost_heartbeats_are_counted_and_late(healthy: LiveCluster) -> None:
+    leader, node = healthy.leader, healthy.followers[0]
+
+    healthy.client.link([f"{node}:{leader}"], loss=1.0)
+
+    gauge = f'conclave_heartbeat_unanswered_ratio{{from="{leader}",to="{node}"}} 1.0'
+    healthy.await_true(lambda: gauge in healthy.client.metrics(), gauge)
+    assert "100% unanswered" in healthy.home.done("status", "-c", healthy.name)
+    assert f"{leader}-{node}" in late_links(healthy.client.health(heartbeat_max_ms=60_000))
+
+
+@on_own_engine
+def test_heartbeat_limit_that_cannot_apply_is_refused(healthy: LiveCluster) -> None:
+    for query in ("_max=100", "_max_ms=100ms", "_max_ms=", "_max_ms=-1", "_max_ms=null"):
+        path = f"/health?heartbeat{query}"
+        response = request(healthy.runtime / "ctl.sock", "GET", path, timeout_s=DEADLINE_S)
+        assert (response.status, b"heartbeat_max_ms" in response.body()) == (400, True)
+    with pytest.raises(BadRequest, match="only to 'healthy'"):
+        healthy.client.wait("ready", heartbeat_max_ms=100)
+
+
+@on_every_engine
+def test_each_alert_has_its_series_or_says_that_it_cannot_fire(healthy: LiveCluster) -> None:
+    alerts = Path(__file__).parents[2] / "docs" / "observability" / "alerts.yml"
+    rules = yaml.safe_load(alerts.read_text())["groups"][0]["rules"]
+    healthy.client.wait("healthy", heartbeat_max_ms=1_000)
+
+    with urlopen(f"http://{healthy.endpoints[0]}/metrics", timeout=DEADLINE_S) as page:
+        series = set(re.findall(r"(?m)^\w+", healthy.client.metrics() + page.read().decode()))
+
+    names = re.compile(r"\b(?:conclave|etcd)_\w+")
+    blind = {rule["alert"] for rule in rules if set(names.findall(rule["expr"])) - series}
+    limited = {rule["alert"] for rule in rules if "limitation" in rule["annotations"]}
+    is_etcd = healthy.status()["engine"] == "etcd"
+    assert blind == {"ConclaveCertificateExpiring", *(limited if is_etcd else ())}  # TLS is off
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_expired_authority_fails_health_until_the_hint_is_followed(
+    fresh: Callable[..., LiveCluster], engine: str
+) -> None:
+    cluster = fresh(1, "--engine", engine, "--tls")
+    home, chosen = cluster.home, ("-c", cluster.name)
+    tls = Path(cluster.status()["directory"]) / "tls"
+    home.done("kv", "put", "key", "kept", *chosen)
+
+    def expiry() -> float:
+        return float(re.findall(r"(?m)^conclave_certificate\w+ (.*)", cluster.client.metrics())[0])
+
+    expire(tls / "ca.crt", (tls / "ca.key").read_bytes())
+
+    ran = home("health", *chosen)
+    assert (ran.returncode, f"{tls}/ca.crt expired" in ran.stdout) == (6, True)
+    assert expiry() < time.time()
+    assert "ca.crt expired" in home("up", *chosen).stderr
+    assert home.shell(re.findall(r"try: (.*)", ran.stdout)[0]).returncode == 0
+    assert expiry() > time.time()
+    assert home.done("kv", "get", "key", "--print-value-only", *chosen) == "kept\n"
+
+
+def test_heartbeat_limit_is_checked_before_the_first_rare_heartbeat(
+    fresh: Callable[..., LiveCluster],
+) -> None:
+    cluster = fresh(2, "--heartbeat-interval", "3000", "--election-timeout", "30000")
+
+    assert cluster.client.health(heartbeat_max_ms=5_000)["reasons"] == []

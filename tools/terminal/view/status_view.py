@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
 from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
@@ -162,7 +162,7 @@ def corrupt_states(nodes: Sequence[NodeDocument]) -> list[str]:
     if len(names) > 1 and len(names) == sum("alarm" in node["faults"] for node in nodes):
         return [
             "the members' data is inconsistent and no majority agrees, so none serves clients: "
-            "conclave replace NODE for the one with wrong data, then etcdctl alarm disarm"
+            "conclave replace NODE for the one with wrong data, then conclave alarm disarm --force"
         ]
     return [
         f"{name}: corrupt: its data differs from the others, so it refuses clients: "
@@ -176,8 +176,7 @@ def full_store(nodes: Sequence[NodeDocument]) -> list[str]:
     if not any("nospace" in node["faults"] for node in nodes):
         return []
     return [
-        "the database quota is exceeded, so writes that need space are rejected: etcdctl compact "
-        "REVISION, etcdctl defrag --cluster, then etcdctl alarm disarm"
+        "the database quota is exceeded, so writes that need space are rejected: " + FREE_SPACE_HINT
     ]
 
 
@@ -219,9 +218,12 @@ def applied_cell(node: NodeDocument, _: Paint) -> str:
 
 
 def rtt_cell(node: NodeDocument, _: Paint) -> str:
-    """Round trip of heartbeats, median and 99th percentile."""
+    """Round trip of heartbeats, median and 99th percentile, and the unanswered ones if any."""
     p50, p99 = node["hb_rtt"]["p50_ms"], node["hb_rtt"]["p99_ms"]
-    return NONE if p50 is None or p99 is None else f"{p50:.2f} / {p99:.1f} ms"
+    parts = [] if p50 is None or p99 is None else [f"{p50:.2f} / {p99:.1f} ms"]
+    if ratio := node["hb_rtt"].get("unanswered_ratio"):
+        parts.append(f"{ratio:.0%} unanswered")
+    return ", ".join(parts) or NONE
 
 
 def fsync_cell(node: NodeDocument, paint: Paint) -> str:
@@ -287,7 +289,7 @@ def link_lines(links: Sequence[LinkDocument], period: str, paint: Paint) -> list
     """The table of links, with the round trips of heartbeats."""
     if not links:
         return []
-    titles = ("LINK", "p50", "p99", f"MAX {period}", "AGE", "COUNT")
+    titles = ("LINK", "p50", "p99", f"MAX {period}", "AGE", "COUNT", "UNANSWERED")
     rows = [
         [
             printable(f"{link['from']}→{link['to']}"),
@@ -296,6 +298,7 @@ def link_lines(links: Sequence[LinkDocument], period: str, paint: Paint) -> list
             format_measured(link["max_ms"]),
             format_measured(link["age_ms"]),
             number(link["count"]),
+            NONE if (ratio := link.get("unanswered_ratio")) is None else f"{ratio:.0%}",
         ]
         for link in links
     ]
