@@ -30,8 +30,8 @@ PAGES = [
     )
     if page.stem not in OWN_TESTS and any(typed_commands(page.read_text()))
 ]
-ALONE = {"drills", "explore", "services"}
-"""Their drills run with full load or show the outages of a service, or they have a whole search."""
+ALONE = {"README", "drills", "explore", "scripts", "services"}
+"""They have a drill with full load, a service's outages, a heartbeat limit, or a whole search."""
 PAGE_NEEDS = {
     "explore-kubernetes": "kube-controller-manager",
     "kubernetes": "kube-apiserver",
@@ -79,3 +79,9 @@ def test_only_the_known_guides_have_no_commands() -> None:
     untyped = {page.stem for page in ROOT.glob("docs/guide/*.md") if page not in PAGES}
 
     assert untyped - OWN_TESTS == {"interruptions", "jobs", "races", "reading-a-report", "searches"}
+
+
+def test_guide_shows_the_script_that_it_runs() -> None:
+    script = (ROOT / "docs/guide/examples/maintain.sh").read_text()
+
+    assert script in (ROOT / "docs/guide/scripts.md").read_text()

@@ -57,6 +57,7 @@ BUILT_IN = re.compile(r"(?<=\s)(kube-)?leader-kill(?!\S)")
 EXAMPLES = {"members/dead-leader.yaml": LONG, "shop/shop.yaml": LONG, "frozen-leader.yaml": "0s"}
 """The drill files that the pages run, with their limit. Each outage exceeds 0 s."""
 REPLACED = {
+    "HEARTBEAT_MAX=100ms": "HEARTBEAT_MAX=2s",
     "--budget unavailable_max=3s": f"--budget unavailable_max={LONG}",
     # Two runs on a busy machine can differ significantly.
     "compare --fail baseline new": "compare --fail new new",

@@ -1,4 +1,4 @@
-"""The pictures of the README, taken of a real cluster at work: `make screenshots`."""
+"""The pictures of the guides, taken of a real cluster at work: `make screenshots`."""
 
 from __future__ import annotations
 

@@ -1,0 +1,20 @@
+#!/bin/sh
+# Takes a backup, and restarts the nodes one by one. Usage: maintain.sh DIRECTORY
+set -eu
+backup="${1:?usage: maintain.sh DIRECTORY}/$(date +%Y%m%d-%H%M%S).db"
+alert() { echo "ALERT: $*" >&2; }
+
+conclave wait healthy --timeout 1m -q
+
+code=0
+health=$(conclave health --heartbeat-max "${HEARTBEAT_MAX:-100ms}" --json) || code=$?
+if [ "$code" != 0 ]; then
+    alert "$(printf %s "$health" | jq -r '.reasons[].text')"
+    exit "$code"
+fi
+
+conclave snapshot save "$backup" -q
+conclave snapshot status "$backup"
+
+conclave restart all --rolling
+conclave wait healthy --timeout 1m
