@@ -449,14 +449,18 @@ class ClusterClient:
             hint=f"run kill -9 {pid} in that container",
         )
 
-    def compact(
+    def compact(self) -> int:
+        """Compact the history of all keys up to the newest revision; returns it."""
+        return self.compact_to(None)
+
+    def compact_to(
         self,
-        revision: int | None = None,
+        revision: int | None,
         *,
         timeout_ms: int = 5_000,
         login: tuple[str, str] | None = None,
     ) -> int:
-        """Compact the history of all keys up to a revision, by default the newest; returns it.
+        """Compact the history of all keys up to a revision (None = the newest); returns it.
         Only a real etcd with authentication needs `login`, a user and a password."""
         from conclave.cluster.client.contents import compact  # loads the messages of etcd's API
 

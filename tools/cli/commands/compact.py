@@ -31,6 +31,6 @@ def compact_command(
     Current values are kept. Reads and watches of earlier revisions fail afterwards. To free the
     disk space, run `conclave defrag all` next.
     """
-    done = connect(session).compact(revision, timeout_ms=timeout_ms, login=root_login(user))
+    done = connect(session).compact_to(revision, timeout_ms=timeout_ms, login=root_login(user))
     document = {"schema": "conclave/compact.v1", "revision": done}
     session.done(document, [f"compacted revision {done}"])

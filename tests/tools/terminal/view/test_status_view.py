@@ -152,7 +152,7 @@ def test_status_lines_full_store_with_the_way_out() -> None:
     lines = status_lines(status_document(*full))
 
     assert [line for line in lines if "the database quota is exceeded" in line] == lines[-1:]
-    assert lines[-1].endswith("conclave alarm disarm --force")
+    assert "conclave defrag all && conclave alarm disarm" in lines[-1]
     assert "full" not in "\n".join(status_lines(status_document()))
 
 
@@ -161,7 +161,7 @@ def test_status_lines_states_that_differ_without_a_majority() -> None:
     lines = status_lines(status_document(*torn))
 
     assert "no majority" in lines[-1]
-    assert "conclave alarm disarm" in lines[-1]
+    assert "conclave alarm disarm --force" in lines[-1]
     assert not any("conclave replace n1" in line for line in lines)
 
 
