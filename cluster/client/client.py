@@ -210,6 +210,7 @@ class ClusterClient:
         signal: str = "SIGKILL",
         restart_after_ms: int | None = None,
         power_loss: bool = False,
+        lose_disk: bool = False,
         rolling: bool = False,
         gap_ms: int = 0,
         force: bool = False,
@@ -218,6 +219,7 @@ class ClusterClient:
 
         Args:
             power_loss: writes that were not synced are removed from the disks.
+            lose_disk: also set the nodes' data aside, so that they cannot start again.
             rolling: one node at a time. Each is started again and has caught up before the next.
             gap_ms: pause between two nodes.
             force: go on with a rolling kill that loses the quorum.
@@ -228,6 +230,7 @@ class ClusterClient:
             signal=signal,
             restart_after_ms=restart_after_ms,
             power_loss=power_loss,
+            lose_disk=lose_disk,
             rolling=rolling,
             gap_ms=gap_ms,
             force=force,
@@ -564,8 +567,9 @@ class ClusterClient:
             deadline_ms: time limit of the call, if longer than the command's own.
         """
         given = {name: value for name, value in params.items() if value is not None}
-        if given.get("force") is False:
-            del given["force"]  # the supervisor of an earlier version refuses the parameter
+        for flag in ("force", "lose_disk"):
+            if given.get(flag) is False:
+                del given[flag]  # the supervisor of an earlier version refuses the parameter
         deadline_ms = max(deadline_ms, _own_limit_ms(given), self.timeout_ms)
         patience = self._patience(deadline_ms + GRACE_MS)
         if isinstance(timeout_ms := given.get("timeout_ms"), int) and self._until is None:

@@ -39,6 +39,7 @@ from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
 from conclave.cluster.management.caches import restart_caches
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.disk_loss import DiskLoss
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.members.commands import MemberCommands
@@ -538,6 +539,10 @@ class Daemon:
             return cut_power(self._paths.database(node), SystemRandom())
         except (OSError, StoreError) as error:
             raise ClusterError(f"cannot remove unsynced writes of {node}: {error}") from error
+
+    def disk_loss(self) -> DiskLoss:
+        """Begin a command that takes disks away."""
+        return DiskLoss(self._commands.supervisor, self._paths, self._registry.cluster_id)
 
     async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
         """Whether a majority confirms the leader that a node knows."""

@@ -53,7 +53,12 @@ Order = Callable[[Sequence[Subject]], Iterable[Sequence[Subject]]]
 INTERRUPTED = "because the command was interrupted"
 OF_BOTH = {"down": DOWN, "paused": frozenset({State.PAUSED})}
 """The selectors that match services as well as nodes → the states that they match."""
-OPTIONS_OF_NODES = {"power_loss": "--power-loss", "rolling": "--rolling", "gap_ms": "--gap"}
+OPTIONS_OF_NODES = {
+    "power_loss": "--power-loss",
+    "lose_disk": "--lose-disk",
+    "rolling": "--rolling",
+    "gap_ms": "--gap",
+}
 """Parameters that services do not have → options of the command line."""
 
 

@@ -127,6 +127,9 @@ class Kill(OnNodes, frozen=True):
     """Kill one node at a time, with this pause between two nodes."""
     force: bool = False
     """Continue a rolling kill even if quorum is lost."""
+    lose_disk: bool = False
+    """Also set the nodes' data aside, even if they are already down. They cannot start until they
+    are replaced, or the cluster is recovered or restored."""
 
 
 class Pause(OnNodes, frozen=True):

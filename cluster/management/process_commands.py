@@ -16,6 +16,7 @@ from typing import Protocol
 
 from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.commands import Action, Commands, Result, Subject
+from conclave.cluster.management.disk_loss import DiskLoss
 from conclave.cluster.management.params import (
     Kill,
     OnNodes,
@@ -26,7 +27,7 @@ from conclave.cluster.management.params import (
 )
 from conclave.cluster.management.parts import Part
 from conclave.cluster.management.rolling import Rolling
-from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import (
     HARMLESS,
@@ -61,6 +62,9 @@ class NodeDisks(Protocol):
         Raises:
             ClusterError: failed; the disk is unchanged.
         """
+
+    def disk_loss(self) -> DiskLoss:
+        """Begin a command that takes disks away."""
 
 
 class ProcessCommands:
@@ -148,6 +152,8 @@ class ProcessCommands:
         number = signal_of(params)
         if params.power_loss and self._commands.parts.split(params.nodes)[1]:
             self._disks.check_power_loss()  # parts have no disks
+        if params.lose_disk:
+            return await self._kill_with_disks(params)
 
         async def act(process: Subject) -> bool:
             if isinstance(process, Part):
@@ -160,6 +166,31 @@ class ProcessCommands:
                 return sent
             return await self._end_at_once(process, params)
 
+        return await self._kill_each(params, act)
+
+    async def _kill_with_disks(self, params: Kill) -> Result:
+        disks = self._disks.disk_loss()
+        disks.check(())
+
+        async def act(process: Subject) -> bool:
+            if isinstance(process, Part):
+                return await signal_part(process, signal.SIGKILL, None)
+            disks.check([process.name])
+            if await self._end_at_once(process, params, disks):
+                return True
+            if process.live:
+                raise Conflict(f"{process.name} is starting", hint="run the command again")
+            return disks.lose(process.name)
+
+        try:
+            answer = await self._kill_each(params, act)
+        except ClusterError as error:
+            if lost := disks.result():
+                error.data = {**error.data, "lost_disks": lost}
+            raise
+        return {**answer, "lost_disks": lost} if (lost := disks.result()) else answer
+
+    async def _kill_each(self, params: Kill, act: Action) -> Result:
         if not (params.rolling or params.gap_ms):
             return await self._commands.on_each(params, act, harmful=True)
         rolling = Rolling(self._commands, params, "killed")
@@ -197,24 +228,28 @@ class ProcessCommands:
             await rolling.caught_up(node)
         return True
 
-    async def _end_at_once(self, process: Process, params: Kill) -> bool:
-        """Kill a process, with its power loss and restart; False = there is none."""
+    async def _end_at_once(
+        self, process: Process, params: Kill, disks: DiskLoss | None = None
+    ) -> bool:
+        """Kill a process, with its loss of data and its restart; False = there is none."""
         keeper = self._commands.keeper_of(process)
         child, life, failures = process.child, process.starts, list[ClusterError]()
 
-        def lose_power() -> None:
+        def lose_data() -> None:
             try:
-                lost_bytes = self._disks.lose_power(process.name)
+                if params.power_loss:
+                    size = self._disks.lose_power(process.name)
+                    self._supervisor.events.append("node.power_lost", process.name, bytes=size)
+                if disks is not None:
+                    disks.lose(process.name)
             except ClusterError as error:
                 failures.append(error)
-            else:
-                self._supervisor.events.append("node.power_lost", process.name, bytes=lost_bytes)
 
         # The supervisor restarts it, even if the client has disconnected.
         if not keeper.kill(process, signal.SIGKILL, restart_delay_ms(params)):
             return False
-        if params.power_loss:
-            process.after_exit = lose_power
+        if params.power_loss or params.lose_disk:
+            process.after_exit = lose_data
         await process.obeyed()
         # Wait for the exit, so that the next command finds no dying process.
         await keeper.until(
@@ -305,6 +340,13 @@ def signal_of(params: Kill) -> signal.Signals:
         raise BadRequest(
             f"--power-loss and --rolling require SIGKILL, not {number.name}",
             hint="remove --signal",
+        )
+    if params.lose_disk and number is not signal.SIGKILL:
+        raise BadRequest(f"--lose-disk requires SIGKILL, not {number.name}", hint="remove --signal")
+    if params.lose_disk and restart_delay_ms(params) is not None:
+        raise BadRequest(
+            "a node cannot restart without its disk",
+            hint="remove --restart-after and --rolling, and replace the node afterwards",
         )
     return number
 

@@ -142,6 +142,11 @@ class NodeRegistry:
         self._shared_memory.drop(name)
         self._served.forget(name)
 
+    @property
+    def cluster_id(self) -> int:
+        """The current ID. A recovery changes it."""
+        return self._identity.cluster_id
+
     def adopt(self, identity: Identity, seed_digest: str) -> None:
         """Use the values that a recovery or a restore has written to cluster.json."""
         self._identity = identity

@@ -253,6 +253,8 @@ class PromisesDocument(TypedDict):
     """A replica, the request time, and the number of the value in its response; 0 = none."""
     writes: list[WriteResult] | None
     """An id, whether it was acknowledged, and how often it is listed; null = there is no list."""
+    write_times: list[tuple[int, float, float]]
+    """Each acknowledged id that is not listed, with its request time and its response time."""
     errors: dict[str, str]
     """The last error of `writes`, `fresh` and `list`."""
 
@@ -515,6 +517,16 @@ class Sample(TypedDict):
     milliseconds. Links without a round trip are missing."""
 
 
+class LostDisks(TypedDict):
+    """The data that `kill` has taken from nodes."""
+
+    nodes: list[str]
+    set_aside: str
+    """The directory that has it now."""
+    next: str
+    """The command that repairs the cluster."""
+
+
 class Affected(TypedDict):
     """The response to every command on nodes."""
 
@@ -526,6 +538,8 @@ class Affected(TypedDict):
     failed: dict[str, str]
     """Node → reason. If not empty, the exit code is 5, or 1 when no node succeeded."""
     ms: float
+    lost_disks: NotRequired[LostDisks]
+    """Only after `kill` with `lose_disk`."""
 
 
 class ConditionMet(TypedDict):

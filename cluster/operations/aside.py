@@ -3,6 +3,7 @@
     n2-ID/db …                 a node that `remove` or `replace` took out
     recover-TIME-…/n1/db …     the stores before a recovery, with the cluster's ID in aside.json
     restore-TIME-…/n1/db …     the same for a restore
+    disk-TIME-…/n1/db …        the same for `kill --lose-disk`
 
 `conclave snapshot restore DIRECTORY` brings any of them back.
 """

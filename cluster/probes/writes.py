@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
+from collections.abc import Callable
 from itertools import count
 from typing import Final
 
@@ -30,13 +31,16 @@ LIST_PAUSE_S: Final = 1.0
 class WritesProbe:
     """The writes of one drill."""
 
-    def __init__(self, writes: Writes, replicas: Replicas) -> None:
+    def __init__(self, writes: Writes, replicas: Replicas, now_ms: Callable[[], float]) -> None:
+        self._now_ms = now_ms
         self._list = Check(command=writes.list, timeout_ms=15_000.0)
         self._replicas = replicas
         # There is at most one write in 10 ms, so the ids of earlier drills are lower.
         self._ids = count(int(time.time() * 100) % IDS)
         self._turns = count()
         self._acknowledged: dict[int, bool] = {}
+        self.times: dict[int, tuple[float, float]] = {}
+        """When each acknowledged id was sent and acknowledged."""
 
     async def put(self, check: Check, pauses: OwnPauses) -> None:
         """Write the next id.
@@ -47,9 +51,11 @@ class WritesProbe:
         number, kept = next(self._ids), len(self._acknowledged) < WRITES_MAX
         if kept:
             self._acknowledged[number] = False
+        sent_ms = self._now_ms()
         await self._replicas.ask(self._next_replica(), check, pauses, {ID: number})
         if kept:
             self._acknowledged[number] = True
+            self.times[number] = sent_ms, self._now_ms()
 
     async def results(self) -> list[WriteResult]:
         """Look for all ids.

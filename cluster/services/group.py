@@ -207,7 +207,7 @@ class Group:
                 await self._fresh.begin()
                 self._recorders.append(self._prober({"fresh": fresh.check}, self._fresh.read))
             if writes is not None:
-                self._writes = WritesProbe(writes, self)
+                self._writes = WritesProbe(writes, self, self._around.events.now_ms)
                 self._recorders.append(self._prober({"writes": writes.put}, self._writes.put))
             for prober in self._recorders:
                 prober.begin()
@@ -249,6 +249,7 @@ class Group:
             "commits": [each for each in (fresh.commits if fresh else ()) if each[1] >= since_ms],
             "fresh": [each for each in (fresh.answers if fresh else ()) if each[1] >= since_ms],
             "writes": None,
+            "write_times": [],
             "errors": {
                 outage["probe"]: outage["error"]
                 for prober in self._recorders
@@ -261,6 +262,9 @@ class Group:
                 found["writes"] = await self._writes.results() if self._writes else None
             except CheckFailed as failure:
                 found["errors"]["list"] = str(failure)
+            times = self._writes.times if self._writes else {}
+            missing = (n for n, _, listed in found["writes"] or () if n in times and not listed)
+            found["write_times"] = [(number, *times[number]) for number in missing]
         return found
 
     # Documents.

@@ -31,6 +31,15 @@ from conclave.node.member.facade import MemberFacade
 
 MemberFacade.read = lambda self, done: done(None)
 """
+RESTORES_AN_OLDER_SNAPSHOT = """
+from conclave.node.client.etcd_client import EtcdClient
+
+def snapshot(self, take=EtcdClient.snapshot, cache=[]):
+    cache[:] = cache or take(self)
+    return cache
+
+EtcdClient.snapshot = snapshot
+"""
 START = """
 import sys
 from runpy import run_module
@@ -55,6 +64,7 @@ steps:
   - wait: {{until: ready, timeout: 1m}}
   - sleep: 500ms
 """
+RESTORE = f"{LOAD}steps: [snapshot, {{sleep: 1s}}, snapshot, restore]"
 PAUSE = f"""{LOAD}
 steps:
   - sleep: 500ms
@@ -69,6 +79,7 @@ steps:
     [
         # Several nodes with this bug may never converge, and the drill would wait for minutes.
         pytest.param(ANSWERS_BEFORE_ITS_SYNC, 1, POWER_LOSS, "lost", id="answers before its sync"),
+        pytest.param(RESTORES_AN_OLDER_SNAPSHOT, 1, RESTORE, "lost", id="older snapshot"),
         pytest.param(
             READS_WITHOUT_ASKING,
             3,
@@ -87,7 +98,9 @@ def test_planted_bug_is_detected(tmp_path, bug, nodes, drill, count):
     cluster.home.program = (sys.executable, "-I", str(start), "conclave.tools.cli")
     try:
         cluster.up("--timeout", "55s")
-        process = cluster.home.start("drill", "run", str(tmp_path / "drill.yaml"))
+        process = cluster.home.start(
+            "drill", "run", str(tmp_path / "drill.yaml"), "--allow-data-loss"
+        )
         out, err = process.communicate(timeout=5 * DEADLINE_S)
         report = load_report(next((cluster.data / "drills").glob("*-drill")))
     finally:

@@ -20,6 +20,7 @@ from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.disk_loss import DiskLoss
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.process_commands import ProcessCommands
@@ -327,6 +328,10 @@ class DaemonPort:
     def lose_power(self, node: str) -> int:
         """There is no disk."""
         return 0
+
+    def disk_loss(self) -> DiskLoss:
+        """There is no disk."""
+        raise BadRequest("there is no disk")
 
     async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
         """No node runs."""

@@ -137,6 +137,7 @@ class Nodes:
         signal: str = "SIGKILL",
         restart_after: Duration | None = None,
         power_loss: bool = False,
+        lose_disk: bool = False,
         rolling: bool = False,
         gap: Duration = 0.0,
         force: bool = False,
@@ -146,6 +147,7 @@ class Nodes:
 
         Args:
             power_loss: also remove writes that were not synced.
+            lose_disk: also set the nodes' data aside, so that they cannot start again.
             rolling: one node at a time. Each is started again and has caught up before the next.
             gap: pause between two nodes.
             force: continue a rolling kill even if it loses quorum.
@@ -155,6 +157,7 @@ class Nodes:
             signal=signal,
             restart_after_ms=maybe_milliseconds(restart_after),
             power_loss=power_loss,
+            lose_disk=lose_disk,
             rolling=rolling,
             gap_ms=milliseconds(gap),
             force=force,

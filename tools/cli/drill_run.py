@@ -116,13 +116,15 @@ def run_all(
         show_plans(session, drills)
         return
     opened: AbstractContextManager[tuple[ClusterClient, Path]]
-    target_state = None
+    target_state, may_lose_data = None, False
     if options.get("target"):
         from conclave.tools.cli.target_run import open_outside
 
         drills, opened, target_state = open_outside(session, drills, options)
     else:
-        running = None if options["own"] else running_cluster(session)
+        running = cluster_for(session, drills[0], options)
+        is_own = running is None or drills[0].cluster is not None
+        may_lose_data = is_own or bool(options.get("allow_data_loss"))
         opened = open_cluster(drills[0], running, session.note)
     ended: list[tuple[Path, Report]] = []
     try:
@@ -131,7 +133,15 @@ def run_all(
             reports = options["report_dir"] or root
             with ProgressBar(drills[0].name, shown=session.draws) as gauge:
                 begin, command_exit = announcer(session, gauge), options.get("command_exit")
-                runs = run_drills(drills, client, reports, begin, target_state, command_exit)
+                runs = run_drills(
+                    drills,
+                    client,
+                    reports,
+                    begin,
+                    target_state,
+                    command_exit,
+                    may_lose_data=may_lose_data,
+                )
                 for folder, report in with_checks_of(trial, client, runs) if trial else runs:
                     ended.append((folder, report))
                     last = footprint(client.status())
@@ -145,6 +155,27 @@ def run_all(
     if len(drills) > 1:
         session.note("\n".join(columns(growth_lines(first, last), session.err.width)))
     check_passed(ended)
+
+
+def cluster_for(session: Session, drill: Drill, options: Mapping[str, Any]) -> ClusterClient | None:
+    """The running cluster, if a drill may use it; None = it gets a new one.
+
+    Raises:
+        Failure: the drill loses data without consent, and needs a service of the running cluster.
+    """
+    from conclave.tools.drill.plan.data_loss import has_data_loss
+
+    running = None if options["own"] else running_cluster(session)
+    if not running or drill.cluster or options.get("allow_data_loss") or not has_data_loss(drill):
+        return running
+    name, hint = printable(drill.name), f"to run it on {running.name!r}, add --allow-data-loss"
+    if options["services"] or not (
+        drill.kubernetes or all(s.added for s in drill.services.values())
+    ):
+        text = f"{name} loses data, and needs a service of the running cluster"
+        raise Failure(text, code=Exit.USAGE, hint=hint)
+    session.note(f"{name} loses data, so it runs on a temporary cluster; {hint}")
+    return None
 
 
 def with_services(drill: Drill, names: Sequence[str], more: str) -> Drill:

@@ -123,6 +123,9 @@ def affected_lines(command: str, affected: Affected) -> list[str]:
     lines = [printable(head)]
     if affected["unchanged"]:
         lines.append(printable(f"  nothing to do for {' '.join(affected['unchanged'])}"))
+    if lost := affected.get("lost_disks"):
+        where = f"  the data of {' '.join(lost['nodes'])} was set aside in {lost['set_aside']}"
+        lines += [printable(where), printable(f"  next: {lost['next']}")]
     return lines
 
 

@@ -103,6 +103,7 @@ class Load:
             if kind is None:
                 result, done = self._result, self._performer
                 result.done_steps, result.compactions = done.done_steps, done.compactions
+                result.rollbacks, result.reads = done.data.rollbacks, done.data.reads
                 if services := self._drill.services:
                     now_ms = self._recorded.clock.supervisor_ms
                     result.down = silent_services(services, self._client, now_ms, RECOVERY_MS)

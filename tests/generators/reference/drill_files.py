@@ -55,7 +55,11 @@ EXAMPLES = {
     "start": ["start", "start: n2"],
     "stop": ["stop: any-follower"],
     "restart": ["restart: {nodes: all, rolling: true}"],
-    "kill": ["kill: leader", "kill: {nodes: all, power_loss: true, restart_after: 1s}"],
+    "kill": [
+        "kill: leader",
+        "kill: {nodes: all, power_loss: true, restart_after: 1s}",
+        "kill: {nodes: majority, lose_disk: true}",
+    ],
     "pause": ["pause: {nodes: leader, for: 3s}"],
     "resume": ["resume"],
     "transfer": ["transfer", "transfer: n3"],
@@ -64,6 +68,9 @@ EXAMPLES = {
     "promote": ["promote"],
     "remove": ["remove: any-follower"],
     "replace": ["replace: any-follower"],
+    "snapshot": ["snapshot", "snapshot: nightly"],
+    "restore": ["restore", "restore: nightly"],
+    "recover": ["recover"],
     "partition": [
         "partition: {groups: minority, for: 5s}",
         "partition: n1/n2,n3",

@@ -52,6 +52,11 @@ A service gets a ✓ if it kept running, lost and duplicated no writes, and stay
 It gets no ✓ if the run is inconclusive or stopped early. In `report.json`, `ok` means only that one
 check found no violation. Scripts should read the verdict from `outcome`.
 
+## Disasters
+
+After a lost disk, a recovery or a restore, the first table shows
+[the downtime and the writes that were given up](disasters.md).
+
 ## Services
 
 If the drill checks a [service](services.md), the report starts with the service's metrics, the

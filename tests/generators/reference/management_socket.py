@@ -95,6 +95,7 @@ EVENTS: Mapping[str, str] = {
     "node.corrupt, node.cleared, state.differs": "the members' data is inconsistent, or "
     "consistent again",
     "node.late": "the node's process stalled for `seconds`",
+    "node.disk_lost": "its data was moved to the directory `set_aside`",
     "node.power_lost": "`bytes` of unsynced data were discarded",
     "member.added, member.promoted, member.removed": "membership changes",
     "change.finished, change.cancelled": "the `command` add, remove or replace is complete, or has "

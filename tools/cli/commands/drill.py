@@ -199,6 +199,11 @@ def seed_option(default: str) -> Callable[[Function], Function]:
     )
 
 
+data_loss_option = click.option(
+    "--allow-data-loss",
+    is_flag=True,
+    help="Use the running cluster even if the drill loses disks or rolls back writes.",
+)
 run_options = option_group(
     click.option("--own", is_flag=True, help="Use a new cluster, even if one is running."),
     click.option("--dry-run", is_flag=True, help="Print the plan without running it."),
@@ -291,6 +296,7 @@ def refuse_endpoint_options() -> None:
 @user_options
 @seed_option("the drill's seed, or random")
 @run_options
+@data_loss_option
 @found_option
 @pass_session
 def run_command(session: Session, /, name: str, repeat: int, found: bool, **options: Any) -> None:
@@ -312,6 +318,8 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     find = find_drill if options["dry_run"] else find_runnable
     drill = find(session, name, found=found, kube=options["kube"])
     for option in ("target", "endpoints"):
+        if options[option] and options["allow_data_loss"]:
+            raise click.UsageError(f"--allow-data-loss cannot be used with --{option}")
         if options[option] and drill.kubernetes:
             what = "--kube" if options["kube"] else f"the key 'kubernetes' of {name}"
             raise Failure(
@@ -450,6 +458,7 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
 )
 @seed_option("the report's seed")
 @run_options
+@data_loss_option
 @pass_session
 def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> None:
     """Replay the run recorded in a report, with the same random choices and checks.

@@ -99,6 +99,11 @@ kill_command = _command(
         "--power-loss", is_flag=True, help="Also discard writes that were not synced to disk."
     ),
     click.option(
+        "--lose-disk",
+        is_flag=True,
+        help="Also take away the nodes' data. It is set aside, not deleted.",
+    ),
+    click.option(
         "--rolling", is_flag=True, help="Kill one node at a time, waiting for each to recover."
     ),
     click.option(

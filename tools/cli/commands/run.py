@@ -158,6 +158,7 @@ def run_command(
     exit_file = ExitFile()
     more += [] if judged else ["--command-exit", exit_file.path]
     more += ["--json"] * session.json
+    more += data_loss_options(plan, is_own=not named_here(ctx) and options["data"] is None)
     commands = [] if judged else [words]
     commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
     judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
@@ -325,6 +326,25 @@ def check_of(text: str) -> dict[str, str]:
             "use http://HOST:PORT/PATH, tcp://HOST:PORT or a command", param_hint="--probe"
         )
     return check_keys(text)
+
+
+def data_loss_options(drill: Drill | None, *, is_own: bool) -> list[str]:
+    """The option that lets a drill lose data, if the cluster is temporary.
+
+    Raises:
+        Failure: the drill loses data, and the cluster is the user's.
+    """
+    if drill is None or is_own:
+        return ["--allow-data-loss"] * is_own
+    from conclave.tools.drill.plan.data_loss import has_data_loss
+
+    if has_data_loss(drill):
+        raise Failure(
+            f"drill {drill.name!r} loses data, so it needs a temporary cluster",
+            code=Exit.USAGE,
+            hint="remove -c and --data",
+        )
+    return []
 
 
 def drill_command(name: str, drill: Drill, *options: str) -> list[str]:

@@ -10,7 +10,7 @@ from typing import Final
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.plan.drill import Budget
 from conclave.tools.drill.plan.service import ServiceBudget
-from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Report
+from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Report, write_gaps
 
 INFINITE: Final = inf
 TWO_LEADERS_MS: Final = 1_000.0
@@ -40,7 +40,21 @@ def budget_lines(budget: Budget, report: Report) -> Iterator[BudgetLine]:
         "write_p99_max_ms": max(late, default=INFINITE if failovers else 0.0),
         "failed_max": (operations.failed + operations.unknown) / tried if tried else None,
     }
-    yield from _lines(budget, figures)
+    yield from _lines(budget, {**figures, **_disaster_figures(report)})
+
+
+def _disaster_figures(report: Report) -> dict[str, float | None]:
+    """Return the worst values of all disasters. Without writers, they are not measured."""
+    found = report.disasters
+    downtimes = [each.downtime_ms for each in found]
+    downtimes += [service.downtime_ms for each in found for service in each.services]
+    figures: dict[str, float | None] = {
+        "downtime_max_ms": max((INFINITE if ms is None else ms for ms in downtimes), default=0.0),
+        "given_up_writes_max": max((each.given_up or 0 for each in found), default=0),
+        "given_up_time_max_ms": max((each.given_up_ms or 0.0 for each in found), default=0.0),
+    }
+    has_writers = write_gaps(report.windows) or all(each.downtime_ms is not None for each in found)
+    return figures if has_writers else dict.fromkeys(figures)
 
 
 def service_budget_lines(services: Iterable[ServiceRun], report: Report) -> Iterator[BudgetLine]:

@@ -58,9 +58,9 @@ def node_cannot_run(events: Sequence[Mapping[str, Any]]) -> bool:
     )
 
 
-def replaced_data(events: Iterable[Mapping[str, Any]]) -> str:
-    """Return that an older state replaced the data during the run; "" = none did."""
-    if any(event["type"] == "cluster.restored" for event in events):
+def replaced_data(events: Iterable[Mapping[str, Any]], planned: int = 0) -> str:
+    """Return that an older state replaced the data more often than planned; "" = none did."""
+    if sum(event["type"] == "cluster.restored" for event in events) > planned:
         return "the cluster's data was rolled back to an older state during the run"
     return ""
 

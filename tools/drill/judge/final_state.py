@@ -73,11 +73,11 @@ class FinalState:
 
     def revisions_of(self, operation: Operation) -> list[int]:
         """Return the revisions in which the values of an operation were written."""
-        return [r for put in _puts_in(operation) for r in self._written.get(put.value, ())]
+        return [r for put in puts_in(operation) for r in self._written.get(put.value, ())]
 
     def outcome_of(self, operation: Operation) -> WriteOutcome:
         """Return what became of a write."""
-        values = [put.value for put in _puts_in(operation)]
+        values = [put.value for put in puts_in(operation)]
         revisions = self.revisions_of(operation)
         response = operation.response
         if operation.outcome == "failed" or self.until < self.since:
@@ -148,7 +148,7 @@ def _due(span: WatchSpan) -> int:
     return max((record.due_revision for record in ends), default=0)
 
 
-def _puts_in(operation: Operation) -> Iterator[Put]:
+def puts_in(operation: Operation) -> Iterator[Put]:
     """Yield the puts that an operation made, or may have made if it has no answer."""
     match operation.request, operation.response:
         case Put() as put, _:

@@ -22,10 +22,13 @@ from typing import Any, Final, Literal, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from conclave.tools.check import Bounds, History, Result, Verdict, check_history
+from conclave.tools.check import Bounds, History, Result, Verdict
 from conclave.tools.check.agreement import CHECK as AGREEMENT
 from conclave.tools.check.history import ClockRate
 from conclave.tools.check.linearizability import CONFIGURATIONS_MAX
+from conclave.tools.drill.disaster.cost import Disasters
+from conclave.tools.drill.disaster.epoch import Rollback, check_epochs
+from conclave.tools.drill.disaster.kept import check_kept
 from conclave.tools.drill.judge.budget import budget_lines, service_budget_lines
 from conclave.tools.drill.judge.cause import (
     busy_machine,
@@ -48,7 +51,7 @@ from conclave.tools.drill.judge.measure import (
     stall_of,
     windows_of,
 )
-from conclave.tools.drill.judge.resolve_unknown import compaction_gap, with_known_outcomes
+from conclave.tools.drill.judge.resolve_unknown import compaction_gap
 from conclave.tools.drill.judge.service import ServiceRun, service_results, writes_check
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import with_finding
@@ -60,6 +63,7 @@ from conclave.tools.drill.report.document import (
     BudgetLine,
     CheckResult,
     Injection,
+    Operations,
     Outcome,
     Report,
     ScriptFile,
@@ -103,6 +107,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     clock_rates: tuple[ClockRate, ...] = ()
     """Injected clock rates. The lease check allows for them."""
     services: tuple[ServiceRun, ...] = ()
+    rollbacks: tuple[Rollback, ...] = ()
     exec_failed: str = ""
     """Why a command of the drill failed, which ended the steps."""
     aborted: str = ""
@@ -132,15 +137,19 @@ class Reason(NamedTuple):
 def judge_run(run: Run, history: History) -> Report:
     """Measure and check a run, and return its report with a verdict."""
     history = replace(history, clock_rates=run.clock_rates)
-    report = measure_run(run, history)
-    gap = compaction_gap(history)
+    disasters = Disasters(run, history)
+    run, epochs = replace(run, services=tuple(disasters.services)), disasters.epochs
+    report = measure_run(run, history, disasters.operations())
+    report = replace(report, disasters=disasters.measure(report.services))
+    gap = max(compaction_gap(each.history) for each in epochs)
     report = replace(
         report,
         checks=(
             *(
                 _unchecked(run, history, verdict) or _check_result(verdict, gap)
-                for verdict in check_history(with_known_outcomes(history), bounds_for(history))
+                for verdict in check_epochs(epochs, bounds_for(history))
             ),
+            *(_check_result(each, "") for each in check_kept(epochs, disasters.losses)),
             *(_unless_disturbed(check, report) for check in _user_checks(run, report)),
         ),
         budget=_all_budget_lines(run, report),
@@ -196,7 +205,7 @@ def bounds_for(history: History) -> Bounds:
     return Bounds(steps_max=STEPS_MAX, configurations_max=configurations_max)
 
 
-def measure_run(run: Run, history: History) -> Report:
+def measure_run(run: Run, history: History, operations: Operations | None = None) -> Report:
     """Return a report with all figures and no verdict."""
     recording = run.recording
     ended_ms = recording.at_ms(recording.ended_ns)
@@ -238,7 +247,7 @@ def measure_run(run: Run, history: History) -> Report:
             failovers_of(samples, windows, run.injections, run.events, ended_ms, losses)
         ),
         windows=tuple(windows),
-        operations=count_operations(history),
+        operations=operations or count_operations(history),
         load=tuple(load_of(samples, run.injections, ended_ms)),
         slices=tuple(slices_of(samples, ended_ms)),
         events=run.events,
@@ -281,10 +290,11 @@ def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[Bu
 def _scaled_budget(budget: SomeBudget, slower: float) -> SomeBudget:
     limits = {name: getattr(budget, name) for name in budget.__struct_fields__}
     # The limit for two leaders is not scaled: a busy machine does not cause a second leader.
+    # Nor does it acknowledge more writes.
     scaled = {
         name: limit and limit * slower
         for name, limit in limits.items()
-        if name != "two_leaders_max_ms"
+        if name not in ("two_leaders_max_ms", "given_up_writes_max")
     }
     return replace(budget, **scaled)
 
@@ -362,7 +372,7 @@ def _cause_reasons(run: Run, report: Report, reasons: Sequence[Reason]) -> Itera
     # A cause outside of the cluster: a busy machine, or another program that killed nodes.
     outside = busy_machine(report.environment) or killed_nodes(report.events)
     stalled = stalled_disks(report.events, report.windows)
-    if worst is Outcome.VIOLATED and (replaced := replaced_data(report.events)):
+    if worst is Outcome.VIOLATED and (replaced := replaced_data(report.events, len(run.rollbacks))):
         yield Reason(worst, replaced)
     elif outside and _lacks_answers(run, report, worst):
         yield Reason(worst, outside)

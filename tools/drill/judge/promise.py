@@ -47,6 +47,7 @@ class PromiseRun(msgspec.Struct, frozen=True, kw_only=True):
     commits: tuple[tuple[int, float], ...] = ()
     fresh: tuple[FreshAnswer, ...] = ()
     writes: tuple[WriteResult, ...] | None = None
+    write_times: tuple[tuple[int, float, float], ...] = ()
     list_error: str = ""
 
 

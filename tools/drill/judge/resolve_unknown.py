@@ -66,7 +66,7 @@ def compaction_gap(history: History) -> str:
         each.request.revision for each in history.operations if isinstance(each.request, Compact)
     }
     limits = {each.compact_revision for each in history.watches if isinstance(each, WatchCanceled)}
-    if not limits - own - {0} or (final_state.final and final_state.since == first):
+    if max(limits - own, default=0) < first or (final_state.final and final_state.since == first):
         return ""
     last = max(limits) if final_state.since == first else final_state.since
     return f"another client compacted revisions {first} to {last - 1} before they were observed"
@@ -111,6 +111,7 @@ class OutcomeResolver:
         self._final_state = final_state
         self._sightings = Sightings(history)
         self._acknowledged = {revision for _, revision in acknowledged_writes(history.operations)}
+        self._baseline = history.baseline
         self._first = history.baseline.revision + 1
         self._complete = final_state.final and final_state.since == self._first
         self._lives = lease_lives(history)
@@ -142,7 +143,7 @@ class OutcomeResolver:
         Only a deletion of the whole keyspace, such as `etcdctl del "" --prefix`, affects keys that
         no other program knows. If only some keys disappear, the cluster is at fault.
         """
-        alive: dict[bytes, int] = {}
+        alive = {kv.key: kv.lease for kv in self._baseline.kvs}
         for revision, events in sorted(self._final_state.events.items()):
             for event in events:
                 if event.kind == "put":

@@ -13,12 +13,12 @@ stand alone: `kill: leader`. The docstrings of steps and fields are the text of
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
 import msgspec
 
-from conclave.cluster.client.client import ROLLING_MS
+from conclave.cluster.client.client import RESTORE_MS, ROLLING_MS
 from conclave.cluster.management import params as api
 
 COMMAND_MS = 10_000.0
@@ -91,6 +91,8 @@ class Kill(api.Kill, Command, frozen=True):
     must_change: ClassVar[bool] = True
 
     def params(self, lifetime_ms: float) -> dict[str, Any]:
+        if self.lose_disk:  # the node cannot start again
+            return super().params(0) | {"restart_after_ms": self.restart_after_ms}
         # A rolling kill starts each node again at once.
         return super().params(0 if self.rolling else lifetime_ms)
 
@@ -130,6 +132,36 @@ class Remove(api.Remove, Command, frozen=True):
 
 class Replace(api.Replace, Command, frozen=True):
     pass
+
+
+class DataStep(Command, frozen=True, kw_only=True):
+    """A step on the data of the whole cluster. `disaster.steps` makes its calls."""
+
+    harmful: ClassVar[bool] = False
+
+    def longest_ms(self) -> float:
+        return RESTORE_MS
+
+
+class Snapshot(DataStep, frozen=True, kw_only=True):
+    """Take a snapshot for a later `restore`. It needs a quorum, and is discarded after the run."""
+
+    name: str = ""
+    """A label that tells several snapshots apart. No file with this name is written."""
+
+
+class Restore(DataStep, frozen=True, kw_only=True):
+    """Restore a snapshot of this run, as `conclave snapshot restore --bump-revision` does. The
+    writes after the snapshot are given up."""
+
+    harmful: ClassVar[bool] = True
+    name: str = ""
+    """The label of the snapshot. Default: the latest one."""
+
+
+class Recover(DataStep, frozen=True, kw_only=True):
+    """Bring back a cluster whose majority has lost its disks, as `conclave recover` does. The
+    writes that reached no survivor are given up."""
 
 
 class InjectFault(Command, frozen=True):
@@ -287,6 +319,7 @@ STEP_TYPES: Mapping[str, type[Step]] = {
     kind.__name__.lower(): kind
     for kind in (
         *(Start, Stop, Restart, Kill, Pause, Resume, Transfer, Add, Promote, Remove, Replace),
+        *(Snapshot, Restore, Recover),
         *(Defrag, Partition, Link, Slow, Failpoint, Heal, Compact, Exec, Expect, Test, Sleep, Wait),
     )
 }
@@ -299,6 +332,19 @@ SHELL_STEPS = frozenset(name for name, kind in STEP_TYPES.items() if issubclass(
 def step_name(step: Step) -> str:
     """Return the name in a drill file: `kill` for a `Kill`."""
     return type(step).__name__.lower()
+
+
+def single_steps(steps: Sequence[Step], path: str) -> Iterator[tuple[str, Step]]:
+    """Yield the steps that hold no others, each with its place in the file."""
+    for number, step in enumerate(steps):
+        place = f"{path}[{number}]"
+        if isinstance(step, Parallel):
+            for branch, inner in enumerate(step.branches):
+                yield from single_steps(inner, f"{place}.parallel[{branch}]")
+        elif inner := getattr(step, "steps", ()):
+            yield from single_steps(inner, f"{place}.steps")
+        else:
+            yield place, step
 
 
 def longest_ms(steps: tuple[Step, ...]) -> float:

@@ -32,6 +32,7 @@ from conclave.cluster.model.service_settings import TAKEN_NAME
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.drill.errors import BadDrill
+from conclave.tools.drill.plan.data_loss import validate_data_steps
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.notation import key_of
@@ -42,6 +43,7 @@ from conclave.tools.drill.plan.step import (
     Add,
     At,
     Command,
+    DataStep,
     Every,
     Failpoint,
     Kill,
@@ -50,9 +52,11 @@ from conclave.tools.drill.plan.step import (
     Partition,
     Pause,
     Promote,
+    Recover,
     Remove,
     Repeat,
     Replace,
+    Restore,
     Resume,
     Shell,
     Sleep,
@@ -132,6 +136,7 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
     for _ in range(min(drill.repeat, 2)):
         _check_steps(drill.steps, "steps", expected)
     _check_steps(drill.always, "always", expected)
+    validate_data_steps(drill)
 
 
 def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
@@ -281,6 +286,8 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
     nodes = [_resolve_names(selector, expected) for selector in getattr(step, "nodes", ())]
     _check_parameters(step, expected)
     match step:
+        case Kill(lose_disk=True):  # also for nodes that are down
+            expected.down_since = path
         case Kill() | Stop() | Pause():
             named = [name for names in nodes if names for name in names]
             dead = [name for name in named if name in expected.down]
@@ -290,7 +297,7 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
             if not any(getattr(step, name, None) for name in ends):
                 expected.down.update(dict.fromkeys(named, path))
                 expected.down_since = path
-        case Start() | Resume():
+        case Start() | Resume() | Replace() | Restore() | Recover():
             expected.all_may_run()
         case Add() | Remove():
             expected.members_change = True
@@ -329,7 +336,7 @@ def _check_parameters(step: Step, expected: ExpectedState) -> None:
     selectors = (step.to or "",) if isinstance(step, Transfer) else getattr(step, "nodes", ())
     named = [word.strip() for each in selectors for word in each.split(",")]
     services = [name for name in named if name in expected.services]
-    if isinstance(step, Command):
+    if isinstance(step, Command) and not isinstance(step, DataStep):
         parse_params(step_name(step), step.params(0), METHODS[step_name(step)].params)
     if isinstance(step, OnNodes):
         check_node_options(step, services)

@@ -464,6 +464,43 @@ class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
         return {each.kind for each in self.spans if each.ended_ms is None} - {"leader"}
 
 
+class ServiceDisaster(msgspec.Struct, frozen=True, kw_only=True):
+    """The impact of a disaster on a service that has a probe or a check."""
+
+    name: str
+    """The service."""
+    downtime_ms: float | None
+    """From the start of the disaster until the service responded, had one leader and served fresh
+    data again. 0 = it was not affected; None = it did not work again."""
+    given_up: int | None
+    """Its acknowledged writes that were given up; None = not tested."""
+
+
+class Disaster(msgspec.Struct, frozen=True, kw_only=True):
+    """A loss of disks with the step that repaired it, or a restore."""
+
+    began_ms: float
+    """When the first disk was lost or the restore began. If writes were already failing before a
+    restore or a recovery, the time of the last acknowledged one."""
+    disks: tuple[str, ...]
+    """The nodes that lost their disks."""
+    repair: str
+    """The step that ended it, such as replace, recover or restore; "" = none did."""
+    repaired_ms: float | None
+    """From the start until that step was complete."""
+    downtime_ms: float | None
+    """From the start until the client that fails over could write again; None = it did not."""
+    given_up: int | None
+    """Acknowledged writes of the workload and the services that came after the snapshot, or reached
+    no survivor. They do not count as lost. None = the cluster was not repaired."""
+    given_up_ms: float | None
+    """The time from the first to the last of these writes."""
+    services: tuple[ServiceDisaster, ...] = ()
+    """The impact on each service."""
+    set_aside: tuple[str, ...] = ()
+    """The directories with the old data. They are deleted with the cluster."""
+
+
 class MemberState(msgspec.Struct, frozen=True, kw_only=True):
     """A member of a target after a drill."""
 
@@ -560,6 +597,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The limits and their measured values. A service's limits are named `SERVICE.LIMIT`."""
     services: tuple[ServiceResult, ...] = ()
     """The impact of the drill on each service."""
+    disasters: tuple[Disaster, ...] = ()
+    """The downtime and the loss after each lost disk, recovery and restore."""
     events: tuple[dict[str, Any], ...] = ()
     """The supervisor's events, as in events.jsonl, with `at_ms`."""
     logs: dict[str, tuple[str, ...]] = {}

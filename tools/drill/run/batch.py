@@ -37,13 +37,15 @@ def run_drills(
     begin: Callable[[Drill], OnProgress],
     target_state: Callable[[], TargetState] | None = None,
     command_exit: Path | None = None,
+    *,
+    may_lose_data: bool = False,
 ) -> Iterator[tuple[Path, Report]]:
     """Run the drills, and yield each report as soon as it is written.
 
     Args:
         begin: called with each drill. It returns the function that receives the progress.
         target_state: as for `run_drill`. No further drill runs on a target that needs repair.
-        command_exit: as for `run_drill`.
+        command_exit, may_lose_data: as for `run_drill`.
 
     Raises:
         ClusterError: as `run_drill`. The folder of that run is deleted.
@@ -52,7 +54,13 @@ def run_drills(
         folder = new_folder(root, drill.name, datetime.now(UTC))
         try:
             report, interruption = run_drill(
-                drill, client, folder, begin(drill), target_state, command_exit
+                drill,
+                client,
+                folder,
+                begin(drill),
+                target_state,
+                command_exit,
+                may_lose_data=may_lose_data,
             )
         except BaseException:
             shutil.rmtree(folder)

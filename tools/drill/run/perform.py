@@ -29,6 +29,7 @@ from conclave.tools.check import Operation
 from conclave.tools.check.history import COMPACTED as COMPACTED_ERROR
 from conclave.tools.check.history import Compact as Compaction
 from conclave.tools.check.history import CompactResponse, Outcome
+from conclave.tools.drill.disaster.steps import DataSteps
 from conclave.tools.drill.errors import ExecFailed, ExecKilled, StepFailed
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.step import (
@@ -38,6 +39,7 @@ from conclave.tools.drill.plan.step import (
     At,
     Command,
     Compact,
+    DataStep,
     Every,
     Exec,
     Expect,
@@ -121,6 +123,7 @@ class Performer:
         self.done_steps: list[DoneStep] = []
         self.compactions: list[Operation] = []
         """Compactions, which the checks have to know."""
+        self.data = DataSteps(cluster)
         self.failed_step: At | None = None
         """The step that failed first, at its time in the report."""
 
@@ -250,10 +253,13 @@ class Performer:
             self._note(done_step(step, answer, at_ms, self.now_ms()))
             return answer
 
-        return self._in_threads([call_and_note])[0] if step.harmful else call_and_note()
+        must_end = step.harmful or isinstance(step, DataStep)
+        return self._in_threads([call_and_note])[0] if must_end else call_and_note()
 
     def _call_with_effect(self, step: Command, status: StatusDocument) -> dict[str, Any]:
         answer = self._call(step)
+        if isinstance(step, DataStep) and not answer.get("done"):
+            raise StepFailed("the cluster has not lost its majority", hint="use 'replace' instead")
         if step.must_change and not answer.get("done"):
             rows = {row["name"]: row["state"] for row in (*status["nodes"], *status["services"])}
             states = ", ".join(
@@ -266,6 +272,8 @@ class Performer:
         return answer
 
     def _call(self, step: Command) -> dict[str, Any]:
+        if isinstance(step, DataStep):
+            return self.data.execute(step)
         for _ in range(step.attempts - 1):
             with suppress(ClusterError):
                 self._cluster.wait("leader", timeout_ms=round(COMMAND_MS))

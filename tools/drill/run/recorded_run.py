@@ -29,6 +29,7 @@ from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.settings.tls import files_of
 from conclave.tools.check import HistoryWriter, Operation
+from conclave.tools.drill.disaster.epoch import Rollback
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun
@@ -102,6 +103,9 @@ class RunResult:
     failed: At | None = None
     """The step that failed, at its time in the report."""
     compactions: list[Operation] = field(default_factory=list)
+    rollbacks: Sequence[Rollback] = ()
+    reads: Sequence[Operation] = ()
+    """As in `DataSteps`."""
     aborted: str = ""
     """Why the steps ended early; "" = they did not."""
     refused: bool = False
@@ -190,7 +194,7 @@ class RecordedRun:
         """Stop the load, read the final state, and return all that the verdict needs."""
         drill, status = self._drill, self._status
         recording = self.probe.stop(1.0 if result.void else self._patience_s())
-        _record_compactions(recording, result.compactions)
+        _record_own(recording, [*result.compactions, *result.reads])
         earlier, events = self._events()
         if self._watch is not None:
             self._watch.read_again()
@@ -225,6 +229,7 @@ class RecordedRun:
             services=self._services(earlier, events, result, recording, hide),
             endpoints={node["client"]: node["name"] for node in status["nodes"]} if status else {},
             exec_failed=result.exec_failed,
+            rollbacks=tuple(result.rollbacks),
         )
         return without_secrets(run, drill, hide)
 
@@ -282,11 +287,11 @@ class RecordedRun:
         return tuple(found)
 
 
-def _record_compactions(recording: Recording, compactions: Iterable[Operation]) -> None:
-    """Add the drill's own compactions to the history, because the checks have to know them."""
+def _record_own(recording: Recording, operations: Iterable[Operation]) -> None:
+    """Add the drill's own requests to the history, because the checks have to know them."""
     with open(recording.history, "ab") as file:
         writer = HistoryWriter(file, new=False)
-        for operation in compactions:
+        for operation in operations:
             writer.write(operation)
 
 

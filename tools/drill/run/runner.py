@@ -29,9 +29,10 @@ from msgspec.structs import replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning, Unsafe
-from conclave.tools.drill.errors import ExecFailed, NotSteady, StepFailed
+from conclave.tools.drill.errors import BadDrill, ExecFailed, NotSteady, StepFailed
 from conclave.tools.drill.judge.judge import INTERRUPTED
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR
+from conclave.tools.drill.plan.data_loss import CONSENT_HINT, has_data_loss
 from conclave.tools.drill.plan.drill import Drill, Steady, Workload
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.plan.step import Repeat, Step, longest_ms
@@ -83,6 +84,8 @@ def run_drill(
     on_progress: OnProgress,
     target_state: Callable[[], TargetState] | None = None,
     command_exit: Path | None = None,
+    *,
+    may_lose_data: bool = False,
 ) -> tuple[Report, BaseException | None]:
     """Run a drill on a running cluster. The history of its load is written to `directory`.
 
@@ -91,6 +94,7 @@ def run_drill(
     Args:
         target_state: looks at an etcd that others run, after the drill.
         command_exit: the path of the `ExitFile` of a command that runs beside the drill.
+        may_lose_data: the cluster is the drill's own, or the user has agreed.
 
     Raises:
         BadDrill: the drill cannot work on this cluster. Nothing was done.
@@ -102,6 +106,10 @@ def run_drill(
     status = client.status()
     names = [node["name"] for node in status["nodes"]]
     validate_drill(drill, names)
+    if has_data_loss(drill) and not may_lose_data:
+        raise BadDrill(f"{drill.name} would lose data of {client.name!r}", hint=CONSENT_HINT)
+    if isinstance(drill, Script):
+        drill = replace(drill, may_lose_data=may_lose_data)
     manifests = read_manifests(drill, has_objects=bool(part_names(status)))
     images = images_of(drill)
 
@@ -241,6 +249,7 @@ def _run_steps(
     result.aborted = result.aborted or watchdog.reason
     _note_objection(client, result)
     result.failed, result.compactions = performer.failed_step, performer.compactions
+    result.rollbacks, result.reads = performer.data.rollbacks, performer.data.reads
     result.aborted = result.aborted or "; ".join(last.failures) or _not_recovered(client)
     if result.interruption is None and drill.services:
         with suppress(NotRunning):  # the caller reports that the cluster has ended

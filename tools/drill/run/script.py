@@ -30,8 +30,11 @@ import msgspec
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.management.params import parse_params
+from conclave.cluster.model.errors import Unsafe
+from conclave.cluster.model.recovery import Recovery
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.errors import BadDrill
+from conclave.tools.drill.plan.data_loss import CONSENT_HINT
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.source import (
     HINT,
@@ -40,7 +43,7 @@ from conclave.tools.drill.plan.source import (
     drill_of,
     not_python,
 )
-from conclave.tools.drill.plan.step import STEP_TYPES, Command
+from conclave.tools.drill.plan.step import STEP_TYPES, Command, DataStep, Recover
 from conclave.tools.drill.probe import Probe
 from conclave.tools.drill.report.document import ScriptFile
 from conclave.tools.drill.run.perform import Performer
@@ -61,6 +64,8 @@ class Script(Drill, frozen=True, kw_only=True):
     faults: tuple[str, ...] | None = None
     """The faults that it may use on a target, such as `kill`; None = all that the target allows."""
     file: ScriptFile | None = None
+    may_lose_data: bool = False
+    """As for `run_drill`, which sets it."""
 
 
 def drill(**keys: Any) -> Callable[[Act], Script]:
@@ -118,15 +123,32 @@ class RecordingClient(ClusterClient):
     """A client that records the commands sent through it as steps, with all choices written out."""
 
     def __init__(
-        self, name: str, performer: Performer, random: Random, timeout_ms: int = 30_000
+        self,
+        name: str,
+        performer: Performer,
+        random: Random,
+        timeout_ms: int = 30_000,
+        *,
+        may_lose_data: bool = True,
     ) -> None:
         super().__init__(name, timeout_ms=timeout_ms)
         self._performer = performer
         self._random = random
+        self._may_lose_data = may_lose_data
 
     def call(self, method: str, *, deadline_ms: int = 0, **params: Any) -> dict[str, Any]:
         kind = STEP_TYPES.get(method)
-        if kind is None or not issubclass(kind, Command):
+        recovers = kind is Recover and not params.get("dry_run")
+        if (recovers or params.get("lose_disk")) and not self._may_lose_data:
+            raise Unsafe(f"{method} would lose data of {self.name!r}; {CONSENT_HINT}")
+        if recovers:
+            self._performer.proceed()
+            done = self._performer.record(
+                Recover(), partial(self._performer.data.execute, Recover())
+            )
+            return {key: done[key] for key in Recovery.__annotations__}
+        # The command `restore` is for saved states, unlike the step.
+        if kind is None or not issubclass(kind, Command) or issubclass(kind, DataStep):
             return super().call(method, deadline_ms=deadline_ms, **params)
         self._performer.proceed()
         given = {name: value for name, value in params.items() if value is not None}
@@ -146,5 +168,7 @@ class RecordingClient(ClusterClient):
 def act_out(script: Script, client: ClusterClient, performer: Performer, probe: Probe) -> None:
     """Call the function of the drill. Its exceptions reach the caller."""
     cluster, random = Cluster(client.name), Random(script.seed)  # noqa: S311
-    cluster.client = RecordingClient(client.name, performer, random, client.timeout_ms)
+    cluster.client = RecordingClient(
+        client.name, performer, random, client.timeout_ms, may_lose_data=script.may_lose_data
+    )
     script.act(cluster, probe)

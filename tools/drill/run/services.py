@@ -259,6 +259,10 @@ def _promises(
         commits=tuple((number, at_ms + offset_ms) for number, at_ms in found["commits"]),
         fresh=tuple((each, at_ms + offset_ms, number) for each, at_ms, number in found["fresh"]),
         writes=None if found["writes"] is None else tuple(found["writes"]),
+        write_times=tuple(
+            (number, sent + offset_ms, acked + offset_ms)
+            for number, sent, acked in found.get("write_times", ())
+        ),
         list_error=hide(found["errors"].get("list", "")),
     )
 

@@ -30,17 +30,20 @@ from conclave.tools.drill.plan.step import (
     Failpoint,
     Kill,
     Link,
-    Parallel,
     Partition,
     Pause,
     Promote,
+    Recover,
     Remove,
     Replace,
     Restart,
+    Restore,
     Slow,
+    Snapshot,
     Step,
     Stop,
     Transfer,
+    single_steps,
     step_name,
 )
 from conclave.tools.drill.plan.validate import FIXED_RANDOM
@@ -63,6 +66,7 @@ AS_ETCD: Final = frozenset({"engine", "leader-loss", "client-links"})
 SIGNALS: Final = ("sigkill", "kill")
 NEVER: Final[Mapping[type[Step], str]] = {
     **dict.fromkeys((Add, Promote, Remove, Replace), "a target's membership cannot be changed"),
+    **dict.fromkeys((Snapshot, Restore, Recover), "conclave does not manage a target's data"),
     Failpoint: "failpoints are not supported on a target",
     Slow: "not supported on a target",
     Link: "a target supports only isolating a member; use 'partition'",
@@ -131,20 +135,7 @@ def refuse_impossible(
 
 def _steps_of(drill: Drill) -> Iterator[tuple[str, Step]]:
     for key in ("setup", "steps", "always"):
-        yield from _single_steps(getattr(drill, key), key)
-
-
-def _single_steps(steps: Sequence[Step], path: str) -> Iterator[tuple[str, Step]]:
-    """Yield the steps that hold no others, each with its place in the file."""
-    for number, step in enumerate(steps):
-        place = f"{path}[{number}]"
-        if isinstance(step, Parallel):
-            for branch, inner in enumerate(step.branches):
-                yield from _single_steps(inner, f"{place}.parallel[{branch}]")
-        elif inner := getattr(step, "steps", ()):
-            yield from _single_steps(inner, f"{place}.steps")
-        else:
-            yield place, step
+        yield from single_steps(getattr(drill, key), key)
 
 
 def _impossible(step: Step, members: Abilities, services: Collection[str]) -> str:
@@ -152,6 +143,8 @@ def _impossible(step: Step, members: Abilities, services: Collection[str]) -> st
     if type(step) in NEVER:
         return NEVER[type(step)]
     match step:
+        case Kill(lose_disk=True):
+            return NEVER[Restore]
         case Kill(power_loss=True):
             return "power loss is not supported on a target"
         case Kill() if step.signal.lower() not in SIGNALS:

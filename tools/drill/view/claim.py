@@ -20,7 +20,7 @@ from conclave.tools.drill.report.document import (
 )
 from conclave.tools.drill.view.block import Tone
 from conclave.tools.drill.view.story import BROKEN, KEPT, RESULTS
-from conclave.tools.drill.view.word import listed
+from conclave.tools.drill.view.word import listed, plural
 
 OK: Final = RESULTS["ok"]
 VIOLATED: Final = RESULTS["violated"]
@@ -68,11 +68,15 @@ def _kept_writes(report: Report) -> Iterator[str]:
     """Yield whose writes were checked and found. Only a run that was completed says so."""
     if report.outcome not in ("passed", "budget"):
         return
+    given_up = sum(each.given_up or 0 for each in report.disasters)
+    no = "No other" if given_up else "No"
+    if given_up:
+        yield f"The drill gave up {plural(given_up, 'acknowledged write')} on purpose."
     if count_claim(report, "lost").tone == OK:
-        yield "No acknowledged write of the built-in workload was lost."
+        yield f"{no} acknowledged write of the built-in workload was lost."
     for service in report.services:
         if service.writes and service.writes.acked and not service.writes.lost:
-            yield f"No acknowledged write of {service.name} was lost."
+            yield f"{no} acknowledged write of {service.name} was lost."
 
 
 def _untested(report: Report) -> Iterator[str]:
@@ -132,7 +136,7 @@ def check_claim(report: Report, check: CheckResult) -> Claim:
         return Claim(UNCHECKED, "the workload had no leases")
     if check.name == "watch" and _is_turned_off(report, "watchers"):
         return Claim(UNCHECKED, "the workload had no watchers")
-    if check.name in OF_ANSWERS - {"lease"} and not _has_acked(report, "write"):
+    if check.name in {*OF_ANSWERS, "kept data"} - {"lease"} and not _has_acked(report, "write"):
         return Claim(UNCHECKED, NO_WRITES)
     return Claim(OK, check.note)
 
@@ -165,6 +169,10 @@ def budget_claim(report: Report, line: BudgetLine) -> Claim:
     faults = [each for each in report.injections if each.harmful]
     if line.name in OF_FAULTS and not report.failovers:
         return Claim(UNCHECKED, "no fault was injected")
+    if line.name.startswith(("downtime_", "given_up_")) and not (
+        report.disasters and all(each.repair for each in report.disasters)
+    ):
+        return Claim(UNCHECKED, "no disaster was repaired")
     if line.name == "recover_max" and all(each.ended_ms is None for each in faults):
         return Claim(UNCHECKED, "no fault ended during the run")
     if report.outcome in ("void", "aborted") and all(each.idle for each in faults):

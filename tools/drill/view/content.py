@@ -38,6 +38,7 @@ from conclave.tools.drill.view.claim import (
     meaning,
     measures_outages,
 )
+from conclave.tools.drill.view.disaster import disaster_blocks
 from conclave.tools.drill.view.event import event_table
 from conclave.tools.drill.view.figure import (
     Figure,
@@ -116,6 +117,7 @@ def sections(report: Report) -> list[Section]:
         Section("drill", "Drill and environment", drill(report)),
     ]
     return [
+        Section("disasters", "Disasters", disaster_blocks(report)),
         Section("services", "Services", service_blocks(report)),
         Section("requests", "Requests around the findings", trace_blocks(report)),
         *([*others, *load] if folded else [*load, *others]),
@@ -127,6 +129,7 @@ def load_is_folded(report: Report) -> bool:
     done = report.operations
     return bool(report.services) and not (
         done.lost + done.duplicated + done.stale
+        or report.disasters
         or any(each.result in ("violated", "unknown") for each in own_checks(report))
         or any(not line.kept for line in report.budget if "." not in line.name)
     )

@@ -39,7 +39,7 @@ FINDINGS_MAX: Final = 10
 TRACE_ROW_MAX: Final = 800
 TITLE_MAX: Final = 200
 MEANING_MAX: Final = 2_000
-VERDICT: Final = frozenset({"services", "cost", "promises"})
+VERDICT: Final = frozenset({"disasters", "services", "cost", "promises"})
 """Sections that a GitHub summary of a passed drill has."""
 MARKS: Final = re.compile(r"([\\`*\[\]<>|#~&@]|\b_|_\b)")
 """An underscore inside a word needs no escape."""

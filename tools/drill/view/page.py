@@ -56,7 +56,7 @@ LINES_MAX: Final = 500
 LINE_MAX: Final = 400
 CELL_MAX: Final = 400
 LOGS_MAX: Final = 50
-FIRST: Final = ("services", "requests")
+FIRST: Final = ("disasters", "services", "requests")
 
 
 def html_page(report: Report) -> str:

@@ -10,7 +10,7 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.file import read_drill, write_drill
 from conclave.tools.drill.plan.notation import fields_of, spellings_of
-from conclave.tools.drill.plan.step import STEP_TYPES, Command
+from conclave.tools.drill.plan.step import STEP_TYPES, Command, DataStep
 
 
 def drill_with(step: str) -> Drill:
@@ -66,7 +66,14 @@ def test_mistake_names_the_spelling_in_the_file(step: str, message: str) -> None
     assert message in caught.value.message
 
 
-@pytest.mark.parametrize("name", [n for n, kind in STEP_TYPES.items() if issubclass(kind, Command)])
+@pytest.mark.parametrize(
+    "name",
+    [
+        n
+        for n, kind in STEP_TYPES.items()
+        if issubclass(kind, Command) and not issubclass(kind, DataStep)
+    ],
+)
 def test_step_accepts_every_option_of_its_command(name: str) -> None:
     command = conclave.get_command(click.Context(conclave), name)
     assert command is not None

@@ -55,8 +55,9 @@ def test_start_need_not_wait() -> None:
     assert step.params(LIFETIME_MS) == {"nodes": ("down",), "wait": False}
 
 
-UNLIKE_PYTHON = {"sleep", "wait", "exec", "expect", "test", "heal"}
-"""Python has `time.sleep`, `wait_…` and `subprocess`. Its `heal` takes nodes and links alike."""
+UNLIKE_PYTHON = {"sleep", "wait", "exec", "expect", "test", "heal", "snapshot", "restore"}
+"""Python has `time.sleep`, `wait_…` and `subprocess`. Its `heal` takes nodes and links alike.
+Its `restore` is for saved states."""
 SAID_OTHERWISE = {"majority_lost"}
 """Only drill files ask whether a step is meant."""
 

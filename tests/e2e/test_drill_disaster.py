@@ -1,0 +1,103 @@
+"""Nodes lose their disks, and drills measure the way back."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from conclave.tools.cli.framework.exit import Exit
+from tests.support.live_cluster import DEADLINE_S
+from tests.support.recovery import BOTH_ENGINES, conclave, document, follow, keys, put
+
+pytestmark = pytest.mark.e2e
+
+LOAD = """
+workload: {writers: 2, rate: 60/s, linearizable: 20/s, serializable: 10/s, timeout: 5s}
+steady: {for: 250ms, operations_min: 1/s, patience: 1m}
+"""
+BAD_DAY = f"""{LOAD}
+steps:
+  - snapshot
+  - kill: {{nodes: any-follower, lose_disk: true}}
+  - replace: {{nodes: down, timeout: 2m}}
+  - wait: converged
+  - stop: any-follower
+  - sleep: 500ms
+  - kill: {{nodes: "!down", lose_disk: true}}
+  - recover
+  - restore
+  - sleep: 1s
+"""
+SHOP = f"""{LOAD}
+services:
+  shop:
+    run: sleep 600
+    writes:
+      put: conclave kv put {{id}} paid
+      list: conclave kv get '' --prefix --keys-only
+      every: 500ms
+      timeout: 20s
+steps:
+  - snapshot
+  - exec: conclave kv get 0 a --count-only > COUNT
+  - expect:
+      command: test $(conclave kv get 0 a --count-only) -gt $(($(cat COUNT) + 2))
+      timeout: 1m
+  - restore
+  - sleep: 1s
+"""
+SCRIPT = """
+from conclave import drill
+
+@drill(workload={"rate": "20/s"}, steady={"for": "0", "operations_min": "1/s"})
+def careless(cluster, load):
+    cluster.kill("all", lose_disk=True)
+"""
+
+
+def run_drill(cluster, path, text, *options):
+    path.write_text(text)
+    process = cluster.home.start("-c", cluster.name, "--json", "drill", "run", str(path), *options)
+    out, err = process.communicate(timeout=5 * DEADLINE_S)
+    assert out, err
+    return json.loads(out)
+
+
+def test_lost_disks_are_set_aside_and_the_hints_bring_the_data_back(fresh):
+    cluster = fresh(3)
+    put(cluster, "paid")
+    cluster.client.stop(["n3"])
+
+    for nodes, repair in [("n3", "replace"), ("n1,n2", "recover"), ("all", "snapshot")]:
+        lost = document(cluster, "kill", nodes, "--lose-disk")["lost_disks"]
+
+        assert lost["next"].split()[1] == repair
+        assert all(Path(lost["set_aside"], node, "db").is_dir() for node in lost["nodes"])
+        follow(cluster, lost["next"] + " --yes" * (repair != "replace"))
+        assert keys(cluster) == {"paid"}
+
+
+@BOTH_ENGINES
+def test_drill_measures_each_disaster(fresh, engine, tmp_path):
+    report = run_drill(fresh(3, engine), tmp_path / "day.yaml", BAD_DAY, "--allow-data-loss")
+
+    assert report["outcome"] == "passed", report["reasons"]
+    found = report["disasters"]
+    rows = [(len(each["disks"]), each["repair"]) for each in found]
+    assert rows == [(1, "replace"), (2, "recover"), (0, "restore")]
+    assert found[0]["given_up"] == 0 < found[2]["given_up"]
+    assert all(Path(place).is_dir() for each in found for place in each["set_aside"])
+
+
+def test_running_cluster_keeps_its_data_without_consent(fresh, tmp_path):
+    cluster = fresh(1)
+
+    shop = run_drill(cluster, tmp_path / "shop.yaml", SHOP.replace("COUNT", str(tmp_path / "n")))
+    script = run_drill(cluster, tmp_path / "careless.py", SCRIPT)
+    beside = conclave(cluster, "run", "--drill", "restore-backup", "true")
+
+    assert (shop["outcome"], shop["nodes"]) == ("passed", 3), shop["reasons"]
+    assert shop["disasters"][0]["services"][0]["given_up"] > 0
+    assert "--allow-data-loss" in script["reasons"][0]
+    assert beside.returncode == Exit.USAGE
+    assert not (cluster.data / "removed").exists()

@@ -1,0 +1,203 @@
+"""A rollback may give up the writes after its snapshot or its survivor, and no others."""
+
+import pytest
+from msgspec.structs import replace
+
+from conclave.cluster.model.recovery import BUMP
+from conclave.tools.check import History, Operation
+from conclave.tools.check.history import Baseline, Put, Range
+from conclave.tools.drill.disaster.epoch import READER, UNPLANNED, UNREAD, Rollback
+from conclave.tools.drill.disaster.promises import excused
+from conclave.tools.drill.judge.judge import Run, judge_run
+from conclave.tools.drill.judge.promise import PromiseRun, stale_spans, writes_of
+from conclave.tools.drill.plan.drill import Budget
+from conclave.tools.drill.probe import Recording
+from conclave.tools.drill.report.document import FAILOVER, Injection, decode_report, encode_report
+from conclave.tools.drill.view.markdown import github_summary, markdown_text
+from conclave.tools.drill.view.page import html_page
+from conclave.tools.drill.view.text import report_lines
+from tests.support.model_store import ModelStore
+
+MS = 1_000_000
+EVERYTHING = Range(b"k", b"l")
+
+
+class Day:
+    """A run in which each request takes 2 ms, and each rollback 1 s. n1 survives."""
+
+    def __init__(self):
+        self.store, self.now_ns = ModelStore(), 0
+        self.operations, self.rollbacks, self.steps = [], [], []
+        self.write(10)
+
+    def do(self, request, client=FAILOVER, node="n1", answered=True):
+        response = self.store.serve(request)
+        times = self.now_ns, self.now_ns, self.now_ns + MS
+        result = ("ok", request, response) if answered else ("unknown", request)
+        self.operations.append(Operation(len(self.operations), client, node, *times, *result))
+        self.now_ns += 2 * MS
+
+    def write(self, count, **how):
+        for _ in range(count):
+            number = len(self.operations)
+            self.do(Put(b"k%d" % (number % 7), b"%d" % number), **how)
+
+    def copy(self, behind=0):
+        revision = self.store.revision - behind
+        return revision, tuple(self.store.scan(revision)), self.now_ns
+
+    def roll_back(self, verb, revision, kvs, copied_ns, read=True):
+        began_ns, bumped = self.now_ns, self.store.revision + BUMP
+        self.store, self.now_ns = ModelStore(Baseline(bumped, kvs)), began_ns + 1_000 * MS
+        source = {"snapshot_ns": copied_ns} if verb == "restore" else {"survivors": ("n1",)}
+        times = {"began_ns": began_ns, "ended_ns": self.now_ns}
+        self.rollbacks.append(Rollback(revision=revision, bumped_to=bumped, **times, **source))
+        step = Injection(number=1, verb=verb, text=verb, nodes=(), harmful=True, at_ms=0)
+        self.steps.append(replace(step, at_ms=began_ns / MS, ended_ms=self.now_ns / MS))
+        if read:
+            self.do(replace(EVERYTHING, revision=bumped), READER, "")
+        self.write(10)  # overwrites every key
+
+    def report(self, **limits):
+        self.do(EVERYTHING)
+        run = Run(
+            name="test",
+            seed=1,
+            nodes=3,
+            began="2026-01-31T09:21:07Z",
+            recording=Recording(
+                history="", began_ns=0, ended_ns=self.now_ns, began_at_ms=0, interval_ms=2
+            ),
+            endpoints={"n1": "n1", "n2": "n2"},
+            budget=Budget(**limits),
+            injections=tuple(self.steps),
+            rollbacks=tuple(self.rollbacks),
+        )
+        return judge_run(run, History(tuple(self.operations)))
+
+
+def bad_day(verb="restore", behind=0, damage=lambda kvs: kvs, read=True):
+    day = Day()
+    revision, kvs, copied_ns = day.copy(behind)
+    day.write(5, node="n2")
+    day.roll_back(verb, revision, damage(kvs), copied_ns, read)
+    return day
+
+
+BOTH = pytest.mark.parametrize("verb", ["restore", "recover"])
+
+
+@BOTH
+def test_later_writes_are_given_up_and_not_lost(verb):
+    report = bad_day(verb).report()
+
+    (found,) = decode_report(encode_report(report)).disasters
+    assert (report.outcome, report.operations.lost) == ("passed", 0)
+    assert (found.repair, found.given_up, found.given_up_ms) == (verb, 5, 9)
+    assert found.downtime_ms == 1_004
+
+
+@BOTH
+@pytest.mark.parametrize(
+    "planted",
+    [
+        {"behind": 1},
+        {"damage": lambda kvs: kvs[1:]},
+        {"damage": lambda kvs: (replace(kvs[0], value=b"other"), *kvs[1:])},
+    ],
+    ids=["last write", "key", "value"],
+)
+def test_loss_within_the_snapshot_or_the_survivor_is_a_violation(verb, planted):
+    report = bad_day(verb, **planted).report()
+
+    assert (report.outcome, report.operations.lost) == ("violated", 1)
+    assert report.disasters[0].given_up == 5
+
+
+@BOTH
+def test_loss_after_the_rollback_is_a_violation(verb):
+    day = bad_day(verb)
+    day.store.undo()
+
+    assert day.report().outcome == "violated"
+
+
+def test_response_of_an_old_store_is_a_violation():
+    day = Day()
+    old = day.store
+    day.roll_back("restore", *day.copy())
+    day.store = old
+
+    assert day.report().outcome == "violated"
+
+
+def test_recovery_may_apply_writes_without_a_response():
+    day = Day()
+    day.write(3, answered=False)
+    day.roll_back("recover", *day.copy())
+
+    report = day.report()
+    assert (report.outcome, report.disasters[0].given_up) == ("passed", 0)
+
+
+def test_second_restore_does_not_count_the_same_writes_again():
+    day = Day()
+    snapshot = day.copy()
+    day.write(5)
+    day.roll_back("restore", *snapshot)
+    day.roll_back("restore", *snapshot)
+
+    report = day.report()
+    assert (report.outcome, [each.given_up for each in report.disasters]) == ("passed", [5, 10])
+
+
+def test_data_that_was_not_read_is_inconclusive():
+    report = bad_day(read=False).report()
+
+    assert (report.outcome, report.reasons[-1]) == ("void", f"kept data: {UNREAD}")
+
+
+def test_bump_without_a_step_is_inconclusive():
+    day = bad_day()
+    day.rollbacks.clear()
+
+    report = day.report()
+    assert (report.outcome, report.reasons[0]) == ("void", f"revision: {UNPLANNED}")
+
+
+@pytest.mark.parametrize(
+    ("limit", "found"),
+    [("downtime_max_ms", 1_004), ("given_up_writes_max", 5), ("given_up_time_max_ms", 9)],
+)
+def test_budget_limits_the_downtime_and_the_loss(limit, found):
+    assert bad_day().report(**{limit: found}).outcome == "passed"
+    assert bad_day().report(**{limit: found - 1}).outcome == "budget"
+
+
+@pytest.mark.parametrize("view", [report_lines, markdown_text, github_summary, html_page])
+def test_view_shows_the_downtime_and_the_loss(view):
+    text = "".join(view(bad_day().report()))
+
+    assert all(part in text for part in ("downtime", "1.00 s", "5 writes", "9.0 ms"))
+    assert "No acknowledged write" not in text
+
+
+def test_service_gives_up_only_writes_between_the_snapshot_and_the_restore():
+    times = ((1, 80, 90), (2, 150, 160), (3, 310, 320))
+    run = PromiseRun(writes=tuple((number, True, 0) for number, *_ in times), write_times=times)
+
+    judged, given_up = excused(run, 100, 200, 300)
+
+    assert (writes_of(judged.writes).lost, given_up) == ((1, 3), [(150, 160)])
+
+
+@pytest.mark.parametrize(
+    ("at_ms", "shown", "stale_since"),
+    [(310, 2, []), (310, 1, [90]), (190, 2, [150]), (500, 2, [400]), (500, 3, [400])],
+)
+def test_restored_value_is_fresh_until_the_next_commit(at_ms, shown, stale_since):
+    run = PromiseRun(commits=((1, 10), (2, 90), (3, 150), (4, 400)), fresh=(("a", at_ms, shown),))
+
+    judged, _ = excused(run, 100, 200, 300)
+
+    assert [span.began_ms for span in stale_spans(judged, 600)] == stale_since

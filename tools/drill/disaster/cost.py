@@ -1,0 +1,192 @@
+"""Measures the downtime of each disaster of a run, and the writes that were given up. Pure.
+
+A *disaster* begins with a lost disk, or else with a rollback. It ends with that rollback, or when
+no member lacks its disk any more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from msgspec.structs import replace
+
+from conclave.tools.check import History, Operation
+from conclave.tools.drill.disaster.epoch import Rollback, split
+from conclave.tools.drill.disaster.kept import losses_of
+from conclave.tools.drill.disaster.promises import excused
+from conclave.tools.drill.judge.final_state import count_operations
+from conclave.tools.drill.judge.service import ServiceRun
+from conclave.tools.drill.report.document import (
+    FAILOVER,
+    Disaster,
+    Injection,
+    Operations,
+    ServiceDisaster,
+    ServiceOutage,
+    ServiceResult,
+    ServiceSpan,
+)
+
+if TYPE_CHECKING:
+    from conclave.tools.drill.judge.judge import Run
+
+UNSAVED_MS: Final = 1_000.0
+"""A node may show a write that a majority has saved before it has saved the write itself. So its
+responses in this time before a kill prove nothing about its disk."""
+
+
+class LostDisk(NamedTuple):
+    """An event `node.disk_lost`."""
+
+    at_ms: float
+    node: str
+    set_aside: str
+
+
+class Period(NamedTuple):
+    """The course of one disaster."""
+
+    disks: Sequence[LostDisk]
+    repaired_ms: float
+    """A moment within the step that ended it; infinite = none did."""
+    rollback: int | None = None
+    """The index of that step among the rollbacks."""
+
+
+class Disasters:
+    """A run, seen with the writes that it gave up on purpose. Most runs have one epoch."""
+
+    def __init__(self, run: Run, history: History) -> None:
+        self._run = run
+        self._history = history
+        self._at_ms = run.recording.at_ms
+        self._emptied = [
+            each
+            for each in run.events
+            if each["type"] == "node.disk_lost"
+            or (each["type"] == "change.finished" and each["command"] in ("replace", "remove"))
+        ]
+        self._kills = [each for each in run.injections if each.verb == "kill"]
+        self._given_up: dict[tuple[str, int | None], list[tuple[float, float]]] = {}
+        """The times of the writes that were given up, by service and rollback."""
+        self.epochs = split(history, run.rollbacks)
+        self.losses = list(losses_of(self.epochs, run.rollbacks, self._survives))
+        self.services = [self._excused(each) for each in run.services]
+
+    def operations(self) -> Operations:
+        """Count the operations. A write that was given up is not lost."""
+        counts = [count_operations(each.history) for each in self.epochs]
+        return Operations(
+            acked=sum(each.acked for each in counts),
+            failed=sum(each.failed for each in counts),
+            unknown=sum(each.outcome == "unknown" for each in self._history.operations),
+            unknown_applied=sum(each.unknown_applied for each in counts),
+            lost=sum(each.lost for each in counts) + sum(each.lost for each in self.losses),
+            duplicated=sum(each.duplicated for each in counts),
+            stale=sum(each.stale for each in counts),
+        )
+
+    def measure(self, services: Sequence[ServiceResult]) -> tuple[Disaster, ...]:
+        """Return the rows of the report."""
+        return tuple(self._measure(period, services) for period in self._periods())
+
+    def _survives(self, operation: Operation, rollback: Rollback) -> bool:
+        node = self._run.endpoints.get(operation.endpoint)
+        at_ms, until_ms = self._at_ms(operation.start_ns), self._at_ms(rollback.began_ns)
+        return (
+            node in rollback.survivors
+            and not any(
+                each.get("node") == node and at_ms < each["at_ms"] < until_ms
+                for each in self._emptied
+            )
+            and not any(node in k.nodes and abs(k.at_ms - at_ms) < UNSAVED_MS for k in self._kills)
+        )
+
+    def _excused(self, service: ServiceRun) -> ServiceRun:
+        promises = service.promises
+        for number, loss in enumerate(self.losses):
+            times = map(self._at_ms, (loss.safe_ns, loss.rollback.began_ns, loss.served_ns))
+            promises, self._given_up[service.name, number] = excused(promises, *times)
+        return replace(service, promises=promises)
+
+    def _periods(self) -> Iterator[Period]:
+        rollbacks = [
+            {"type": "rollback", "at_ms": self._at_ms(each.began_ns), "number": number}
+            for number, each in enumerate(self._run.rollbacks)
+        ]
+        disks, lacking = list[LostDisk](), set[str]()
+        for event in sorted([*self._emptied, *rollbacks], key=lambda each: each["at_ms"]):
+            if event["type"] == "node.disk_lost":
+                disks.append(LostDisk(event["at_ms"], event["node"], event["set_aside"]))
+                lacking.add(event["node"])
+                continue
+            lacking.discard(event.get("node", ""))
+            if event["type"] == "rollback" or (disks and not lacking):
+                yield Period(disks, event["at_ms"], event.get("number"))
+                disks, lacking = [], set()
+        if disks:
+            yield Period(disks, inf)
+
+    def _step(self, at_ms: float, *verbs: str) -> Injection | None:
+        """Return the last step with one of these verbs that began before a time."""
+        steps = reversed(self._run.injections)
+        return next((s for s in steps if s.verb in verbs and s.at_ms <= at_ms < inf), None)
+
+    def _measure(self, period: Period, services: Sequence[ServiceResult]) -> Disaster:
+        disks, number = period.disks, period.rollback
+        loss = None if number is None else self.losses[number]
+        verbs = ("restore", "recover") if loss else ("replace", "remove", "exec")
+        repair = self._step(period.repaired_ms, *verbs)
+        began_ms = disks[0].at_ms if disks else period.repaired_ms
+        if disks and (kill := self._step(began_ms, "kill")) and disks[0].node in kill.nodes:
+            began_ms = kill.at_ms
+        if number is not None:  # an earlier fault may have begun the outage
+            old = (self._times(each)[1] for each in self.epochs[number].writes.values())
+            began_ms = min(began_ms, max(old, default=inf))
+        served = [
+            self._times(each)[1] - began_ms
+            for epoch in self.epochs[0 if number is None else number + 1 :]
+            for each in epoch.writes.values()
+            if each.client == FAILOVER and (loss or self._times(each)[0] > disks[-1].at_ms)
+        ]
+        faults = (each.at_ms for each in self._run.injections if each.harmful)
+        next_ms = min((at_ms for at_ms in faults if at_ms > period.repaired_ms), default=inf)
+        theirs = {each.name: self._given_up.get((each.name, number), []) for each in services}
+        writes = [self._times(each) for each in loss.given_up] if loss else []
+        writes += [times for each in theirs.values() for times in each]
+        moments = [at_ms for times in writes for at_ms in times] or [0.0]
+        places = [each.set_aside for each in disks] + ([loss.rollback.set_aside] if loss else [])
+        return Disaster(
+            began_ms=began_ms,
+            disks=tuple(sorted({each.node for each in disks})),
+            repair=repair.verb if repair else "",
+            repaired_ms=repair.ended_ms - began_ms if repair and repair.ended_ms else None,
+            downtime_ms=min(served, default=None),
+            given_up=len(writes) if period.repaired_ms < inf else None,
+            given_up_ms=max(moments) - min(moments) if period.repaired_ms < inf else None,
+            services=tuple(
+                ServiceDisaster(
+                    name=each.name,
+                    downtime_ms=_downtime_ms(each, began_ms, next_ms),
+                    given_up=len(theirs[each.name]) if each.writes else None,
+                )
+                for each in services
+                if each.probes or each.spans
+            ),
+            set_aside=tuple(dict.fromkeys(places)),
+        )
+
+    def _times(self, write: Operation) -> tuple[float, float]:
+        return self._at_ms(write.start_ns), self._at_ms(write.end_ns or write.start_ns)
+
+
+def _downtime_ms(service: ServiceResult, began_ms: float, next_ms: float) -> float | None:
+    """Return the time until a service's last failure before the next fault had ended."""
+    failures: list[ServiceOutage | ServiceSpan] = [*service.outages]
+    failures += [each for each in service.spans if each.kind != "leader"]
+    ends = [each.ended_ms or inf for each in failures if each.began_ms < next_ms]
+    ended_ms = max([began_ms, *ends])
+    is_gone = service.outcome in ("died", "down") and next_ms == inf
+    return None if is_gone or ended_ms == inf else ended_ms - began_ms
