@@ -30,7 +30,7 @@ PAGES = [
     )
     if page.stem not in OWN_TESTS and any(typed_commands(page.read_text()))
 ]
-ALONE = {"drills", "explore", "services"}
+ALONE = {"disasters", "drills", "explore", "services"}
 """Their drills run with full load or show the outages of a service, or they have a whole search."""
 PAGE_NEEDS = {
     "explore-kubernetes": "kube-controller-manager",

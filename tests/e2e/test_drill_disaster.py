@@ -49,9 +49,10 @@ steps:
 SCRIPT = """
 from conclave import drill
 
-@drill(workload={"rate": "20/s"}, steady={"for": "0", "operations_min": "1/s"})
+@drill(workload={"rate": "20/s", "timeout": "5s"}, steady={"for": "250ms", "operations_min": "1/s"})
 def careless(cluster, load):
-    cluster.kill("all", lose_disk=True)
+    cluster.kill("majority", lose_disk=True)
+    cluster.recover()
 """
 
 
@@ -89,6 +90,14 @@ def test_drill_measures_each_disaster(fresh, engine, tmp_path):
     assert all(Path(place).is_dir() for each in found for place in each["set_aside"])
 
 
+def test_recovery_in_python_is_a_step(fresh, tmp_path):
+    report = run_drill(fresh(3), tmp_path / "careless.py", SCRIPT, "--allow-data-loss")
+
+    assert report["outcome"] == "passed", report["reasons"]
+    assert [each["repair"] for each in report["disasters"]] == ["recover"]
+
+
+@pytest.mark.quiet
 def test_running_cluster_keeps_its_data_without_consent(fresh, tmp_path):
     cluster = fresh(1)
 

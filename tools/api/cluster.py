@@ -441,7 +441,9 @@ class Cluster(Nodes):
 
         Returns the `plan` and the `result`. For a stopped cluster, see also `conclave.recover`.
         """
-        return recover(self.client.name, dry_run=dry_run)
+        from conclave.cluster.operations.drive import Driver  # few programs need it
+
+        return Driver(self.client, conclave_command()).recover(dry_run=dry_run)
 
     def reset(self) -> Self:
         """Remove all faults, start all nodes and delete all keys. Only the history remains."""

@@ -4,6 +4,9 @@
     recover    keeps every write that a node with an intact store had shown to a client
 
 Both limits come from the clients' history. The data of the new stores is compared with it too.
+
+A recovery applies the survivor's whole log. If the survivor was an isolated leader, that log
+*forks* from the committed one: its last revisions have other writes than those that clients saw.
 """
 
 from __future__ import annotations
@@ -19,6 +22,8 @@ from conclave.tools.drill.disaster.epoch import UNREAD, Epoch, Rollback, epoch_o
 from conclave.tools.drill.judge.final_state import puts_in
 
 CHECK: Final = "kept data"
+FORKS_MAX: Final = 200
+"""Revisions to try. A fork closely follows the last write that the survivor is known to have."""
 Survives = Callable[[Operation, Rollback], bool]
 """Whether the data behind a response was still on an intact disk at a recovery."""
 
@@ -48,17 +53,26 @@ def losses_of(
     epochs: Sequence[Epoch], rollbacks: Sequence[Rollback], survives: Survives
 ) -> Iterator[Loss]:
     """Yield the loss of each rollback."""
+    forks: list[int] = []  # for each rollback, the last revision that it has kept unchanged
 
     def writes_until(revision: int) -> dict[int, Operation]:
         """Return the writes that led to the state at a revision."""
         number = epoch_of(revision, rollbacks)
-        earlier = writes_until(rollbacks[number - 1].revision) if number else {}
+        earlier = writes_until(forks[number - 1]) if number else {}
         return earlier | {r: each for r, each in epochs[number].writes.items() if r <= revision}
 
     for number, rollback in enumerate(rollbacks):
         after, source = epochs[number + 1], epochs[epoch_of(rollback.revision, rollbacks)]
-        due = max([rollback.held, *_due_revisions(epochs[: number + 1], rollback, survives)])
-        kept, needed = writes_until(rollback.revision), writes_until(due)
+        due = max(
+            source.history.baseline.revision,
+            rollback.held if rollback.held > rollback.revision else 0,
+            *_due_revisions(epochs[: number + 1], rollback, survives),
+        )
+        fork = rollback.revision
+        if after.states and not rollback.snapshot_ns:
+            fork = _fork(source, due, rollback.revision, after.states[0])
+        forks.append(fork)
+        kept, needed = writes_until(fork), writes_until(due)
         lost, findings = needed.keys() - kept.keys(), []
         if lost:
             text = (
@@ -67,7 +81,7 @@ def losses_of(
             )
             findings.append(Finding("kept revision", text))
         for state in dict.fromkeys(after.states) if source.states else ():
-            for missing, finding in _differences(source, rollback.revision, state):
+            for missing, finding in _differences(source, fork, rollback.revision, state):
                 lost |= {missing} & kept.keys()
                 findings.append(finding)
         before = writes_until(rollback.bumped_to - 1)
@@ -99,20 +113,35 @@ def _due_revisions(
             yield each.response.revision
 
 
+def _fork(epoch: Epoch, due: int, revision: int, state: Sequence[KeyValue]) -> int:
+    """Return the earliest fork from `due` on that explains a state; `revision` = none is needed, or
+    none does."""
+    same = (
+        kv.mod_revision
+        for kv in state
+        if (write := epoch.writes.get(kv.mod_revision))
+        and any(put.value == kv.value for put in puts_in(write))
+    )
+    forks = (revision, *range(max([due, *same]), revision)[:FORKS_MAX])
+    return next((at for at in forks if not any(_differences(epoch, at, revision, state))), revision)
+
+
 def _differences(
-    epoch: Epoch, revision: int, state: Sequence[KeyValue]
+    epoch: Epoch, fork: int, revision: int, state: Sequence[KeyValue]
 ) -> Iterator[tuple[int, Finding]]:
     """Compare keys with the state of an epoch at a revision. Yield each difference with the
     revision of the change that is missing.
 
-    A recovery applies the survivor's whole log. So a write without a response, or the expiry of a
-    lease, may have followed the last change that clients saw.
+    A write without a response, or the expiry of a lease, may have a revision that no client saw, or
+    one after the fork. So may a write that the next leader committed again.
     """
-    known, found = _last_changes(epoch, revision), {kv.key: kv for kv in state}
+    known, found = _last_changes(epoch, fork), {kv.key: kv for kv in state}
     unanswered = [each for each in epoch.history.operations if each.outcome == "unknown"]
+    if fork < revision:
+        unanswered += [each for at, each in epoch.writes.items() if at > fork]
     puts = {(put.key, put.value) for each in unanswered for put in puts_in(each)}
     deleted = {each.request.key for each in unanswered if isinstance(each.request, DeleteRange)}
-    unseen = epoch.last_unseen(revision)
+    unseen = revision if fork < revision else epoch.last_unseen(revision)
     for key in sorted({*known, *found}):
         (since, due), kv = known.get(key, Change(0, None)), found.get(key)
         if kv is None:

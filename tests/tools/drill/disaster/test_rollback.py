@@ -140,6 +140,21 @@ def test_recovery_may_apply_writes_without_a_response():
     assert (report.outcome, report.disasters[0].given_up) == ("passed", 0)
 
 
+@pytest.mark.parametrize(("missing", "outcome"), [(0, "passed"), (1, "violated")])
+def test_isolated_leader_has_other_writes_at_the_same_revisions(missing, outcome):
+    day = Day()
+    day.write(3, answered=False)
+    revision, kvs, copied_ns = day.copy()
+    for _ in range(3):
+        day.store.undo()
+    day.write(5, node="n2")
+    day.roll_back("recover", revision, kvs[missing:], copied_ns)
+
+    report = day.report()
+    assert report.outcome == outcome
+    assert missing or report.disasters[0].given_up == 5
+
+
 def test_second_restore_does_not_count_the_same_writes_again():
     day = Day()
     snapshot = day.copy()
