@@ -30,7 +30,7 @@ PAGES = [
     )
     if page.stem not in OWN_TESTS and any(typed_commands(page.read_text()))
 ]
-ALONE = {"README", "drills", "explore", "scripts", "services"}
+ALONE = {"README", "disasters", "drills", "explore", "scripts", "services"}
 """They have a drill with full load, a service's outages, a heartbeat limit, or a whole search."""
 PAGE_NEEDS = {
     "explore-kubernetes": "kube-controller-manager",
