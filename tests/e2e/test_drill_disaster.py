@@ -35,7 +35,7 @@ services:
     writes:
       put: conclave kv put {{id}} paid
       list: conclave kv get '' --prefix --keys-only
-      every: 500ms
+      every: 1s
       timeout: 20s
 steps:
   - snapshot

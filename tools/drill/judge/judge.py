@@ -26,9 +26,6 @@ from conclave.tools.check import Bounds, History, Result, Verdict
 from conclave.tools.check.agreement import CHECK as AGREEMENT
 from conclave.tools.check.history import ClockRate
 from conclave.tools.check.linearizability import CONFIGURATIONS_MAX
-from conclave.tools.drill.disaster.cost import Disasters
-from conclave.tools.drill.disaster.epoch import Rollback, check_epochs
-from conclave.tools.drill.disaster.kept import check_kept
 from conclave.tools.drill.judge.budget import budget_lines, service_budget_lines
 from conclave.tools.drill.judge.cause import (
     busy_machine,
@@ -39,6 +36,9 @@ from conclave.tools.drill.judge.cause import (
     slowdown,
     stalled_disks,
 )
+from conclave.tools.drill.judge.disaster.cost import Disasters
+from conclave.tools.drill.judge.disaster.epoch import Rollback, check_epochs
+from conclave.tools.drill.judge.disaster.kept import check_kept
 from conclave.tools.drill.judge.failover import failovers_of
 from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.leader_loss import leader_losses
@@ -63,7 +63,6 @@ from conclave.tools.drill.report.document import (
     BudgetLine,
     CheckResult,
     Injection,
-    Operations,
     Outcome,
     Report,
     ScriptFile,
@@ -137,9 +136,19 @@ class Reason(NamedTuple):
 def judge_run(run: Run, history: History) -> Report:
     """Measure and check a run, and return its report with a verdict."""
     history = replace(history, clock_rates=run.clock_rates)
-    disasters = Disasters(run, history)
+    disasters = Disasters(
+        history,
+        run.recording,
+        run.rollbacks,
+        run.injections,
+        run.events,
+        run.endpoints,
+        run.services,
+    )
     run, epochs = replace(run, services=tuple(disasters.services)), disasters.epochs
-    report = measure_run(run, history, disasters.operations())
+    report = measure_run(run, history)
+    if run.rollbacks:
+        report = replace(report, operations=disasters.operations())
     report = replace(report, disasters=disasters.measure(report.services))
     gap = max(compaction_gap(each.history) for each in epochs)
     report = replace(
@@ -205,7 +214,7 @@ def bounds_for(history: History) -> Bounds:
     return Bounds(steps_max=STEPS_MAX, configurations_max=configurations_max)
 
 
-def measure_run(run: Run, history: History, operations: Operations | None = None) -> Report:
+def measure_run(run: Run, history: History) -> Report:
     """Return a report with all figures and no verdict."""
     recording = run.recording
     ended_ms = recording.at_ms(recording.ended_ns)
@@ -247,7 +256,7 @@ def measure_run(run: Run, history: History, operations: Operations | None = None
             failovers_of(samples, windows, run.injections, run.events, ended_ms, losses)
         ),
         windows=tuple(windows),
-        operations=operations or count_operations(history),
+        operations=count_operations(history),
         load=tuple(load_of(samples, run.injections, ended_ms)),
         slices=tuple(slices_of(samples, ended_ms)),
         events=run.events,

@@ -135,7 +135,7 @@ class Replace(api.Replace, Command, frozen=True):
 
 
 class DataStep(Command, frozen=True, kw_only=True):
-    """A step on the data of the whole cluster. `disaster.steps` makes its calls."""
+    """A step on the data of the whole cluster. `run.data_steps` makes its calls."""
 
     harmful: ClassVar[bool] = False
 

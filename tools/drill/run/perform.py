@@ -29,7 +29,6 @@ from conclave.tools.check import Operation
 from conclave.tools.check.history import COMPACTED as COMPACTED_ERROR
 from conclave.tools.check.history import Compact as Compaction
 from conclave.tools.check.history import CompactResponse, Outcome
-from conclave.tools.drill.disaster.steps import DataSteps
 from conclave.tools.drill.errors import ExecFailed, ExecKilled, StepFailed
 from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.step import (
@@ -51,6 +50,7 @@ from conclave.tools.drill.plan.step import (
     Wait,
     step_name,
 )
+from conclave.tools.drill.run.data_steps import DataSteps
 from conclave.tools.drill.run.execute import execute_step, last_line, repeat_pauses
 from conclave.tools.drill.run.injections import DoneStep, done_step, text_of
 from conclave.tools.drill.run.selectors import candidates, has_choices, resolve_choices

@@ -29,7 +29,7 @@ from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.settings.tls import files_of
 from conclave.tools.check import HistoryWriter, Operation
-from conclave.tools.drill.disaster.epoch import Rollback
+from conclave.tools.drill.judge.disaster.epoch import Rollback
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun

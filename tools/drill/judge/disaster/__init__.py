@@ -1,6 +1,5 @@
-"""Drills that lose disks, and give up writes on purpose.
+"""Checks drills that lose disks, and give up writes on purpose.
 
-steps       executes `snapshot`, `restore` and `recover`, and records each rollback
 epoch       splits the history at the rollbacks, so that the usual checks apply to each part
 kept        checks the data that a rollback had to keep, and finds the writes that it gave up
 promises    allows for the rollbacks in the checks of services

@@ -6,18 +6,19 @@ no member lacks its disk any more.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from conclave.tools.check import History, Operation
-from conclave.tools.drill.disaster.epoch import Rollback, split
-from conclave.tools.drill.disaster.kept import losses_of
-from conclave.tools.drill.disaster.promises import excused
+from conclave.tools.drill.judge.disaster.epoch import Rollback, split
+from conclave.tools.drill.judge.disaster.kept import losses_of
+from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.service import ServiceRun
+from conclave.tools.drill.probe.message import Recording
 from conclave.tools.drill.report.document import (
     FAILOVER,
     Disaster,
@@ -28,9 +29,6 @@ from conclave.tools.drill.report.document import (
     ServiceResult,
     ServiceSpan,
 )
-
-if TYPE_CHECKING:
-    from conclave.tools.drill.judge.judge import Run
 
 UNSAVED_MS: Final = 1_000.0
 """A node may show a write that a majority has saved before it has saved the write itself. So its
@@ -58,22 +56,34 @@ class Period(NamedTuple):
 class Disasters:
     """A run, seen with the writes that it gave up on purpose. Most runs have one epoch."""
 
-    def __init__(self, run: Run, history: History) -> None:
-        self._run = run
+    def __init__(
+        self,
+        history: History,
+        recording: Recording,
+        rollbacks: Sequence[Rollback],
+        injections: Sequence[Injection],
+        events: Sequence[dict[str, Any]],
+        endpoints: Mapping[str, str],
+        services: Sequence[ServiceRun],
+    ) -> None:
+        """The arguments after `history` are the fields of `Run`."""
+        self._rollbacks = rollbacks
+        self._injections = injections
+        self._endpoints = endpoints
         self._history = history
-        self._at_ms = run.recording.at_ms
+        self._at_ms = recording.at_ms
         self._emptied = [
             each
-            for each in run.events
+            for each in events
             if each["type"] == "node.disk_lost"
             or (each["type"] == "change.finished" and each["command"] in ("replace", "remove"))
         ]
-        self._kills = [each for each in run.injections if each.verb == "kill"]
+        self._kills = [each for each in injections if each.verb == "kill"]
         self._given_up: dict[tuple[str, int | None], list[tuple[float, float]]] = {}
         """The times of the writes that were given up, by service and rollback."""
-        self.epochs = split(history, run.rollbacks)
-        self.losses = list(losses_of(self.epochs, run.rollbacks, self._survives))
-        self.services = [self._excused(each) for each in run.services]
+        self.epochs = split(history, rollbacks)
+        self.losses = list(losses_of(self.epochs, rollbacks, self._survives))
+        self.services = [self._excused(each) for each in services]
 
     def operations(self) -> Operations:
         """Count the operations. A write that was given up is not lost."""
@@ -93,7 +103,7 @@ class Disasters:
         return tuple(self._measure(period, services) for period in self._periods())
 
     def _survives(self, operation: Operation, rollback: Rollback) -> bool:
-        node = self._run.endpoints.get(operation.endpoint)
+        node = self._endpoints.get(operation.endpoint)
         at_ms, until_ms = self._at_ms(operation.start_ns), self._at_ms(rollback.began_ns)
         return (
             node in rollback.survivors
@@ -114,7 +124,7 @@ class Disasters:
     def _periods(self) -> Iterator[Period]:
         rollbacks = [
             {"type": "rollback", "at_ms": self._at_ms(each.began_ns), "number": number}
-            for number, each in enumerate(self._run.rollbacks)
+            for number, each in enumerate(self._rollbacks)
         ]
         disks, lacking = list[LostDisk](), set[str]()
         for event in sorted([*self._emptied, *rollbacks], key=lambda each: each["at_ms"]):
@@ -131,7 +141,7 @@ class Disasters:
 
     def _step(self, at_ms: float, *verbs: str) -> Injection | None:
         """Return the last step with one of these verbs that began before a time."""
-        steps = reversed(self._run.injections)
+        steps = reversed(self._injections)
         return next((s for s in steps if s.verb in verbs and s.at_ms <= at_ms < inf), None)
 
     def _measure(self, period: Period, services: Sequence[ServiceResult]) -> Disaster:
@@ -151,7 +161,7 @@ class Disasters:
             for each in epoch.writes.values()
             if each.client == FAILOVER and (loss or self._times(each)[0] > disks[-1].at_ms)
         ]
-        faults = (each.at_ms for each in self._run.injections if each.harmful)
+        faults = (each.at_ms for each in self._injections if each.harmful)
         next_ms = min((at_ms for at_ms in faults if at_ms > period.repaired_ms), default=inf)
         theirs = {each.name: self._given_up.get((each.name, number), []) for each in services}
         writes = [self._times(each) for each in loss.given_up] if loss else []

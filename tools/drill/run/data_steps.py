@@ -18,8 +18,8 @@ from conclave.node.errors import ConfigError
 from conclave.node.proto import rpc
 from conclave.tools.check.convert import message_of, response_of
 from conclave.tools.check.history import Operation, Range
-from conclave.tools.drill.disaster.epoch import READER, Rollback
 from conclave.tools.drill.errors import StepFailed
+from conclave.tools.drill.judge.disaster.epoch import READER, Rollback
 from conclave.tools.drill.plan.step import DataStep, Restore, Snapshot
 
 if TYPE_CHECKING:

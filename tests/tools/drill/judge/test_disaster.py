@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from conclave.cluster.model.recovery import BUMP
 from conclave.tools.check import History, Operation
 from conclave.tools.check.history import Baseline, Put, Range
-from conclave.tools.drill.disaster.epoch import READER, UNPLANNED, UNREAD, Rollback
-from conclave.tools.drill.disaster.promises import excused
+from conclave.tools.drill.judge.disaster.epoch import READER, UNPLANNED, UNREAD, Rollback
+from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.judge import Run, judge_run
 from conclave.tools.drill.judge.promise import PromiseRun, stale_spans, writes_of
 from conclave.tools.drill.plan.drill import Budget
