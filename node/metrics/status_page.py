@@ -211,18 +211,18 @@ class LinkHistogram:
 
     def log_request(self, sent_ns: int) -> None:
         """Add a heartbeat, or a request that stands for one, to the log."""
-        self._log.add(sent_ns)
-        self._publish_log()
+        if self._log.add(sent_ns):
+            self._publish_log()
 
     def log_response(self, sent_ns: int, round_trip_ns: int) -> None:
         """Add the response to the request of `sent_ns` to the log."""
-        self._log.answer(sent_ns, round_trip_ns)
-        self._publish_log()
+        if self._log.answer(sent_ns, round_trip_ns):
+            self._publish_log()
 
     def log_previous_response(self, now_ns: int) -> None:
         """As `HeartbeatLog.answer_previous`."""
-        self._log.answer_previous(now_ns)
-        self._publish_log()
+        if self._log.answer_previous(now_ns):
+            self._publish_log()
 
     def record_exchange(self, now_ns: int, round_trip_ns: int) -> None:
         """The peer has answered. The time does not count for the percentiles."""
