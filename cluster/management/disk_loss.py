@@ -63,9 +63,9 @@ class DiskLoss:
         kept = [node for node in nodes if self._has_store(node.name)]
         if not nodes.lacks_quorum or sum(not each.learner for each in kept) >= nodes.quorum_needed:
             words = " ".join(["replace", *(n.name for n in nodes if not self._has_store(n.name))])
-        elif any(node.name not in self._lost for node in nodes):  # these may be ahead
+        elif sum(n.name in self._lost and not n.learner for n in nodes) < nodes.quorum_needed:
             words = "recover"
-        else:
+        else:  # a majority has every acknowledged write, and the survivors may not
             words = f"snapshot restore {quote(str(self._place))} --bump-revision"
         place = str(self._place)
         return {"nodes": sorted(self._lost), "set_aside": place, "next": self._command(words)}

@@ -157,6 +157,8 @@ def _losses(survey: Survey, survivor: str) -> Iterator[str]:
             f"the log had reached index {survey.last_index}, and that of {survivor} ends at "
             f"{contents.index}: writes in between are lost, even acknowledged ones"
         )
+        if survey.has_set_aside:
+            yield "data that was set aside may have these writes; conclave doctor lists it"
     else:
         yield f"a write that never reached {survivor} may be lost, even an acknowledged one"
 

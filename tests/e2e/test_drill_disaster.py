@@ -66,11 +66,13 @@ def run_drill(cluster, path, text, *options):
 
 def test_lost_disks_are_set_aside_and_the_hints_bring_the_data_back(fresh):
     cluster = fresh(3)
-    put(cluster, "paid")
     cluster.client.stop(["n3"])
+    cluster.client.wait("ready")
+    put(cluster, "paid")
 
-    for nodes, repair in [("n3", "replace"), ("n1,n2", "recover"), ("all", "snapshot")]:
-        lost = document(cluster, "kill", nodes, "--lose-disk")["lost_disks"]
+    for kills, repair in [(["n1,n2"], "snapshot"), (["n3"], "replace"), (["n1", "n2"], "recover")]:
+        for nodes in kills:
+            lost = document(cluster, "kill", nodes, "--lose-disk")["lost_disks"]
 
         assert lost["next"].split()[1] == repair
         assert all(Path(lost["set_aside"], node, "db").is_dir() for node in lost["nodes"])
@@ -86,6 +88,7 @@ def test_drill_measures_each_disaster(fresh, engine, tmp_path):
     found = report["disasters"]
     rows = [(len(each["disks"]), each["repair"]) for each in found]
     assert rows == [(1, "replace"), (2, "recover"), (0, "restore")]
+    assert report["unexplained_elections"] == []
     assert found[0]["given_up"] == 0 < found[2]["given_up"]
     assert all(Path(place).is_dir() for each in found for place in each["set_aside"])
 
