@@ -13,7 +13,7 @@ Raft, so the most likely one counts. An election without any such fault is *unex
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from math import inf
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -29,7 +29,9 @@ AFTERMATH_MS: Final = 5_000.0
 """A fault may cause an election this long after its end, for example when a member returns."""
 ESTIMATE_MS: Final = 250.0
 """In a recording without request IDs, the clock was estimated, and events may be this early."""
-REMOVING: Final = frozenset({"kill", "stop", "restart", "pause", "transfer", "remove", "replace"})
+REMOVING: Final = frozenset(
+    {"kill", "stop", "restart", "pause", "transfer", "remove", "replace", "restore"}
+)
 
 
 class LeaderLoss(NamedTuple):
@@ -86,7 +88,9 @@ def leader_losses(injections: Sequence[Injection], events: Sequence[Event]) -> l
     faults = [each for each in injections if each.harmful and _force(each) > Force.NONE]
     ready = [event["at_ms"] for event in events if event["type"] == "cluster.ready"]
     losses = []
-    for vacancy in _vacancies(events):
+    # A step such as `recover` stops the leader because of an earlier fault.
+    repairs = {each.request for each in injections if not each.harmful}
+    for vacancy in _vacancies(each for each in events if not _is_part_of(each, repairs)):
         lost_ms = vacancy.lost["at_ms"]
         if (fault := _cause(faults, vacancy)) is not None:
             campaigns = (at_ms for at_ms in vacancy.campaigns_ms if at_ms >= fault.at_ms)
@@ -150,6 +154,10 @@ def _vacancies(events: Iterable[Event]) -> Iterator[Vacancy]:
             vacancy, campaigns = None, []
     if vacancy is not None:
         yield vacancy._replace(campaigns_ms=campaigns)
+
+
+def _is_part_of(event: Event, repairs: Container[str]) -> bool:
+    return event.get("request") in repairs and _ends_node(event)
 
 
 def _ends_node(event: Event) -> bool:

@@ -31,6 +31,11 @@ TABLE = {
         [step(0, 900)],
         None,
     ),
+    "a repair stops the leader": (
+        OURS,
+        [step(0, request="b"), replace(step(AT - 5, number=2, verb="recover"), harmful=False)],
+        1,
+    ),
     "without a fault": ([], [], None),
 }
 

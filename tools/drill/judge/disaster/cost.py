@@ -17,6 +17,8 @@ from conclave.tools.drill.judge.disaster.epoch import Rollback, split
 from conclave.tools.drill.judge.disaster.kept import losses_of
 from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.final_state import count_operations
+from conclave.tools.drill.judge.lateness import lateness_of
+from conclave.tools.drill.judge.leader_loss import times_without_leader
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.probe.message import Recording
 from conclave.tools.drill.report.document import (
@@ -72,6 +74,8 @@ class Disasters:
         self._endpoints = endpoints
         self._history = history
         self._at_ms = recording.at_ms
+        self._began_ns = recording.began_ns
+        self._leaderless = times_without_leader(events)
         self._emptied = [
             each
             for each in events
@@ -156,7 +160,7 @@ class Disasters:
             old = (self._times(each)[1] for each in self.epochs[number].writes.values())
             began_ms = min(began_ms, max(old, default=inf))
         served = [
-            self._times(each)[1] - began_ms
+            self._times(each)[1]
             for epoch in self.epochs[0 if number is None else number + 1 :]
             for each in epoch.writes.values()
             if each.client == FAILOVER and (loss or self._times(each)[0] > disks[-1].at_ms)
@@ -173,7 +177,7 @@ class Disasters:
             disks=tuple(sorted({each.node for each in disks})),
             repair=repair.verb if repair else "",
             repaired_ms=repair.ended_ms - began_ms if repair and repair.ended_ms else None,
-            downtime_ms=min(served, default=None),
+            downtime_ms=self._waited_ms(began_ms, min(served)) if served else None,
             given_up=len(writes) if period.repaired_ms < inf else None,
             given_up_ms=max(moments) - min(moments) if period.repaired_ms < inf else None,
             services=tuple(
@@ -187,6 +191,10 @@ class Disasters:
             ),
             set_aside=tuple(dict.fromkeys(places)),
         )
+
+    def _waited_ms(self, began_ms: float, ended_ms: float) -> float:
+        lateness = lateness_of(self._history.operations, self._began_ns, self._leaderless)
+        return ended_ms - began_ms - lateness.within(began_ms, ended_ms)
 
     def _times(self, write: Operation) -> tuple[float, float]:
         return self._at_ms(write.start_ns), self._at_ms(write.end_ns or write.start_ns)
