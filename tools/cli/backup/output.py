@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import Session, write_error
+from conclave.tools.cli.framework.session import Session
 from conclave.tools.settings.quantity import format_bytes
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.signals import Terminated
@@ -24,12 +24,6 @@ HEADINGS = ("NODE", "STATE", "TERM", "INDEX", "REVISION", "STORE")
 def contents_text(revision: int, keys: int, size_bytes: int) -> str:
     """`revision 7, 5 keys, 52K`."""
     return f"revision {revision}, {keys} key{'' if keys == 1 else 's'}, {format_bytes(size_bytes)}"
-
-
-def warn(session: Session, warnings: Iterable[str]) -> None:
-    """Print warnings about data, also with `-q`. A JSON document has them as a field."""
-    for text in () if session.json else warnings:
-        write_error(f"{session.err('warning:', 'yellow', 'bold')} {printable(text)}")
 
 
 def plan_lines(plan: RecoveryPlan) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from conclave.tools.cli.backup.output import plan_lines, result_lines, warn, working
+from conclave.tools.cli.backup.output import plan_lines, result_lines, working
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
@@ -40,7 +40,7 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
     lines, warned = (plan_lines(plan), plan["warnings"]) if plan else ([UNFINISHED], [])
     if not session.json:
         (session.done if yes and not dry_run else session.result)(planned, lines)
-    warn(session, warned)
+    session.warn(warned)
     if plan and not dry_run:
         check_plan(plan)
     if dry_run or (plan and not plan["needed"]):
@@ -52,6 +52,6 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
         done = driver.recover()
     if result := done["result"]:
         session.done(done, result_lines(name, result))
-        warn(session, (text for text in result["warnings"] if text not in warned))
+        session.warn(text for text in result["warnings"] if text not in warned)
     else:
         session.done(done, [f"{name} has a quorum again, so this command changed nothing"])

@@ -12,7 +12,7 @@ import click
 
 from conclave.cluster.model.errors import NotRunning, Unreachable
 from conclave.cluster.model.recovery import BUMP, command_for
-from conclave.tools.cli.backup.output import contents_text, result_lines, warn, working
+from conclave.tools.cli.backup.output import contents_text, result_lines, working
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
@@ -90,7 +90,7 @@ def save_command(session: Session, /, **options: Any) -> None:
         document = {"schema": SCHEMA, "path": str(path), **summary_fields(summary)}
         document |= {"node": member.node, "quorum": member.has_quorum, "warnings": warnings}
         session.done(document, [f"Snapshot saved at {path}", f"  {contents}"])
-    warn(session, warnings)
+    session.warn(warnings)
 
 
 @snapshot_command.command("status", cls=Command, short_help="Check the snapshot in FILE.")
@@ -110,7 +110,7 @@ def status_command(session: Session, file: str) -> None:
     verdict = "intact" if summary.has_checksum else "readable"
     lines = [f"{snapshot.name} is {verdict}: {summary_text(summary)}", f"  sha256 {summary.sha256}"]
     session.result(document, lines)
-    warn(session, warnings)
+    session.warn(warnings)
 
 
 def parse_bump(text: str) -> Bump:
@@ -165,7 +165,7 @@ def restore_command(
         ) from error
     with working(session, driver, "reading the snapshot"):
         source = source_of(site, file, bump)
-    warn(session, source.warnings)
+    session.warn(source.warnings)
     if not bump:
         session.note(NO_BUMP)
     contents = summary_text(source.summary)
@@ -183,7 +183,7 @@ def restore_command(
     ms = round((time.monotonic() - began) * 1e3, 3)
     document = {"schema": RESTORE_SCHEMA, "path": str(Path(file)), "ms": ms, **result}
     session.done(document, result_lines(client.name, result))
-    warn(session, (text for text in result["warnings"] if text not in source.warnings))
+    session.warn(text for text in result["warnings"] if text not in source.warnings)
 
 
 def source_of(site: Site, file: str, bump: Bump) -> Source:

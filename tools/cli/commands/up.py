@@ -20,7 +20,6 @@ from conclave.cluster.settings.config import (
     load,
     paths_of,
 )
-from conclave.tools.cli.backup.output import warn
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -81,7 +80,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         document = up_document(launched, status) | ({"warnings": warnings} if warnings else {})
         session.done(document, ready_lines(launched, status, session.out))
         warn_about_byte_order_marks(session, status)
-        warn(session, warnings)
+        session.warn(warnings)
 
     if options["attach"]:
         from conclave.tools.cli.attach import attach

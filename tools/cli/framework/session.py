@@ -88,11 +88,10 @@ class Session:
         if not self.json and self.verbosity >= level:
             write_error(self.err.clean(text))
 
-    def warn(self, text: str) -> None:
-        """Print a warning about the user's data on stderr, also with `-q`. With `--json`, the
-        caller puts it into the document."""
-        if not self.json:
-            write_error(f"{self.err('warning:', 'yellow', 'bold')} {self.err.clean(text)}")
+    def warn(self, warnings: Iterable[str]) -> None:
+        """Print warnings about data, also with `-q`. A JSON document has them as a field."""
+        for text in () if self.json else warnings:
+            write_error(f"{self.err('warning:', 'yellow', 'bold')} {printable(text)}")
 
     def ignore_setting(self, mistake: Failure) -> None:
         """Ignore a setting with a mistake. The first mistake is reported after the command."""

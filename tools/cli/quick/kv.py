@@ -62,18 +62,17 @@ def put(session: Session, options: Mapping[str, Any]) -> Exit:
     }
     form = form_of(session, options)
     answer = send_put(session, options, request)
-    lacks_input = options["value"] in (None, "-") and not (
-        request["value"] or request["ignore_value"]
-    )
-    if lacks_input:
-        session.warn(empty_input_warning(answer.header.revision))
+    is_empty = not (request["value"] or request["ignore_value"])
+    lacks_input = is_empty and options["value"] in (None, "-")
+    warnings = [empty_input_warning(answer.header.revision)] if lacks_input else []
+    session.warn(warnings)
     if form not in ("", "simple"):
         write_bytes(kv_output.answer_bytes(answer, form, options["in_hex"]))
         return Exit.DONE
     previous = [answer.prev_kv] if answer.prev_kv.key else []
     facts: dict[str, Any] = {"prev_kv": kv_view.key_value_record(previous[0]) if previous else None}
-    if lacks_input:
-        facts["warnings"] = [empty_input_warning(answer.header.revision)]
+    if warnings:
+        facts["warnings"] = warnings
     if session.json:
         session.line(encode(kv_view.kv_document("put", answer.header, facts)))
         return Exit.DONE
