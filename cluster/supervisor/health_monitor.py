@@ -12,6 +12,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from itertools import combinations
 from math import inf
 
@@ -145,7 +146,8 @@ class HealthMonitor:
         if found.unanswered_ratio is None and now_ns - began_ns > FIRST_HEARTBEATS_NS:
             link = _links(leader, now_ns).get(member)
             return Heartbeats(probe_ms=link.p50_ms if link else None)
-        return found
+        # etcd's pending read also waits for a majority, so its age is more than a round trip.
+        return replace(found, waiting_ns=()) if self._config.engine == "etcd" else found
 
     def _member_names(self) -> dict[int, str]:
         names = {node.member_id: node.name for node in self._nodes}
