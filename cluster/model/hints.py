@@ -10,14 +10,16 @@ import re
 AS_ROOT = "run the command again with --user root"
 """The hint if a real etcd refuses a request of the supervisor."""
 NOSPACE = "the NOSPACE alarm is active: puts fail because a database has reached its quota"
-FREE_SPACE = "conclave compact && conclave defrag all && conclave alarm disarm"
+FREE_SPACE = "conclave compact && conclave defrag followers leader && conclave alarm disarm"
+"""Not `defrag all`, which fails for a learner and for a node that is down."""
 FREE_SPACE_HINT = f"{FREE_SPACE}  # discards old revisions, keeps current values"
 VERBS = (
     "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait|status"
     "|compact|defrag|alarm disarm"
 )
 ARGUMENT = (
-    r"n\d+|all|down|paused|healthy|leader|learners|\d\w*|-n|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
+    r"n\d+|all|down|paused|healthy|leader|followers|learners"
+    r"|\d\w*|-n|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
 )
 COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or | && |  # )"
 """A whole command that acts on the chosen cluster, and has no `-c`."""

@@ -91,7 +91,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has used more than 90% of its storage quota."
-          next: conclave compact; conclave defrag all; conclave alarm disarm
+          next: conclave compact; conclave defrag followers leader; conclave alarm disarm
       - alert: ConclaveStateDiffers
         expr: increase(conclave_state_mismatches_total[10m]) > 0
         labels: { severity: critical }

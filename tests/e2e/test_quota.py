@@ -157,6 +157,7 @@ def test_commands_name_the_alarm_and_their_hint_leads_out(
     assert "does not exist yet" in home("compact", "99999", *chosen).stderr
     (hint,) = {re.findall(r"try: (.*)", text)[0] for text in outputs}
     assert hint.count(f"-c {cluster.name}") == 3
+    home.done("add", "--learner", *chosen)  # it refuses to defragment
     followed = home.shell(hint)
     assert followed.returncode == 0, followed.stderr
     assert "alarm" not in [each["code"] for each in cluster.client.health()["reasons"]]
