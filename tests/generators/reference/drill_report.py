@@ -122,7 +122,8 @@ their sum. The table of [faults](#faults) shows the same metric as `outage`.
 
 On a busy machine, the drill's own clients may wait for a CPU. The line `not counted` shows that
 time. It is left out of outages, recovery times and latencies, and so of their budgets. It still
-counts if no member led, or if the cluster did not serve within a second after it.
+counts if no member led, or if the cluster did not serve within a second after it. A run is
+inconclusive if the clients have missed most of a fault on links or disks.
 
 | row | meaning |
 |---|---|

@@ -43,6 +43,7 @@ from conclave.tools.drill.judge.failover import failovers_of
 from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.lateness import lateness_of
 from conclave.tools.drill.judge.leader_loss import (
+    REMOVING,
     leader_losses,
     times_without_leader,
     unexplained_elections,
@@ -195,6 +196,7 @@ def judge_run(run: Run, history: History) -> Report:
         *_budget_reasons(report),
     ]
     reasons = [*_cause_reasons(run, report, reasons), *reasons]
+    reasons += _unobserved_faults(run, history, report.duration_ms)
     faults, missed = sum(each.harmful for each in run.injections), _faults_after_command(run)
     if faults and missed == faults:
         reasons.append(Reason(Outcome.VOID, NOTHING_TESTED))
@@ -287,6 +289,16 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
             yield f"fault {number} was active, but no messages crossed its links: {fault.label}"
         elif fault.idle:
             yield f"fault {number} had no effect: {fault.label}"
+
+
+def _unobserved_faults(run: Run, history: History, ended_ms: float) -> Iterator[Reason]:
+    """Yield the faults that the probe has missed. If a fault ends a process, the supervisor's
+    events show its outage. The effect of any other shows only in requests."""
+    lateness = lateness_of(history.operations, run.recording.began_ns)
+    limit_ms = run.budget.unavailable_max_ms or ended_ms
+    for fault in (each for each in run.injections if each.harmful and each.verb not in REMOVING):
+        if lateness.hides(fault.at_ms, fault.ended_ms or ended_ms, limit_ms):
+            yield Reason(Outcome.VOID, f"the drill's own clients did not run during {fault.label}")
 
 
 def _election_warning(election: Election) -> str:

@@ -40,6 +40,11 @@ class Lateness(NamedTuple):
             (min(hi, ended_ms) - max(lo, began_ms) for lo, hi in self.pauses[first:last]), 0.0
         )
 
+    def hides(self, began_ms: float, ended_ms: float, limit_ms: float) -> bool:
+        """Return whether one long pause covers most of a fault, or more of it than a limit."""
+        most_ms = max(CONFIRMED_MS, min(limit_ms, (ended_ms - began_ms) / 2))
+        return any(min(hi, ended_ms) - max(lo, began_ms) > most_ms for lo, hi in self.pauses)
+
 
 PUNCTUAL: Final = Lateness()
 

@@ -91,7 +91,7 @@ class Budget(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     failed_max: float | None = None
     """Percentage of operations that were not acknowledged."""
     downtime_max_ms: float | None = None
-    """Time from a lost disk or a `restore` until clients and all services work again."""
+    """Outage after a lost disk or a `restore`, until clients and all services work again."""
     given_up_writes_max: int | None = None
     """Number of acknowledged writes that one `restore` or `recover` gives up."""
     given_up_time_max_ms: float | None = None

@@ -488,7 +488,7 @@ class ServiceDisaster(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     """The service."""
     downtime_ms: float | None
-    """From the start of the disaster until the service responded, had one leader and served fresh
+    """From the start of the outage until the service responded, had one leader and served fresh
     data again. 0 = it was not affected; None = it did not work again."""
     given_up: int | None
     """Its acknowledged writes that were given up; None = not tested."""
@@ -507,7 +507,7 @@ class Disaster(msgspec.Struct, frozen=True, kw_only=True):
     repaired_ms: float | None
     """From the start until that step was complete."""
     downtime_ms: float | None
-    """From the start until the client that fails over could write again; None = it did not."""
+    """The longest time in which the client that fails over could not write; None = to the end."""
     given_up: int | None
     """Acknowledged writes of the workload and the services that came after the snapshot, or reached
     no survivor. They do not count as lost. None = the cluster was not repaired."""

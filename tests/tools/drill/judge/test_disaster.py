@@ -6,13 +6,21 @@ from msgspec.structs import replace
 from conclave.cluster.model.recovery import BUMP
 from conclave.tools.check import History, Operation
 from conclave.tools.check.history import Baseline, Put, Range
+from conclave.tools.drill.judge.disaster.cost import service_downtime_ms
 from conclave.tools.drill.judge.disaster.epoch import READER, UNPLANNED, UNREAD, Rollback
 from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.judge import Run, judge_run
 from conclave.tools.drill.judge.promise import PromiseRun, stale_spans, writes_of
 from conclave.tools.drill.plan.drill import Budget
 from conclave.tools.drill.probe import Recording
-from conclave.tools.drill.report.document import FAILOVER, Injection, decode_report, encode_report
+from conclave.tools.drill.report.document import (
+    FAILOVER,
+    Injection,
+    ServiceResult,
+    ServiceSpan,
+    decode_report,
+    encode_report,
+)
 from conclave.tools.drill.view.markdown import github_summary, markdown_text
 from conclave.tools.drill.view.page import html_page
 from conclave.tools.drill.view.text import report_lines
@@ -58,7 +66,7 @@ class Day:
             self.do(replace(EVERYTHING, revision=bumped), READER, "")
         self.write(10)  # overwrites every key
 
-    def report(self, **limits):
+    def report(self, events=(), **limits):
         self.do(EVERYTHING)
         run = Run(
             name="test",
@@ -70,6 +78,7 @@ class Day:
             ),
             endpoints={"n1": "n1", "n2": "n2"},
             budget=Budget(**limits),
+            events=events,
             injections=tuple(self.steps),
             rollbacks=tuple(self.rollbacks),
         )
@@ -216,3 +225,23 @@ def test_restored_value_is_fresh_until_the_next_commit(at_ms, shown, stale_since
     judged, _ = excused(run, 100, 200, 300)
 
     assert [span.began_ms for span in stale_spans(judged, 600)] == stale_since
+
+
+def test_downtime_leaves_out_the_time_between_two_lost_disks():
+    early = {"type": "node.disk_lost", "at_ms": 2.0, "node": "n3", "set_aside": "removed"}
+
+    (found,) = bad_day("recover").report(events=(early,)).disasters
+
+    assert (found.began_ms, found.downtime_ms) == (2, 1_004)
+
+
+@pytest.mark.parametrize(("last_ms", "downtime_ms"), [(9_000, 3_000), (None, None)])
+def test_service_works_again_when_it_shows_the_first_new_value(last_ms, downtime_ms):
+    spans = tuple(
+        ServiceSpan(kind="stale", replicas=("a",), began_ms=began_ms, ended_ms=ended_ms)
+        for began_ms, ended_ms in [(2_000, 4_000), (7_000, last_ms)]
+    )
+    unharmed = {"unavailable_max_ms": 0, "unavailable_total_ms": 0, "probes": 0, "failed": 0}
+    service = ServiceResult(name="a", outcome="passed", spans=spans, **unharmed)
+
+    assert service_downtime_ms(service, (0, 10_000), 1_000, 2_000) == downtime_ms

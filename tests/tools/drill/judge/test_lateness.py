@@ -47,3 +47,11 @@ def test_outage_begins_with_the_kill_of_the_leader():
     (window,) = windows_of(samples, [fault(75)], 200, 300, [LeaderLoss(1, 75, 76, 110, 115)])
 
     assert (window.began_ms, window.ended_ms, window.injection) == (75, 122, 1)
+
+
+@pytest.mark.parametrize(
+    ("ended_ms", "limit_ms", "is_hidden"),
+    [(3_000, 9_000, True), (60_000, 2_000, True), (60_000, 9_000, False), (500, 1, False)],
+)
+def test_long_pause_hides_a_fault(ended_ms, limit_ms, is_hidden):
+    assert lateness_of(paused(SHORT, 80, 4_000), 0).hides(40, ended_ms, limit_ms) is is_hidden

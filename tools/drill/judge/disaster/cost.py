@@ -7,6 +7,7 @@ no member lacks its disk any more.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
 from math import inf
 from typing import Any, Final, NamedTuple
 
@@ -165,6 +166,9 @@ class Disasters:
             for each in epoch.writes.values()
             if each.client == FAILOVER and (loss or self._times(each)[0] > disks[-1].at_ms)
         ]
+        served_ms = min(served, default=inf)
+        outage = self._longest_outage(began_ms, served_ms)
+        commits = {each.name: each.promises.commits for each in self.services}
         faults = (each.at_ms for each in self._injections if each.harmful)
         next_ms = min((at_ms for at_ms in faults if at_ms > period.repaired_ms), default=inf)
         theirs = {each.name: self._given_up.get((each.name, number), []) for each in services}
@@ -177,13 +181,18 @@ class Disasters:
             disks=tuple(sorted({each.node for each in disks})),
             repair=repair.verb if repair else "",
             repaired_ms=repair.ended_ms - began_ms if repair and repair.ended_ms else None,
-            downtime_ms=self._waited_ms(began_ms, min(served)) if served else None,
+            downtime_ms=self._waited_ms(*outage) if served else None,
             given_up=len(writes) if period.repaired_ms < inf else None,
             given_up_ms=max(moments) - min(moments) if period.repaired_ms < inf else None,
             services=tuple(
                 ServiceDisaster(
                     name=each.name,
-                    downtime_ms=_downtime_ms(each, began_ms, next_ms),
+                    downtime_ms=service_downtime_ms(
+                        each,
+                        (began_ms, next_ms),
+                        outage[0],
+                        min((ms for _, ms in commits[each.name] if ms >= served_ms), default=inf),
+                    ),
                     given_up=len(theirs[each.name]) if each.writes else None,
                 )
                 for each in services
@@ -191,6 +200,13 @@ class Disasters:
             ),
             set_aside=tuple(dict.fromkeys(places)),
         )
+
+    def _longest_outage(self, began_ms: float, served_ms: float) -> tuple[float, float]:
+        """A cluster may serve for a long time between the loss of two disks."""
+        writes = (each for epoch in self.epochs for each in epoch.writes.values())
+        acked = sorted(self._times(each)[1] for each in writes if each.client == FAILOVER)
+        moments = [began_ms, *(ms for ms in acked if began_ms < ms < served_ms), served_ms]
+        return max(pairwise(moments), key=lambda pair: pair[1] - pair[0])
 
     def _waited_ms(self, began_ms: float, ended_ms: float) -> float:
         lateness = lateness_of(self._history.operations, self._began_ns, self._leaderless)
@@ -200,11 +216,27 @@ class Disasters:
         return self._at_ms(write.start_ns), self._at_ms(write.end_ns or write.start_ns)
 
 
-def _downtime_ms(service: ServiceResult, began_ms: float, next_ms: float) -> float | None:
-    """Return the time until a service's last failure before the next fault had ended."""
+def service_downtime_ms(
+    service: ServiceResult, period: tuple[float, float], outage_ms: float, commit_ms: float
+) -> float | None:
+    """Return the time until a service's last failure had ended; None = it has not.
+
+    Args:
+        period: from the start of the disaster until the next fault.
+        outage_ms: when the cluster's outage began. The time counts from there at the latest.
+        commit_ms: the first write of `fresh` after that outage. A service that has shown it works
+            again, and its later delays belong to `stale_max`.
+    """
+    began_ms, next_ms = period
     failures: list[ServiceOutage | ServiceSpan] = [*service.outages]
-    failures += [each for each in service.spans if each.kind != "leader"]
-    ends = [each.ended_ms or inf for each in failures if each.began_ms < next_ms]
-    ended_ms = max([began_ms, *ends])
+    failures += [
+        each
+        for each in service.spans
+        if each.kind != "leader"
+        and not (each.kind == "stale" and each.ended_ms and each.began_ms > commit_ms)
+    ]
+    own = [f for f in failures if f.began_ms < next_ms and (f.ended_ms or inf) > began_ms]
+    since_ms = max(began_ms, min([outage_ms, *(each.began_ms for each in own)]))
+    ended_ms = max([since_ms, *(each.ended_ms or inf for each in own)])
     is_gone = service.outcome in ("died", "down") and next_ms == inf
-    return None if is_gone or ended_ms == inf else ended_ms - began_ms
+    return None if is_gone or ended_ms == inf else ended_ms - since_ms
