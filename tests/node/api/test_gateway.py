@@ -243,6 +243,7 @@ def test_long_answer_is_freed_without_the_garbage_collector(served: ServedMember
     """The garbage collector runs rarely in a member."""
     ask(served.address, "/v3/kv/put", json.dumps({"key": b64("k"), "value": b64("v" * 100_000)}))
     gc.collect()
+    of_other_tests = {each for each in gc.get_objects() if isinstance(each, Future)}
     gc.disable()
     try:
         for _ in range(5):
@@ -251,7 +252,7 @@ def test_long_answer_is_freed_without_the_garbage_collector(served: ServedMember
     finally:
         gc.enable()
 
-    assert len(left) <= 1  # the last one's thread may not be through with it
+    assert len({*left} - of_other_tests) <= 1  # the last one's thread may still use it
 
 
 @pytest.mark.parametrize("path", ["lock/lock", "election/campaign"])

@@ -316,12 +316,16 @@ def test_heartbeats_that_are_handled_together_all_count_as_answered(tmp_path: Pa
     create_page(path)
     leader, follower = Wire(1), Wire(2)
     leader.peers = Peers(leader, StatusPage(path), leader.states, STALE_NS)
-    for sent_ms in (1, 2, 3):
+    for sent_ms in (100, 200, 300):
         leader.peers.send([Heartbeat(1, 2, 3, 0)], sent_ms * MS)
 
     for frame in leader.received()[1:]:  # the first is lost
-        follower.peers.open(frame, 8 * MS)
-    follower.peers.send([HeartbeatReply(2, 1, 3, 0)] * 2, 8 * MS)
-    leader.peers.open(follower.received()[0], 9 * MS)
+        follower.peers.open(frame, 308 * MS)
+    follower.peers.send([HeartbeatReply(2, 1, 3, 0)] * 2, 308 * MS)
+    leader.peers.open(follower.received()[0], 309 * MS)
 
-    assert StatusPageReader(path).heartbeats(2) == [(MS, 0), (2 * MS, 7 * MS), (3 * MS, 6 * MS)]
+    assert StatusPageReader(path).heartbeats(2) == [
+        (100 * MS, 0),
+        (200 * MS, 109 * MS),
+        (300 * MS, 9 * MS),
+    ]

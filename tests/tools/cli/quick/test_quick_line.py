@@ -22,7 +22,7 @@ STANDARD = """
     __future__ array atexit base64 binascii bisect collections contextlib copyreg encodings enum
     errno fcntl fnmatch functools gc importlib ipaddress itertools json keyword math ntpath operator
     pathlib pwd re reprlib runpy select selectors shlex signal socket struct types typing
-    unicodedata urllib warnings zlib glob grp
+    unicodedata urllib warnings zlib glob grp contextvars
 """
 OWN = """
     start tools.cli.catalogue tools.cli.own_tap tools.cli.kv_output tools.settings.quantity
@@ -32,7 +32,7 @@ OWN = """
     tools.terminal.view.(fault|health|kv|leader|reach|service|status)_view
     cluster.client.(client|patience|unix_http) cluster.directories.known_clusters
     cluster.host.(accounts|exit_message|ownership|places)
-    cluster.model.(errors|hints|names|node_choice)
+    cluster.model.(errors|hints|names|node_choice|request_id)
     node.machine.interval transport.(readable|text_file)
 """
 """The modules that a quick command may load. Measure with `make bench` before you add one."""
