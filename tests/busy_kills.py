@@ -5,7 +5,8 @@ import os
 import subprocess
 import sys
 import tempfile
-from contextlib import ExitStack
+import time
+from contextlib import ExitStack, closing
 from pathlib import Path
 from statistics import median
 
@@ -26,14 +27,19 @@ steps: [kill: leader, wait: new leader, start, wait: converged]
 def run_once(directory):
     (directory / "kills.yaml").write_text(DRILL)
     home = ConclaveHome(directory)
-    with ExitStack() as exits:
-        exits.callback(home.close)
+    arguments = (f"{directory}/kills.yaml", "--own", "--report-dir", f"{directory}/reports")
+    with closing(home), ExitStack() as loops:
         for _ in range(LOOPS_PER_CPU * len(os.sched_getaffinity(0))):
             loop = subprocess.Popen(["timeout", str(RUN_S), "sh", "-c", "while :; do :; done"])
-            exits.enter_context(loop)
-            exits.callback(loop.terminate)
-        arguments = (f"{directory}/kills.yaml", "--own", "--report-dir", f"{directory}/reports")
-        home.start("drill", "run", *arguments).communicate(timeout=RUN_S)
+            loops.enter_context(loop)
+            loops.callback(loop.terminate)
+        drill, deadline = home.start("drill", "run", *arguments), time.monotonic() + RUN_S
+        while drill.poll() is None and time.monotonic() < deadline:
+            if any(directory.glob("reports/*/run.json")):  # only the checks are left
+                break
+            time.sleep(0.2)
+        loops.close()
+        drill.communicate(timeout=RUN_S)
     return load_report(next((directory / "reports").glob("*-kills")))
 
 
