@@ -106,6 +106,7 @@ class Startup:
             lambda: self._supervisor.readiness.ready, TIMEOUT_MS, "waiting for the first write"
         )
         await self._await_contact()
+        await self._await_replay()
         reasons = self._supervisor.health.look()["reasons"]
         self._report_phase("write", alarms=[r["text"] for r in reasons if r["code"] == "alarm"])
         ms = (time.monotonic() - self._launched_at) * 1e3
@@ -125,6 +126,19 @@ class Startup:
             for reason in health.look()["reasons"]
         ):
             await asyncio.sleep(0.005)
+
+    async def _await_replay(self) -> None:
+        """Wait briefly until the leader's status page includes its old log, which may raise an
+        alarm. The page may date from the election, which has added one entry."""
+        supervisor = self._supervisor
+        leader = supervisor.nodes.get(supervisor.readiness.leadership.leader)
+        if leader is None or (page := leader.page.status()) is None:
+            return
+        old_index = page.last_index - 1
+        deadline = time.monotonic() + supervisor.health.limits.contact_ms / 1e3
+        while time.monotonic() < deadline and page and page.applied < old_index:
+            await asyncio.sleep(0.005)
+            page = leader.page.status()
 
     async def _report_missing_members(self) -> None:
         await asyncio.sleep(LEADERLESS_S)
