@@ -10,9 +10,9 @@ from conclave.cluster.client.permission import check_owned
 from conclave.cluster.model.document import Alarm, StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.hints import FREE_SPACE
+from conclave.node.config import QUOTA_BYTES
 from conclave.node.proto import rpc
 
-DEFAULT_QUOTA_BYTES = 2 << 30
 REPORT_S = 2.0
 """The longest wait until the nodes report that their alarms are gone."""
 PAUSE_S = 0.02
@@ -59,7 +59,7 @@ def disarm(
 
 def _check_space(status: StatusDocument, token: str, login: tuple[str, str] | None) -> None:
     """Check that the next write does not raise the alarm again."""
-    quota = int(status.get("settings", {}).get("quota-backend-bytes", 0)) or DEFAULT_QUOTA_BYTES
+    quota = int(status.get("settings", {}).get("quota-backend-bytes", 0)) or QUOTA_BYTES
     for node in status["nodes"]:
         serves = node["state"] == "running" and node.get("health") != "unavailable"
         if not serves or node["role"] == "learner":

@@ -136,7 +136,7 @@ def _failover(
         moments = Moments()
     recover_ms = None
     if fault.ended_ms is not None and (recovered_ms := answers.caught_up(fault.ended_ms)):
-        recover_ms = recovered_ms - fault.ended_ms - lateness.within(fault.ended_ms, recovered_ms)
+        recover_ms = lateness.waited_ms(fault.ended_ms, recovered_ms)
     return Failover(
         injection=fault.number,
         elections=len(elections),

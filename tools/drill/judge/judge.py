@@ -41,7 +41,7 @@ from conclave.tools.drill.judge.disaster.epoch import Rollback, check_epochs
 from conclave.tools.drill.judge.disaster.kept import check_kept
 from conclave.tools.drill.judge.failover import failovers_of
 from conclave.tools.drill.judge.final_state import count_operations
-from conclave.tools.drill.judge.lateness import lateness_of
+from conclave.tools.drill.judge.lateness import Lateness, lateness_of
 from conclave.tools.drill.judge.leader_loss import (
     REMOVING,
     leader_losses,
@@ -153,10 +153,11 @@ def judge_run(run: Run, history: History) -> Report:
         run.services,
     )
     run, epochs = replace(run, services=tuple(disasters.services)), disasters.epochs
-    report = measure_run(run, history)
+    lateness = _lateness(run, history)
+    report = measure_run(run, history, lateness)
     if run.rollbacks:
         report = replace(report, operations=disasters.operations())
-    report = replace(report, disasters=disasters.measure(report.services))
+    report = replace(report, disasters=disasters.measure(report.services, lateness))
     gap = max(compaction_gap(each.history) for each in epochs)
     report = replace(
         report,
@@ -196,7 +197,7 @@ def judge_run(run: Run, history: History) -> Report:
         *_budget_reasons(report),
     ]
     reasons = [*_cause_reasons(run, report, reasons), *reasons]
-    reasons += _unobserved_faults(run, history, report.duration_ms)
+    reasons += _unobserved_faults(run, lateness, report.duration_ms)
     faults, missed = sum(each.harmful for each in run.injections), _faults_after_command(run)
     if faults and missed == faults:
         reasons.append(Reason(Outcome.VOID, NOTHING_TESTED))
@@ -222,7 +223,11 @@ def bounds_for(history: History) -> Bounds:
     return Bounds(steps_max=STEPS_MAX, configurations_max=configurations_max)
 
 
-def measure_run(run: Run, history: History) -> Report:
+def _lateness(run: Run, history: History) -> Lateness:
+    return lateness_of(history.operations, run.recording.began_ns, times_without_leader(run.events))
+
+
+def measure_run(run: Run, history: History, lateness: Lateness | None = None) -> Report:
     """Return a report with all figures and no verdict."""
     recording = run.recording
     ended_ms = recording.at_ms(recording.ended_ns)
@@ -235,7 +240,8 @@ def measure_run(run: Run, history: History) -> Report:
     # `stall_ms` is the latency that counts as an outage, derived from the p99 before the first
     # fault. While there is no leader, the limit is derived from the median (0.5) instead.
     leaderless_ms = stall_of(samples, first_ms, 0.5)
-    lateness = lateness_of(history.operations, recording.began_ns, times_without_leader(run.events))
+    if lateness is None:
+        lateness = _lateness(run, history)
     windows = windows_of(samples, on_cluster, ended_ms, stall_ms, losses, leaderless_ms, lateness)
     unexplained = unexplained_elections(run.events, losses, ended_ms)
     return Report(
@@ -291,10 +297,9 @@ def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
             yield f"fault {number} had no effect: {fault.label}"
 
 
-def _unobserved_faults(run: Run, history: History, ended_ms: float) -> Iterator[Reason]:
+def _unobserved_faults(run: Run, lateness: Lateness, ended_ms: float) -> Iterator[Reason]:
     """Yield the faults that the probe has missed. If a fault ends a process, the supervisor's
     events show its outage. The effect of any other shows only in requests."""
-    lateness = lateness_of(history.operations, run.recording.began_ns)
     limit_ms = run.budget.unavailable_max_ms or ended_ms
     for fault in (each for each in run.injections if each.harmful and each.verb not in REMOVING):
         if lateness.hides(fault.at_ms, fault.ended_ms or ended_ms, limit_ms):

@@ -30,15 +30,21 @@ class Lateness(NamedTuple):
     """The probe's pauses, in order and without overlap."""
 
     pauses: Sequence[Span] = ()
+    excused: Sequence[Span] = ()
+    """Their parts in which a member led."""
 
     def within(self, began_ms: float, ended_ms: float) -> float:
         """Return how much of a wait was the probe's own time."""
         since_ms = max(began_ms, ended_ms - CONFIRMED_MS)
-        first = bisect_right(self.pauses, since_ms, key=lambda pause: pause[1])
-        last = bisect_left(self.pauses, ended_ms, key=lambda pause: pause[0])
+        first = bisect_right(self.excused, since_ms, key=lambda pause: pause[1])
+        last = bisect_left(self.excused, ended_ms, key=lambda pause: pause[0])
         return sum(
-            (min(hi, ended_ms) - max(lo, began_ms) for lo, hi in self.pauses[first:last]), 0.0
+            (min(hi, ended_ms) - max(lo, began_ms) for lo, hi in self.excused[first:last]), 0.0
         )
+
+    def waited_ms(self, began_ms: float, ended_ms: float) -> float:
+        """Return the length of a wait without the probe's own time."""
+        return ended_ms - began_ms - self.within(began_ms, ended_ms)
 
     def hides(self, began_ms: float, ended_ms: float, limit_ms: float) -> bool:
         """Return whether one long pause covers most of a fault, or more of it than a limit."""
@@ -52,11 +58,11 @@ PUNCTUAL: Final = Lateness()
 def lateness_of(
     operations: Iterable[Operation], began_ns: int, leaderless: Sequence[Span] = ()
 ) -> Lateness:
-    """Find the pauses in a history, except for the times without a leader."""
+    """Find the pauses in a history. This sorts all of its operations."""
     pauses = sorted(
         ((lo - began_ns) / 1e6, (hi - began_ns) / 1e6) for lo, hi in _pauses(operations)
     )
-    return Lateness([part for pause in pauses for part in _without(pause, leaderless)])
+    return Lateness(pauses, [part for pause in pauses for part in _without(pause, leaderless)])
 
 
 def _pauses(operations: Iterable[Operation]) -> Iterator[Span]:

@@ -267,11 +267,18 @@ def _outages(
             hi_ms = min(ends) if ends and last in cuts else ended_ms
         else:
             hi_ms = max(ends) if last in cuts else ended_ms
-            moments = [lo_ms, *(at_ms for at_ms in answers if lo_ms < at_ms < hi_ms), hi_ms]
-            lo_ms, hi_ms = max(pairwise(moments), key=lambda pair: pair[1] - pair[0])
+            lo_ms, hi_ms = longest_silence(answers, lo_ms, hi_ms)
         if not cuts or hi_ms - lo_ms > (0.0 if failed else STALL_MS):
             counted_ms = hi_ms
             yield Outage(lo_ms, hi_ms, part, samples[first - 1].took_ms if first else 0.0)
+
+
+def longest_silence(
+    responses_ms: Iterable[float], lo_ms: float, hi_ms: float
+) -> tuple[float, float]:
+    """Return the longest part of an interval without a response. The responses are sorted."""
+    moments = [lo_ms, *(at_ms for at_ms in responses_ms if lo_ms < at_ms < hi_ms), hi_ms]
+    return max(pairwise(moments), key=lambda pair: pair[1] - pair[0])
 
 
 def _cuts(samples: Sequence[Sample], loss: LeaderLoss) -> Iterator[int]:
@@ -308,7 +315,7 @@ def load_of(
         within = _between(samples, lo_ms, hi_ms)
         for kind in ("write", "read"):
             latencies = sorted(
-                each.latency_ms - lateness.within(each.due_ms, each.due_ms + each.latency_ms)
+                lateness.waited_ms(each.due_ms, each.end_ms or each.due_ms)
                 for each in within
                 if each.acked and each.kind == kind
             )

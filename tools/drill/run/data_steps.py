@@ -9,6 +9,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.contents import COUNT_NOTHING
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.client.permission import LOAD_KEYS
 from conclave.cluster.model.node_choice import endpoints_of, serving_first
@@ -65,7 +66,7 @@ class DataSteps:
                     tempfile.TemporaryFile(dir=status["directory"]) as file,
                 ):
                     # After a linearizable read, the member has every acknowledged write.
-                    client.range(rpc.RangeRequest(key=b"\0", count_only=True))
+                    client.range(COUNT_NOTHING)
                     file.writelines(client.snapshot())
                     file.flush()
                     snapshot = SnapshotFile(file, "the snapshot")  # mapped, so it outlasts the file

@@ -18,6 +18,7 @@ from threading import Event, Thread
 from typing import Any, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.contents import COUNT_NOTHING
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.client.interruption import Interrupter
 from conclave.cluster.model.document import StatusDocument
@@ -305,8 +306,7 @@ class Performer:
         answer: CompactResponse | None = None
         try:
             with open_client(status, endpoints_of(status), token=self._cluster.token()) as client:
-                count = rpc.RangeRequest(key=b"\0", count_only=True)
-                revision = client.range(count).header.revision
+                revision = client.range(COUNT_NOTHING).header.revision
                 start_ns = time.monotonic_ns()
                 with suppress(ClientError):
                     answer = CompactResponse(client.compact(revision).header.revision)

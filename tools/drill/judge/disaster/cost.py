@@ -7,7 +7,6 @@ no member lacks its disk any more.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
 from math import inf
 from typing import Any, Final, NamedTuple
 
@@ -18,8 +17,8 @@ from conclave.tools.drill.judge.disaster.epoch import Rollback, split
 from conclave.tools.drill.judge.disaster.kept import losses_of
 from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.final_state import count_operations
-from conclave.tools.drill.judge.lateness import lateness_of
-from conclave.tools.drill.judge.leader_loss import times_without_leader
+from conclave.tools.drill.judge.lateness import Lateness
+from conclave.tools.drill.judge.measure import longest_silence
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.probe.message import Recording
 from conclave.tools.drill.report.document import (
@@ -75,8 +74,6 @@ class Disasters:
         self._endpoints = endpoints
         self._history = history
         self._at_ms = recording.at_ms
-        self._began_ns = recording.began_ns
-        self._leaderless = times_without_leader(events)
         self._emptied = [
             each
             for each in events
@@ -103,9 +100,11 @@ class Disasters:
             stale=sum(each.stale for each in counts),
         )
 
-    def measure(self, services: Sequence[ServiceResult]) -> tuple[Disaster, ...]:
+    def measure(
+        self, services: Sequence[ServiceResult], lateness: Lateness
+    ) -> tuple[Disaster, ...]:
         """Return the rows of the report."""
-        return tuple(self._measure(period, services) for period in self._periods())
+        return tuple(self._measure(period, services, lateness) for period in self._periods())
 
     def _survives(self, operation: Operation, rollback: Rollback) -> bool:
         node = self._endpoints.get(operation.endpoint)
@@ -149,7 +148,9 @@ class Disasters:
         steps = reversed(self._injections)
         return next((s for s in steps if s.verb in verbs and s.at_ms <= at_ms < inf), None)
 
-    def _measure(self, period: Period, services: Sequence[ServiceResult]) -> Disaster:
+    def _measure(
+        self, period: Period, services: Sequence[ServiceResult], lateness: Lateness
+    ) -> Disaster:
         disks, number = period.disks, period.rollback
         loss = None if number is None else self.losses[number]
         verbs = ("restore", "recover") if loss else ("replace", "remove", "exec")
@@ -181,7 +182,7 @@ class Disasters:
             disks=tuple(sorted({each.node for each in disks})),
             repair=repair.verb if repair else "",
             repaired_ms=repair.ended_ms - began_ms if repair and repair.ended_ms else None,
-            downtime_ms=self._waited_ms(*outage) if served else None,
+            downtime_ms=lateness.waited_ms(*outage) if served else None,
             given_up=len(writes) if period.repaired_ms < inf else None,
             given_up_ms=max(moments) - min(moments) if period.repaired_ms < inf else None,
             services=tuple(
@@ -205,12 +206,7 @@ class Disasters:
         """A cluster may serve for a long time between the loss of two disks."""
         writes = (each for epoch in self.epochs for each in epoch.writes.values())
         acked = sorted(self._times(each)[1] for each in writes if each.client == FAILOVER)
-        moments = [began_ms, *(ms for ms in acked if began_ms < ms < served_ms), served_ms]
-        return max(pairwise(moments), key=lambda pair: pair[1] - pair[0])
-
-    def _waited_ms(self, began_ms: float, ended_ms: float) -> float:
-        lateness = lateness_of(self._history.operations, self._began_ns, self._leaderless)
-        return ended_ms - began_ms - lateness.within(began_ms, ended_ms)
+        return longest_silence(acked, began_ms, served_ms)
 
     def _times(self, write: Operation) -> tuple[float, float]:
         return self._at_ms(write.start_ns), self._at_ms(write.end_ns or write.start_ns)

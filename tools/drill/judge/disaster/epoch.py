@@ -97,7 +97,8 @@ class Epoch:
         first = self.history.baseline.revision
         revisions = sorted(each for each in {first, *shown} if each >= first)
         jumps = any(later - earlier >= JUMP_MIN for earlier, later in pairwise(revisions))
-        if why := UNPLANNED if jumps else "" if self.states else UNREAD:
+        if jumps or not self.states:
+            why = UNPLANNED if jumps else UNREAD
             return [judge(each.check, (), why) for each in check_history(History())]
         history = with_known_outcomes(self.history)
         return check_history(self._pruned(history) if self._is_closed else history, bounds)
