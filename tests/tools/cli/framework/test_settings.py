@@ -95,7 +95,11 @@ def test_wrong_value_has_its_origin(
         ('[status]\nwatch = "soon"', ["st"], "'soon' is not a duration"),
         ("[wait]\nfor = 2", ["wait", "ready"], "invalid value for '--for'"),
         ("[wait]\nperiod = 2", ["wait", "ready"], "invalid value for '--for'"),
-        ("[wait]\nfro = 2", ["wait", "ready"], "cluster, color, condition, for, heartbeat"),
+        (
+            "[wait]\nfro = 2",
+            ["wait", "ready"],
+            "cluster, color, condition, for, heartbeat-max, json,",
+        ),
         ('[up]\nleader = "n9"', ["up"], "the first leader 'n9' is not a node of the cluster"),
         ('[up]\nquota-backend-bytes = "much"', ["up"], "for '--quota-backend-bytes': 'much'"),
         ('[up]\nquota_backend_bytes = "much"', ["up"], "for '--quota-backend-bytes': 'much'"),
