@@ -7,10 +7,10 @@ import pytest
 
 from conclave import Cluster, Conflict, recover
 from conclave.cluster.model.recovery import BUMP
-from conclave.cluster.settings.config import ANY_PORTS
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
 from tests.support.home import at_home
+from tests.support.ports import free_block
 from tests.support.recovery import (
     BOTH_ENGINES,
     client_of,
@@ -153,7 +153,7 @@ def test_two_commands_recover_once(fresh):
 
 
 def test_python_recovers_a_cluster_and_its_services(tmp_path):
-    with at_home(tmp_path), Cluster.up(2, name="api", port_base=ANY_PORTS) as cluster:
+    with at_home(tmp_path), Cluster.up(2, name="api", port_base=free_block(2)) as cluster:
         cluster.kv.put("k", "v")
         cluster.service("idle", "sleep 600")
         data = Path(cluster.status()["directory"])

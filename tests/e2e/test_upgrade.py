@@ -16,6 +16,7 @@ import pytest
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
 from tests.support.home import at_home
 from tests.support.installation import PACKAGE, Installation, package_at
+from tests.support.ports import free_block
 
 pytestmark = pytest.mark.e2e
 
@@ -52,7 +53,8 @@ def release_0_7_0(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def start(home: ConclaveHome, package: Path, *options: str) -> Installation:
     installation = Installation(home.directory / "venv", package)
-    up = ("-P", "-m", "conclave.tools.cli", "up", *options, "--ports", "auto", "--timeout", "90s")
+    ports = str(free_block(3))
+    up = ("-P", "-m", "conclave.tools.cli", "up", *options, "--ports", ports, "--timeout", "90s")
     subprocess.run([installation.python, *up], env=home.environment, check=True, timeout=120)
     return installation
 
