@@ -551,7 +551,7 @@ class Daemon:
 
     def disk_loss(self) -> DiskLoss:
         """Begin a command that takes disks away."""
-        return DiskLoss(self._commands.supervisor, self._paths, self._registry.cluster_id)
+        return DiskLoss(self._commands.supervisor, self._paths, self._registry.identity)
 
     async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
         """Whether a majority confirms the leader that a node knows."""

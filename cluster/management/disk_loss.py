@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from shlex import quote
 
 from conclave.cluster.model.document import LostDisks
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.recovery import command_for
 from conclave.cluster.operations import aside, intent
-from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 
 class DiskLoss:
-    """The disks of one command. They share a directory, which a restore accepts."""
+    """The disks of one command. They share a directory with those that are still missing."""
 
-    def __init__(self, supervisor: Supervisor, paths: ClusterPaths, cluster_id: int) -> None:
+    def __init__(self, supervisor: Supervisor, paths: ClusterPaths, identity: Identity) -> None:
         self._supervisor = supervisor
         self._paths = paths
-        self._cluster_id = cluster_id
-        self._place = aside.new_place(paths, "disk")
+        self._identity = identity
+        earlier = aside.taken_disks(paths, identity)
+        self._place = earlier.place if earlier else aside.new_place(paths, "disk")
         self._lost: list[str] = []
 
     def check(self, nodes: Iterable[str]) -> None:
@@ -45,7 +45,7 @@ class DiskLoss:
         if not self._has_store(node):
             return False
         try:
-            aside.create(self._place, self._cluster_id)
+            aside.create(self._place, self._identity.cluster_id)
             for file in (*intent.OLD_FILES, "db.mark"):
                 aside.set_aside(self._paths.folder(node) / file, self._place / node)
         except OSError as error:
@@ -60,13 +60,14 @@ class DiskLoss:
         if not self._lost:
             return None
         nodes = self._supervisor.nodes
-        kept = [node for node in nodes if self._has_store(node.name)]
-        if not nodes.lacks_quorum or sum(not each.learner for each in kept) >= nodes.quorum_needed:
+        voters = [node.name for node in nodes if not node.learner]
+        taken = aside.taken_disks(self._paths, self._identity)
+        if not nodes.lacks_quorum or sum(map(self._has_store, voters)) >= nodes.quorum_needed:
             words = " ".join(["replace", *(n.name for n in nodes if not self._has_store(n.name))])
-        elif sum(n.name in self._lost and not n.learner for n in nodes) < nodes.quorum_needed:
+        elif taken and taken.has_every_write(voters):
+            words = aside.restore_words(taken.place)
+        else:
             words = "recover"
-        else:  # a majority has every acknowledged write, and the survivors may not
-            words = f"snapshot restore {quote(str(self._place))} --bump-revision"
         place = str(self._place)
         return {"nodes": sorted(self._lost), "set_aside": place, "next": self._command(words)}
 

@@ -143,9 +143,9 @@ class NodeRegistry:
         self._served.forget(name)
 
     @property
-    def cluster_id(self) -> int:
-        """The current ID. A recovery changes it."""
-        return self._identity.cluster_id
+    def identity(self) -> Identity:
+        """The current IDs. A membership change or a recovery changes them."""
+        return self._identity
 
     def adopt(self, identity: Identity, seed_digest: str) -> None:
         """Use the values that a recovery or a restore has written to cluster.json."""

@@ -14,17 +14,19 @@ import errno
 import os
 import shutil
 import time
+from collections.abc import Collection
 from contextlib import suppress
 from itertools import chain, count
 from pathlib import Path
 from shlex import quote
+from typing import NamedTuple
 
 from conclave.cluster.directories.removal import node_files
 from conclave.cluster.host.log_file import size_of
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.names import NODE_NAME
-from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.store.directory import sync_path
 
 
@@ -34,6 +36,28 @@ def new_place(paths: ClusterPaths, operation: str) -> Path:
     return paths.aside / f"{operation}-{now}-{os.urandom(3).hex()}"
 
 
+class TakenDisks(NamedTuple):
+    """A directory with the stores that `kill --lose-disk` took from some nodes."""
+
+    place: Path
+    nodes: frozenset[str]
+
+    def has_every_write(self, voters: Collection[str]) -> bool:
+        """Whether they are a majority. The stores of the other voters may then lack writes."""
+        return len(self.nodes.intersection(voters)) > len(voters) // 2
+
+
+def taken_disks(paths: ClusterPaths, identity: Identity) -> TakenDisks | None:
+    """The disks that are still missing: none of their nodes was repaired or removed. Further disks
+    go to the same directory, so that its restore finds the newest."""
+    lacking = {name for name in identity.names if not paths.database(name).exists()}
+    for place in sorted(paths.aside.glob("disk-*/"), reverse=True):
+        nodes = frozenset(database.parent.name for database in place.glob("*/db"))
+        if nodes and nodes <= lacking and cluster_id_of(place) == identity.cluster_id:
+            return TakenDisks(place, nodes)
+    return None
+
+
 def create(place: Path, cluster_id: int) -> None:
     """Create the directory for the stores of a cluster."""
     inner_folder(place.parent)
@@ -41,6 +65,11 @@ def create(place: Path, cluster_id: int) -> None:
     write_json(place / "aside.json", {"cluster_id": f"{cluster_id:x}"})
     sync_path(place.parent)
     sync_path(place.parent.parent)
+
+
+def restore_words(source: Path | str) -> str:
+    """The arguments of the restore that follows a loss of data."""
+    return f"snapshot restore {quote(str(source))} --bump-revision"
 
 
 def undo_command(place: Path, cluster: str, *, bump: bool) -> str:

@@ -11,6 +11,7 @@ from typing import Final
 from conclave.cluster.engine.stores.interface import OF_THE_HOST, Changing, Contents
 from conclave.cluster.model.document import NodeDocument
 from conclave.cluster.model.state import State
+from conclave.cluster.operations.aside import taken_disks
 from conclave.cluster.operations.change import Changes
 from conclave.cluster.operations.rescue import RESCUED, endangered_files
 from conclave.cluster.operations.scratch import Scratch
@@ -44,6 +45,7 @@ def survey(site: Site) -> Survey:
         ],
         directory=site.paths.data,
         has_set_aside=any(site.paths.aside.glob("*/")),
+        taken_disks=taken_disks(site.paths, site.identity),
         running=status is not None,
         serving=serving,
         has_faults=status is not None and any(f["kind"] != "pause" for f in status["faults"]),

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from shlex import quote
 from typing import Final
 
 from conclave.cluster.engine.stores.interface import Contents
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, command_for
 from conclave.cluster.model.state import LIVE, State
+from conclave.cluster.operations.aside import TakenDisks, restore_words
 
 READABLE: Final = frozenset({"intact", "unverified", "corrupt"})
 VOTING: Final = frozenset({"intact", "corrupt", "empty"})
@@ -39,6 +39,7 @@ class Survey:
     nodes: Sequence[NodeFacts]
     directory: Path = Path()
     has_set_aside: bool = False
+    taken_disks: TakenDisks | None = None
     running: bool = False
     """Its supervisor runs."""
     serving: bool = False
@@ -100,7 +101,7 @@ def plan(survey: Survey) -> RecoveryPlan:
     if survivor:
         warnings = [*_losses(survey, survivor), *member_changes(survey)]
     elif needed:
-        instead = [f"snapshot restore {_other_data(survey)} --bump-revision"]
+        instead = [restore_words(_other_data(survey))]
         if survey.has_set_aside:
             warnings = ["without a backup, restore the older data that conclave doctor lists"]
     else:
@@ -137,11 +138,15 @@ def doubt(name: str, contents: Contents) -> Iterator[str]:
         yield f"{name} is the last resort, and may have wrong values: {contents.detail}"
 
 
-def _other_data(survey: Survey) -> str:
-    """The directory of the newest foreign store, or else a placeholder for a backup."""
+def _other_data(survey: Survey) -> Path | str:
+    """The directory of the taken disks or the newest foreign store, or else a placeholder for a
+    backup."""
+    voters = [node.name for node in survey.nodes if not node.learner]
+    if survey.taken_disks and survey.taken_disks.has_every_write(voters):
+        return survey.taken_disks.place
     foreign = [node for node in survey.nodes if node.contents.condition == "foreign"]
     newest = max(foreign, key=lambda node: (node.contents.term, node.contents.index), default=None)
-    return quote(str(survey.directory / newest.name)) if newest else "FILE"
+    return survey.directory / newest.name if newest else "FILE"
 
 
 def _why(contents: Contents) -> str:
@@ -157,10 +162,13 @@ def _losses(survey: Survey, survivor: str) -> Iterator[str]:
             f"the log had reached index {survey.last_index}, and that of {survivor} ends at "
             f"{contents.index}: writes in between are lost, even acknowledged ones"
         )
-        if survey.has_set_aside:
+        if survey.has_set_aside and not survey.taken_disks:
             yield "data that was set aside may have these writes; conclave doctor lists it"
     else:
         yield f"a write that never reached {survivor} may be lost, even an acknowledged one"
+    if survey.taken_disks:
+        restore = command_for(survey.cluster, restore_words(survey.taken_disks.place))
+        yield f"the disks that kill has set aside may have more writes; to use them: {restore}"
 
 
 def _repairs(survey: Survey) -> Iterator[str]:

@@ -1,6 +1,7 @@
 """Nodes lose their disks, and drills measure the way back."""
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -70,7 +71,7 @@ def test_lost_disks_are_set_aside_and_the_hints_bring_the_data_back(fresh):
     cluster.client.wait("ready")
     put(cluster, "paid")
 
-    for kills, repair in [(["n1,n2"], "snapshot"), (["n3"], "replace"), (["n1", "n2"], "recover")]:
+    for kills, repair in [(["n1", "n2"], "snapshot"), (["n3"], "replace"), (["n1,n2"], "snapshot")]:
         for nodes in kills:
             lost = document(cluster, "kill", nodes, "--lose-disk")["lost_disks"]
 
@@ -78,6 +79,30 @@ def test_lost_disks_are_set_aside_and_the_hints_bring_the_data_back(fresh):
         assert all(Path(lost["set_aside"], node, "db").is_dir() for node in lost["nodes"])
         follow(cluster, lost["next"] + " --yes" * (repair != "replace"))
         assert keys(cluster) == {"paid"}
+
+
+@BOTH_ENGINES
+def test_recovery_names_the_lost_disks_that_have_more_writes(fresh, engine):
+    cluster = fresh(3, engine)
+    cluster.client.stop(["n3"])
+    cluster.client.wait("ready")
+    put(cluster, "paid")
+    document(cluster, "kill", "n1", "--lose-disk")
+    conclave(cluster, "start", "n1")
+    restore = document(cluster, "kill", "n2", "--lose-disk")["lost_disks"]["next"]
+    cluster.down()
+
+    assert document(cluster, "recover", "--dry-run")["plan"]["warnings"][-1].endswith(restore)
+    shutil.rmtree(cluster.data / "n3/db")
+    assert document(cluster, "recover", "--dry-run")["plan"]["instead"] == [restore]
+    follow(cluster, f"{restore} --yes")
+    assert keys(cluster) == {"paid"}
+
+
+def test_half_of_the_disks_have_no_write_that_the_others_lack(fresh):
+    lost = document(fresh(2), "kill", "n1", "--lose-disk")["lost_disks"]
+
+    assert lost["next"].split()[1] == "recover"
 
 
 @BOTH_ENGINES
