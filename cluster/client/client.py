@@ -642,8 +642,8 @@ class ClusterClient:
             unknown = params.keys() - error.data.get("parameters", params)
             if method not in error.data.get("verbs", [method]):
                 missing = f"the command {method!r}"
-            elif "heartbeat_max_ms" in unknown:
-                missing = "a heartbeat limit"
+            elif unknown:
+                missing = f"the parameter {min(unknown)!r} of {method!r}"
             else:
                 raise
             again = f"conclave down -c {self.name}, then conclave up -c {self.name}"

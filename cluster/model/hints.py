@@ -1,6 +1,7 @@
-"""Names the cluster in the commands of a hint. Pure.
+"""Adapts the commands of a hint to their cluster, so that they do no harm. Pure.
 
 Without `-c`, `conclave up` starts the cluster `default`, and other commands may reach it.
+`conclave down` deletes the data of an ephemeral cluster.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ FREE_SPACE = "conclave compact && conclave defrag followers leader && conclave a
 FREE_SPACE_HINT = f"{FREE_SPACE}  # discards old revisions, keeps current values"
 VERBS = (
     "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait|status"
-    "|compact|defrag|alarm disarm"
+    "|compact|defrag|alarm disarm|snapshot save FILE"
 )
 ARGUMENT = (
     r"n\d+|all|down|paused|healthy|leader|followers|learners"
@@ -25,8 +26,12 @@ COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or | &&
 """A whole command that acts on the chosen cluster, and has no `-c`."""
 
 
-def for_cluster(cluster: str, hint: str) -> str:
-    """Add `-c` to each such command."""
+def for_cluster(cluster: str, hint: str, *, is_ephemeral: bool = False) -> str:
+    """Add `-c` to each such command, and a backup before an ephemeral cluster is stopped."""
+    # With `rm` or `stop` beside it, `down` is what the user has asked for.
+    if is_ephemeral and "conclave down" in hint and not re.search(r"conclave (rm|stop)\b", hint):
+        hint = hint.replace("conclave down", "conclave snapshot save FILE, then conclave down", 1)
+        hint += "; down deletes an ephemeral cluster's data, so add --from-snapshot FILE to up"
     if cluster == "default":
         return hint
     return re.sub(COMMAND, lambda found: f"{found[0]} -c {cluster}", hint)

@@ -107,11 +107,22 @@ def test_commands_work_with_a_replaced_0_7_0(home: ConclaveHome, release_0_7_0: 
     use_late_imports(home)
 
     assert "conclave down, then conclave up" in home("status").stdout
-    assert "not support a heartbeat limit" in home("health", "--heartbeat-max", "1s").stderr
+    for command in ("health --heartbeat-max 1s", "kill n1 --lose-disk"):
+        assert "if conclave was upgraded: conclave down" in home(*command.split()).stderr
     assert "conclave down" in home("recover", "--yes").stderr
     home.done("down")
     home.done("up", "--timeout", "50s")
     assert home.done("kv", "get", "key", "--print-value-only") == "kept\n"
+
+
+def test_hints_save_an_ephemeral_cluster_before_a_restart(
+    home: ConclaveHome, release_0_7_0: Path
+) -> None:
+    start(home, release_0_7_0, "1", "--ephemeral").install()
+
+    for command in ("status", "health --heartbeat-max 1s", "up 1 --ephemeral --tls"):
+        ran = home(*command.split())
+        assert "conclave snapshot save FILE, then conclave down" in ran.stdout + ran.stderr
 
 
 def test_supervisor_of_0_7_0_can_import_the_new_files(tmp_path: Path, release_0_7_0: Path) -> None:

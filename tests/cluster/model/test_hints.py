@@ -1,4 +1,4 @@
-"""A hint does not lead to another cluster."""
+"""A hint does not lead to another cluster, or delete data."""
 
 import pytest
 
@@ -21,3 +21,11 @@ def test_commands_name_the_cluster_unless_they_name_one(hint):
 
     assert for_cluster("shop", plain) == hint.replace("{}", " -c shop")
     assert for_cluster("default", plain) == plain
+
+
+def test_ephemeral_cluster_is_saved_before_it_is_stopped():
+    restart = for_cluster("shop", "conclave down, then conclave up", is_ephemeral=True)
+
+    assert restart.startswith("conclave snapshot save FILE -c shop, then conclave down -c shop, ")
+    for hint in ("conclave status", "conclave down, or conclave rm --force"):
+        assert for_cluster("default", hint, is_ephemeral=True) == hint

@@ -11,9 +11,8 @@ import click
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, encode
-from conclave.tools.cli.quick.status import status
+from conclave.tools.cli.quick.status import lines_of, status
 from conclave.tools.settings.click_types import duration
-from conclave.tools.terminal.view.status_view import status_lines
 
 if TYPE_CHECKING:
     from conclave.cluster.client.client import ClusterClient
@@ -81,7 +80,7 @@ def show_once(session: Session, document: StatusDocument, wide: bool, in_place: 
     if session.json:
         session.line(encode(document))
         return
-    lines = [*status_lines(document, session.out, wide=wide), ""]
+    lines = [*lines_of(session, document, wide=wide), ""]
     if in_place:
         session.redraw(lines)
     else:

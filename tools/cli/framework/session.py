@@ -122,9 +122,12 @@ class Session:
 
     def fail(self, failure: Failure) -> None:
         """Print a failure on stderr."""
-        from conclave.cluster.model.hints import for_cluster  # most commands succeed
+        # Imported here: most commands succeed.
+        from conclave.cluster.directories.known_clusters import ephemeral_directory
+        from conclave.cluster.model.hints import for_cluster
 
-        failure.hint = for_cluster(self.chosen, failure.hint)
+        is_ephemeral = ephemeral_directory(self.chosen) is not None
+        failure.hint = for_cluster(self.chosen, failure.hint, is_ephemeral=is_ephemeral)
         if self.json:
             text = encode(error_document(failure))
         else:

@@ -52,7 +52,11 @@ Cell: TypeAlias = "Callable[[NodeDocument, Paint], str]"
 
 
 def status_lines(
-    document: StatusDocument, paint: Paint = PLAIN, *, wide: bool = False
+    document: StatusDocument,
+    paint: Paint = PLAIN,
+    *,
+    wide: bool = False,
+    is_ephemeral: bool = False,
 ) -> list[str]:
     """The output of `conclave status`. `wide` adds each node's view, and the links."""
     injected = faults_by_node(document)
@@ -70,6 +74,7 @@ def status_lines(
         *corrupt_states(nodes),
         *full_store(nodes),
     ]
+    name = printable(document["cluster"])
     lines = [
         *flowing(headline_parts(document, paint), paint.width),
         *notes,
@@ -77,7 +82,7 @@ def status_lines(
         *external_members(document, paint),
         *reach_lines(document),
         *service_lines([*document.get("groups", []), *document["services"]], paint, injected),
-        *(paint(for_cluster(printable(document["cluster"]), line), "red") for line in problems),
+        *(paint(for_cluster(name, line, is_ephemeral=is_ephemeral), "red") for line in problems),
         *(link_lines(document["links"], period, paint) if wide else ()),
     ]
     return [part for line in lines for part in wrap(line, paint.width)]
