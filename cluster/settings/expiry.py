@@ -85,13 +85,14 @@ class Expiries:
                 "code": "certificate",
                 "text": f"the certificate {each.subject!r} in {each.path} expired at "
                 f"{each.not_after:%Y-%m-%d %H:%M:%S} UTC",
-                "hint": _renewal(config, sorted({each.path for each in expired})),
+                "hint": renewal(config, sorted({each.path for each in expired})),
             }
             for each in expired
         ]
 
 
-def _renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
+def renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
+    """The hint that renews the certificates in these files."""
     replace = f"renew {' and '.join(paths)}"
     if config.tls.own:
         hint = f"conclave down && rm -r {quote(os.path.dirname(paths[0]))} && conclave up"

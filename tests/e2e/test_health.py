@@ -433,7 +433,9 @@ def test_expired_authority_fails_health_until_the_hint_is_followed(
     assert (ran.returncode, f"{tls}/ca.crt expired" in ran.stdout) == (6, True)
     assert expiry() < time.time()
     assert "ca.crt expired" in home("up", *chosen).stderr
-    assert home.shell(re.findall(r"try: (.*)", ran.stdout)[0]).returncode == 0
+    renewal = re.findall(r"try: (.*)", ran.stdout)[0]
+    assert renewal in [each["fix"] for each in home.document("doctor")["findings"]]
+    assert home.shell(renewal).returncode == 0
     assert expiry() > time.time()
     assert home.done("kv", "get", "key", "--print-value-only", *chosen) == "kept\n"
 

@@ -38,7 +38,6 @@ from conclave.cluster.operations import aside
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, load, open_to, reach_of
 from conclave.cluster.settings.reach import is_known
-from conclave.cluster.settings.tls import ClusterTls
 from conclave.cluster.settings.tls import examine as examine_tls
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
 from conclave.tools.cli.launch_progress import find_program
@@ -358,29 +357,32 @@ def judge_sync(times: Sequence[float]) -> Finding:
     return Finding("disk sync", "ok", detail)
 
 
-def check_certificates(tls: ClusterTls, data: Path, host: str, now: float) -> Finding:
+def check_certificates(cluster: ClusterConfig, data: Path, now: float) -> Finding:
     """The certificates of a cluster are valid, and stay so for a month.
 
     Args:
         now: seconds since 1970.
     """
-    try:
-        certificates = examine_tls(tls, data, host)
-    except StartFailed as error:
-        return Finding("certificates", "fail", error.message, error.hint)
-    if certificates is None:
-        return Finding("certificates", "ok", "none: the cluster does not use TLS")
-    from conclave.cluster.settings.expiry import Expiries  # loads cryptography
+    from conclave.cluster.settings.expiry import Expiries, renewal  # loads cryptography
 
+    def finding(level: Level, text: str, fix: str = "") -> Finding:
+        return Finding("certificates", level, f"{cluster.name}: {text}", fix)
+
+    try:
+        certificates = examine_tls(cluster.tls, data, cluster.host)
+    except StartFailed as error:
+        is_generated = cluster.tls.own
+        fix = renewal(cluster, [str(data / "tls/ca.crt")]) if is_generated else error.hint
+        return finding("fail", error.message, fix)
+    if certificates is None:
+        return finding("ok", "none: the cluster does not use TLS")
     expiries = Expiries(certificates).current()
     not_after = expiries[0].not_after.timestamp() if expiries else certificates.not_after
     until = time.strftime("%Y-%m-%d", time.gmtime(not_after))
     if not_after - now < CERTIFICATE_DAYS_LEFT * 86_400:
-        renewal = f"conclave down, rm -r {quote(str(data / 'tls'))}, conclave up"
-        replacement = "replace the files; the nodes reload them, but --engine etcd needs a restart"
-        fix = renewal if tls.own else replacement
-        return Finding("certificates", "warn", f"the earliest expires on {until}", fix)
-    return Finding("certificates", "ok", f"valid until {until}")
+        path = expiries[0].path if expiries else certificates.server.cert_file
+        return finding("warn", f"the earliest expires on {until}", renewal(cluster, [path]))
+    return finding("ok", f"valid until {until}")
 
 
 def check_clients(cluster: ClusterConfig) -> Finding:
@@ -451,7 +453,7 @@ def examine(
 
     of_cluster = [] if cluster is None else [check_clients(cluster)]
     if cluster is not None and cluster.tls.on:
-        of_cluster.append(check_certificates(cluster.tls, data, cluster.host, time.time()))
+        of_cluster.append(check_certificates(cluster, data, time.time()))
 
     return [
         check_python(sys.version_info[:3]),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -40,7 +41,7 @@ def doctor_command(session: Session, data: str | None) -> None:
     from conclave.cluster.client.client import known_clusters
     from conclave.cluster.directories.known_clusters import describe
     from conclave.cluster.host.places import runtime_root
-    from conclave.tools.cli.machine_check import check_set_aside, examine
+    from conclave.tools.cli.machine_check import check_certificates, check_set_aside, examine
 
     name = created_name(session)
     clusters = known_clusters()
@@ -48,8 +49,11 @@ def doctor_command(session: Session, data: str | None) -> None:
     running = [known for known in clusters if known.state == "running"]
     place = Path(data) if data else describe(name).directory
     findings = examine(runtime_root() / name, place, stale, stored_config(place), running)
-    others = [] if data or session.cluster else [known.directory for known in clusters]
-    for directory in dict.fromkeys([place, *others]):
+    others = [] if data or session.cluster else [k for k in clusters if k.directory != place]
+    for known in (each for each in others if each.state == "running"):
+        if (config := stored_config(known.directory)) and config.tls.on:
+            findings.append(check_certificates(config, known.directory, time.time()))
+    for directory in dict.fromkeys([place, *(known.directory for known in others)]):
         findings += check_set_aside(directory)
     failed = [finding.check for finding in findings if finding.level == "fail"]
     document = {
