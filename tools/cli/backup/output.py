@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -69,8 +70,8 @@ def result_lines(cluster: str, result: Replaced) -> list[str]:
 
 
 @contextmanager
-def working(session: Session, driver: Driver, text: str) -> Iterator[None]:
-    """Show a progress bar. After an interruption, say whether the work goes on."""
+def working(session: Session, driver: Driver, text: str, late: str = "") -> Iterator[None]:
+    """Show a progress bar. `late` is the message for an interruption after the work has begun."""
     try:
         with ProgressBar(text, shown=session.draws, after_s=1.0):
             yield
@@ -83,10 +84,6 @@ def working(session: Session, driver: Driver, text: str) -> Iterator[None]:
             hint="run the same command again",
         ) from error
     except (KeyboardInterrupt, Terminated):
-        session.note(
-            "interrupted after the work had begun. The same command completes it, unless the "
-            "supervisor has. conclave doctor lists the old stores."
-            if driver.has_begun
-            else "interrupted: no data was replaced"
-        )
+        message = late if driver.has_begun else "interrupted: no data was replaced"
+        session.note(for_cluster(session.chosen, message))
         raise

@@ -36,8 +36,8 @@ def list_command(session: Session, user: str | None) -> None:
 def disarm_command(session: Session, force: bool, user: str | None) -> None:
     """Disarm the alarms, so that the cluster accepts writes again.
 
-    Free space first, with `conclave compact` and `conclave defrag all`. The exit code is 7 if a
-    database still exceeds the quota, or if the CORRUPT alarm is active.
+    Free space first, with `conclave compact` and `conclave defrag followers leader`. The exit code
+    is 7 if a database still exceeds the quota, or if the CORRUPT alarm is active.
     """
     alarms = connect(session).disarm(force=force, login=root_login(user))
     lines = [f"disarmed {each['alarm']} on {each['member']}" for each in alarms]

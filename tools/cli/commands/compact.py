@@ -29,7 +29,7 @@ def compact_command(
     """Discard the history of all keys before REVISION, by default the latest revision.
 
     Current values are kept. Reads and watches of earlier revisions fail afterwards. To free the
-    disk space, run `conclave defrag all` next.
+    disk space, run `conclave defrag followers leader` next.
     """
     done = connect(session).compact_to(revision, timeout_ms=timeout_ms, login=root_login(user))
     document = {"schema": "conclave/compact.v1", "revision": done}

@@ -12,6 +12,10 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.own_program import conclave_command
 
 UNFINISHED = "A recovery or a restore is unfinished. Plan: complete it."
+INTERRUPTED = (
+    "interrupted, but a recovery that has begun goes on, and sets the old stores aside; to wait "
+    "for its end: conclave recover"
+)
 
 
 @click.command("recover", cls=Command)
@@ -48,7 +52,7 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
             session.result(planned, ())
         return
     confirm(session, f"recover {name}", yes, no="nothing was changed")
-    with working(session, driver, "recovering"):
+    with working(session, driver, "recovering", INTERRUPTED):
         done = driver.recover()
     if result := done["result"]:
         session.done(done, result_lines(name, result))

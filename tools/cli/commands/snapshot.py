@@ -34,6 +34,10 @@ STATUS_SCHEMA = "conclave/snapshot.status.v1"
 RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
 NO_QUORUM = "there is no quorum, so the snapshot may lack acknowledged writes"
+RESTORE_GOES_ON = (
+    "interrupted too late: the restore goes on, and replaces the data; conclave doctor lists the "
+    "old stores; to wait for its end: conclave up, then conclave wait healthy"
+)
 NO_BUMP = (
     "note: the revisions after the snapshot are used again, so a client that resumes a watch, as "
     "those of Kubernetes do, misses changes. Restart such clients, or use --bump-revision."
@@ -172,7 +176,7 @@ def restore_command(
     question = f"replace all data in {client.name} with the snapshot {file} ({contents})"
     confirm(session, question, yes, no="nothing was changed")
     began = time.monotonic()
-    with working(session, driver, "restoring"):
+    with working(session, driver, "restoring", RESTORE_GOES_ON):
         if has_old_supervisor(site):
             from conclave.cluster.management.snapshot_import import restore_as_saved_state
 
