@@ -70,7 +70,7 @@ from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
 from conclave.cluster.process.zygote import ForkedChild, Zygote, become_subreaper
 from conclave.cluster.resources.ports import Reservation, choose
-from conclave.cluster.resources.served_nodes import ServedNodes
+from conclave.cluster.resources.served_nodes import ServedNodes, create_record
 from conclave.cluster.services.relay import ServiceRelay
 from conclave.cluster.services.services import Services
 from conclave.cluster.settings import config as configuration
@@ -676,6 +676,8 @@ def _run_locked(
             if config.seed_path:
                 identity = engine.seed(Path(config.seed_path), identity)
         configuration.save(paths.config, config, identity)
+        if not config.ephemeral:
+            create_record(paths, identity.names)
         directories.record_location()
         daemon = Daemon(
             config, identity, paths, reservation, zygote, program, engine, credentials, reach

@@ -13,12 +13,19 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from glob import glob
+from itertools import chain, count
 from pathlib import Path
 from shlex import quote
 
 from conclave.cluster.directories.known_clusters import custom_directory, recorded_directory
 from conclave.cluster.host.ownership import make_folder
-from conclave.cluster.host.places import data_root, location_file, read_json, write_json
+from conclave.cluster.host.places import (
+    data_root,
+    is_mount_point,
+    location_file,
+    read_json,
+    write_json,
+)
 from conclave.cluster.model.errors import Conflict, StartFailed
 
 
@@ -82,10 +89,32 @@ def check_no_stores(directory: Path) -> None:
 
 def hint_without_settings(directory: Path) -> str:
     """The hint for a data directory whose `cluster.json` cannot be used."""
+    name = unused_name()
+    engine = " --engine etcd" if glob("n[0-9]*/db/member", root_dir=directory) else ""
     return (
-        "restore the file, or copy the data to a new cluster with the same options: "
-        f"conclave up -c NEW, then conclave snapshot restore {quote(str(directory))} -c NEW"
+        "restore the file, or copy the data to a new cluster, and add options such as --tls: "
+        f"conclave up{engine} -c {name}, then conclave snapshot restore {quote(str(directory))} "
+        f"-c {name}"
     )
+
+
+def unused_name() -> str:
+    """A name for a new cluster, for a hint."""
+    names = chain(["copy"], (f"copy{number}" for number in count(2)))
+    return next(name for name in names if not os.path.lexists(data_root() / name))
+
+
+def location_warnings(name: str, named: Path) -> list[str]:
+    """Warn if a start with this value of `--data` takes the place of another cluster."""
+    try:
+        owner = read_json(named / "cluster.json")["config"]["name"]
+    except (OSError, ValueError, KeyError, TypeError):
+        missing = absent_clusters().get(name)
+        back = f"conclave down -c {name}, then conclave up -c {name} --data DIR"
+        text = f"{name} is a new, empty cluster, and its data is missing from {missing}"
+        return [f"{text}; if that data is in DIR: {back}"] if missing else []
+    text = f"{named} had the data of cluster {owner!r}, which is now called {name!r}"
+    return [] if owner == name else [text]
 
 
 def _was_deleted(name: str, directory: Path) -> bool:
@@ -104,4 +133,4 @@ def _was_deleted(name: str, directory: Path) -> bool:
 
 def _mount_point(path: Path) -> str:
     real = Path(os.path.realpath(path))
-    return str(next(each for each in (real, *real.parents) if os.path.ismount(each)))
+    return str(next(each for each in (real, *real.parents) if is_mount_point(each)))

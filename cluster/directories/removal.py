@@ -20,6 +20,7 @@ from conclave.cluster.host.places import (
     data_root,
     ephemeral_location_file,
     has_socket_link,
+    is_mount_point,
     location_file,
     management_socket,
     runtime_root,
@@ -141,7 +142,7 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
         with suppress(FileNotFoundError):
             os.replace(directory / "cluster.json", directory / WIPED)
         for path in sorted(deletable_paths(directory), key=lambda path: order.get(path.name, 0)):
-            if path.is_dir():
+            if path.is_dir() and not path.is_symlink():
                 shutil.rmtree(path)
             elif path.name not in keep:
                 path.unlink(missing_ok=True)
@@ -180,7 +181,7 @@ def own_paths(directory: Path) -> list[Path]:
         for path in directory.iterdir()
         if (CLUSTER_FOLDERS.fullmatch(path.name) if path.is_dir() else path.name in CLUSTER_FILES)
     ]
-    disks = [path for path in found if NODE_NAME.fullmatch(path.name) and os.path.ismount(path)]
+    disks = [path for path in found if NODE_NAME.fullmatch(path.name) and is_mount_point(path)]
     return [each for path in found for each in (node_files(path) if path in disks else [path])]
 
 

@@ -236,7 +236,10 @@ def inner_folder(path: Path) -> None:
     """
     make_folder(path)
     if is_foreign(path):
-        raise not_ours(path)
+        error = not_ours(path)
+        if path.is_symlink():
+            error.hint = "remove the link, and move or mount its directory to that path"
+        raise error
 
 
 def is_foreign(folder: Path) -> bool:

@@ -103,6 +103,24 @@ def account_runtime_root() -> Path:
     return Path("/tmp", f"conclave-{os.getuid()}")  # noqa: S108  its owner is checked on use
 
 
+def is_mount_point(path: Path) -> bool:
+    """Like `os.path.ismount`, which misses a bind mount from the same file system."""
+    try:
+        return os.path.ismount(path) or _mount_id(path) != _mount_id(path / "..")
+    except OSError:
+        return False
+
+
+def _mount_id(folder: Path) -> str:
+    """Source: proc_pid_fdinfo(5)."""
+    descriptor = os.open(folder, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        lines = Path(f"/proc/self/fdinfo/{descriptor}").read_text().splitlines()
+    finally:
+        os.close(descriptor)
+    return next((line for line in lines if line.startswith("mnt_id:")), "")
+
+
 def read_json(path: Path) -> Any:
     """Read a small JSON file.
 

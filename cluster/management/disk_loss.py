@@ -63,13 +63,13 @@ class DiskLoss:
         voters = [node.name for node in nodes if not node.learner]
         taken = aside.taken_disks(self._paths, self._identity)
         if not nodes.lacks_quorum or sum(map(self._has_store, voters)) >= nodes.quorum_needed:
-            words = " ".join(["replace", *(n.name for n in nodes if not self._has_store(n.name))])
+            lacking = (node.name for node in nodes if not self._has_store(node.name))
+            repair = self._command(f"replace {' '.join(lacking)}")
         elif taken and taken.has_every_write(voters):
-            words = aside.restore_words(taken.place)
+            repair = aside.restore_command(taken.place, self._supervisor.config.name)
         else:
-            words = "recover"
-        place = str(self._place)
-        return {"nodes": sorted(self._lost), "set_aside": place, "next": self._command(words)}
+            repair = self._command("recover")
+        return {"nodes": sorted(self._lost), "set_aside": str(self._place), "next": repair}
 
     def _has_store(self, node: str) -> bool:
         return self._paths.database(node).exists()

@@ -24,7 +24,7 @@ from typing import NamedTuple
 from conclave.cluster.directories.removal import node_files
 from conclave.cluster.host.log_file import size_of
 from conclave.cluster.host.ownership import inner_folder
-from conclave.cluster.host.places import read_json, write_json
+from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.store.directory import sync_path
@@ -67,9 +67,9 @@ def create(place: Path, cluster_id: int) -> None:
     sync_path(place.parent.parent)
 
 
-def restore_words(source: Path | str) -> str:
-    """The arguments of the restore that follows a loss of data."""
-    return f"snapshot restore {quote(str(source))} --bump-revision"
+def restore_command(source: Path | str, cluster: str) -> str:
+    """The restore that follows a loss of data. It names even `default`, which may be stopped."""
+    return f"conclave snapshot restore {quote(str(source))} --bump-revision -c {cluster}"
 
 
 def undo_command(place: Path, cluster: str, *, bump: bool) -> str:
@@ -106,7 +106,7 @@ def retire(folder: Path, place: Path) -> None:
     if not os.path.lexists(folder):
         return
     inner_folder(place.parent)
-    if os.path.ismount(folder):
+    if is_mount_point(folder):
         for path in node_files(folder):
             set_aside(path, place)
     else:

@@ -18,7 +18,8 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.known_clusters import expect_down
 from conclave.cluster.directories.lock import claim
-from conclave.cluster.directories.missing import check_location
+from conclave.cluster.directories.missing import check_location, check_no_stores, unused_name
+from conclave.cluster.directories.removal import is_half_wiped
 from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
 from conclave.cluster.operations import intent
@@ -54,7 +55,11 @@ class Driver:
         except NotRunning:
             data = expect_down(self._client.name).directory
             check_location(self._client.name, None)
-            if not (data / "cluster.json").exists() or (site := Site(data)).config.ephemeral:
+            if not (data / "cluster.json").exists():
+                if not is_half_wiped(data):
+                    check_no_stores(data)
+                raise
+            if (site := Site(data)).config.ephemeral:
                 raise
             return site
         return Site(Path(status["directory"]), status, self._client.token())
@@ -131,7 +136,8 @@ def old_supervisor_error(site: Site) -> ClusterError:
         for node in nodes
         if node["pid"]
     ):
-        hint = f"{site.command('snapshot save FILE')}, then conclave up -c NEW --from-snapshot FILE"
+        copy = f"conclave up -c {unused_name()} --from-snapshot FILE"
+        hint = f"{site.command('snapshot save FILE')}, then {copy}"
     return Conflict(f"the supervisor of {site.config.name!r} is of an earlier version", hint=hint)
 
 

@@ -22,7 +22,7 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.host.ownership import inner_folder
-from conclave.cluster.host.places import read_json, write_json
+from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations import aside
@@ -145,7 +145,7 @@ def check_movable(paths: ClusterPaths, names: tuple[str, ...]) -> None:
         Conflict: it could not.
     """
     for folder in (paths.aside, *map(paths.folder, names)):
-        if os.path.ismount(folder / "db"):
+        if is_mount_point(folder / "db"):
             raise Conflict(
                 f"{folder / 'db'} is a mount point, so it cannot be set aside",
                 hint=f"mount that disk at {folder} instead, with its files in the directory db",

@@ -14,7 +14,7 @@ from typing import Final
 from conclave.cluster.engine.stores.interface import Contents
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, command_for
 from conclave.cluster.model.state import LIVE, State
-from conclave.cluster.operations.aside import TakenDisks, restore_words
+from conclave.cluster.operations.aside import TakenDisks, restore_command
 
 READABLE: Final = frozenset({"intact", "unverified", "corrupt"})
 VOTING: Final = frozenset({"intact", "corrupt", "empty"})
@@ -101,11 +101,11 @@ def plan(survey: Survey) -> RecoveryPlan:
     if survivor:
         warnings = [*_losses(survey, survivor), *member_changes(survey)]
     elif needed:
-        instead = [restore_words(_other_data(survey))]
+        instead = [restore_command(_other_data(survey), survey.cluster)]
         if survey.has_set_aside:
             warnings = ["without a backup, restore the older data that conclave doctor lists"]
     else:
-        instead = list(_repairs(survey))
+        instead = [command_for(survey.cluster, words) for words in _repairs(survey)]
     return {
         "needed": needed,
         "reason": reason,
@@ -114,7 +114,7 @@ def plan(survey: Survey) -> RecoveryPlan:
         "survivor": survivor,
         "why": _why(survey.stores[survivor]) if survivor else "",
         "warnings": warnings,
-        "instead": [command_for(survey.cluster, words) for words in instead],
+        "instead": instead,
     }
 
 
@@ -144,9 +144,13 @@ def _other_data(survey: Survey) -> Path | str:
     voters = [node.name for node in survey.nodes if not node.learner]
     if survey.taken_disks and survey.taken_disks.has_every_write(voters):
         return survey.taken_disks.place
+    return _newest_foreign(survey) or "FILE"
+
+
+def _newest_foreign(survey: Survey) -> Path | None:
     foreign = [node for node in survey.nodes if node.contents.condition == "foreign"]
     newest = max(foreign, key=lambda node: (node.contents.term, node.contents.index), default=None)
-    return survey.directory / newest.name if newest else "FILE"
+    return survey.directory / newest.name if newest else None
 
 
 def _why(contents: Contents) -> str:
@@ -166,8 +170,20 @@ def _losses(survey: Survey, survivor: str) -> Iterator[str]:
             yield "data that was set aside may have these writes; conclave doctor lists it"
     else:
         yield f"a write that never reached {survivor} may be lost, even an acknowledged one"
-    if survey.taken_disks:
-        restore = command_for(survey.cluster, restore_words(survey.taken_disks.place))
+    yield from _other_sources(survey)
+
+
+def _other_sources(survey: Survey) -> Iterator[str]:
+    """Name the data that may have more writes than the survivor."""
+    taken = survey.taken_disks
+    lost = [node.name for node in survey.nodes if node.contents.condition == "lost"]
+    if lost := [name for name in lost if not taken or name not in taken.nodes]:
+        yield f"if the disks of {' '.join(lost)} are only unmounted, mount them instead"
+    if foreign := _newest_foreign(survey):
+        restore = restore_command(foreign, survey.cluster)
+        yield f"{foreign.name} has foreign data, which may be newer; to use it: {restore}"
+    if taken:
+        restore = restore_command(taken.place, survey.cluster)
         yield f"the disks that kill has set aside may have more writes; to use them: {restore}"
 
 

@@ -7,16 +7,18 @@ until it has served once.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.settings.config import ClusterPaths
 
 
 class ServedNodes:
-    """`started.json`, written when a node serves for the first time.
+    """`started.json`, updated when a node serves for the first time.
 
     Raises:
         Conflict: the file is damaged.
@@ -44,6 +46,14 @@ class ServedNodes:
 
     def _save(self, served: set[str]) -> None:
         write_json(self._path, {"served": sorted(served)})
+
+
+def create_record(paths: ClusterPaths, nodes: Sequence[str]) -> None:
+    """Write `started.json` if it is missing. This happens before the first node starts, so a
+    store means that the file was lost. Any node may then have served."""
+    if not paths.started.exists():
+        has_run = any(paths.database(node).exists() for node in nodes)
+        write_json(paths.started, {"served": list(nodes) if has_run else []})
 
 
 def read_served(path: Path) -> set[str]:

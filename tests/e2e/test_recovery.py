@@ -188,7 +188,9 @@ def test_hint_leads_to_stores_that_have_lost_their_cluster_file(fresh):
 
     refused = cluster.home.document(*cluster.up_command)
 
-    follow(other, refused["hint"].partition(", then ")[2].replace("NEW", f"{other.name} --yes"))
+    follow(
+        other, refused["hint"].partition(", then ")[2].replace("-c copy", f"-c {other.name} --yes")
+    )
     assert keys(other) == {"k"}
 
 

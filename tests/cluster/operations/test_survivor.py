@@ -75,9 +75,16 @@ def test_external_voter_counts_while_it_is_up(up, needed):
 
 
 def test_known_loss_is_named():
-    (warning,) = planned([log(2, 5), LOST], last_index=12)["warnings"]
+    loss, remedy = planned([log(2, 5), LOST], last_index=12)["warnings"]
 
-    assert "reached index 12, and that of n1 ends at 5" in warning
+    assert "reached index 12, and that of n1 ends at 5" in loss
+    assert remedy == "if the disks of n2 are only unmounted, mount them instead"
+
+
+def test_foreign_store_beside_the_survivor_is_offered():
+    warnings = planned([log(2, 5), log(2, 9, "foreign")])["warnings"]
+
+    assert warnings[-1].endswith("conclave snapshot restore n2 --bump-revision -c default")
 
 
 def test_corrupt_majority_cannot_replace_itself():

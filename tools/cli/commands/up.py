@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.directories.missing import location_warnings
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, for_cluster
@@ -59,6 +60,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     # An attached cluster ends with this process, unless it is to be kept for examination.
     owner = os.getpid() if options["attach"] and not options["retain"] else None
     ended = exit_message.read(paths_of(config).runtime)
+    displaced = location_warnings(config.name, Path(config.directory)) if config.directory else []
     timeout_s, retain = options["timeout"] / 1_000, options["retain"]
     launched = launch_cluster(session, config, timeout_s=timeout_s, retain=retain, owner=owner)
     if ended:
@@ -76,7 +78,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
 
     def announce() -> None:
         warnings = ignored_snapshot(config) if options["seed_path"] else []
-        warnings += alarm_warnings(status)
+        warnings += [*displaced, *alarm_warnings(status)]
         document = up_document(launched, status) | ({"warnings": warnings} if warnings else {})
         session.done(document, ready_lines(launched, status, session.out))
         warn_about_byte_order_marks(session, status)
