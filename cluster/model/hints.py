@@ -24,14 +24,28 @@ ARGUMENT = (
 )
 COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or | && |  # )"
 """A whole command that acts on the chosen cluster, and has no `-c`."""
+AGAIN = (
+    r"(?P<advice>run the (?:same )?command again|rerun th(?:e|is) command)(?! with -c)(?: with)?"
+)
+"""Such as `run the command again with --user root`."""
 
 
-def for_cluster(cluster: str, hint: str, *, is_ephemeral: bool = False) -> str:
-    """Add `-c` to each such command, and a backup before an ephemeral cluster is stopped."""
+def for_cluster(
+    cluster: str, hint: str, *, is_ephemeral: bool = False, others_run: bool = False
+) -> str:
+    """Add `-c` to each such command, and a backup before an ephemeral cluster is stopped.
+
+    `default` is named only if `others_run`, because a command would choose one of those.
+    """
     # With `rm` or `stop` beside it, `down` is what the user has asked for.
     if is_ephemeral and "conclave down" in hint and not re.search(r"conclave (rm|stop)\b", hint):
         hint = hint.replace("conclave down", "conclave snapshot save FILE, then conclave down", 1)
         hint += "; down deletes an ephemeral cluster's data, so add --from-snapshot FILE to up"
-    if cluster == "default":
+    if cluster == "default" and not others_run:
         return hint
     return re.sub(COMMAND, lambda found: f"{found[0]} -c {cluster}", hint)
+
+
+def for_repetition(cluster: str, hint: str) -> str:
+    """Add `-c` to the advice to repeat a command that has chosen its cluster by itself."""
+    return re.sub(AGAIN, f"\\g<advice> with -c {cluster}", hint)

@@ -16,8 +16,10 @@ from conclave.tools.api.cluster import Cluster
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.conclave_process import ConclaveHome
 from tests.support.home import at_home
+from tests.support.polling import until
 from tests.support.ports import free_block
 from tests.support.process_end import wait_ended
+from tests.support.recovery import BOTH_ENGINES
 
 pytestmark = pytest.mark.e2e
 
@@ -181,8 +183,8 @@ def test_cluster_has_one_directory(home: ConclaveHome) -> None:
     assert home.done("kv", "get", "key") == "key\nkept\n"
 
 
-def stopped_with_a_key(home: ConclaveHome, *options: str) -> Path:
-    home.done("up", "1", "--ports", str(free_block(1)), *options)
+def stopped_with_a_key(home: ConclaveHome, *options: str, nodes: int = 1) -> Path:
+    home.done("up", str(nodes), "--ports", str(free_block(nodes)), *options)
     home.done("kv", "put", "key", "kept")
     directory = Path(home.document("status")["directory"])
     home.done("down")
@@ -215,12 +217,19 @@ def test_deleted_directory_becomes_a_new_cluster_on_request(home: ConclaveHome) 
     assert stopped_with_a_key(home).name == "default"
 
 
-def test_stores_without_their_settings_get_no_new_ids(home: ConclaveHome) -> None:
-    file = stopped_with_a_key(home) / "cluster.json"
+@BOTH_ENGINES
+def test_stores_without_their_settings_get_no_new_ids(home: ConclaveHome, engine: str) -> None:
+    file = stopped_with_a_key(home, engine) / "cluster.json"
     file.unlink()
 
-    assert "is missing, but the nodes have data" in home("up").stderr
+    refused = home("up").stderr
+
+    assert "is missing, but the nodes have data" in refused
+    assert home("recover").stderr == refused
     assert not file.exists()
+    hint = refused[refused.index("conclave up") :].strip().replace(", then ", " && ")
+    assert home.shell(f"{hint} --yes").returncode == 0
+    assert home.done("kv", "get", "key") == "key\nkept\n"
 
 
 @pytest.mark.parametrize("place", [[], ["--data", "here"]])
@@ -246,3 +255,44 @@ def test_single_real_etcd_does_not_start_without_its_database(home: ConclaveHome
 
     assert "the database was lost" in refused.stderr
     assert "try: conclave recover" in refused.stderr
+
+
+def test_lost_stores_are_noticed_without_the_record_of_started_nodes(home: ConclaveHome) -> None:
+    directory = stopped_with_a_key(home, nodes=3)
+    (directory / "started.json").unlink()
+    for name in ("n1", "n2"):
+        shutil.rmtree(directory / name)
+
+    assert "try: conclave recover" in home("up").stderr
+    assert "if the disks of n1 n2 are only unmounted" in home("recover", "--dry-run").stderr
+
+
+def test_start_warns_if_it_leaves_a_cluster_behind(home: ConclaveHome) -> None:
+    directory = stopped_with_a_key(home, "--data", "old")
+    moved = directory.rename(directory.with_name("moved"))
+    ports = "--ports", str(free_block(1))
+
+    mistyped = home("up", "1", "--data", "mvoed", *ports)
+    home.done("down")
+    found = home("up", "--data", str(moved))
+    home.done("down")
+    renamed = home("up", "-c", "other", "--data", str(moved))
+
+    assert f"is a new, empty cluster, and its data is missing from {directory}" in mistyped.stderr
+    assert (found.returncode, "warning" in found.stderr) == (0, False)
+    assert "had the data of cluster 'default'" in renamed.stderr
+
+
+def test_hints_name_the_cluster_if_another_one_would_be_chosen(home: ConclaveHome) -> None:
+    directory = stopped_with_a_key(home, nodes=2)
+    shutil.rmtree(directory / "n1")
+    home.done("up", "1", "-c", "demo", "--ports", str(free_block(1)))
+    supervisor = home.document("status")["supervisor"]["pid"]
+
+    refused = home("up")
+    waiting = home.start("wait", "no-leader")
+    until(lambda: psutil.Process(waiting.pid).net_connections("unix"))
+    os.kill(supervisor, signal.SIGKILL)
+
+    assert "try: conclave recover -c default" in refused.stderr
+    assert "cluster 'demo' is not running" in waiting.communicate(timeout=60)[1]

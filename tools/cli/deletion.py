@@ -27,9 +27,8 @@ def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
     try:
         return _take_down(name, wipe, timeout)
     except (KeyboardInterrupt, Terminated):
-        session.note(
-            f"interrupted: {_state_text(name, wipe)}. The same command completes the work."
-        )
+        again = f"conclave down{' --wipe' * wipe} -c {name}"
+        session.note(f"interrupted: {_state_text(name, wipe)}; to complete the work: {again}")
         raise
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.hints import for_cluster, for_repetition
 
 
 @pytest.mark.parametrize(
@@ -12,7 +12,7 @@ from conclave.cluster.model.hints import for_cluster
         "free space or repair the disk, then conclave start n2{}",
         "conclave replace n2 --user root{}",
         "conclave up --timeout 60s{}",
-        "conclave up -c NEW, then conclave snapshot restore FILE -c NEW",
+        "conclave up -c copy, then conclave snapshot restore FILE -c copy",
         "for a cluster: conclave rm NAME; for a service: conclave service rm NAME",
     ],
 )
@@ -29,3 +29,19 @@ def test_ephemeral_cluster_is_saved_before_it_is_stopped():
     assert restart.startswith("conclave snapshot save FILE -c shop, then conclave down -c shop, ")
     for hint in ("conclave status", "conclave down, or conclave rm --force"):
         assert for_cluster("default", hint, is_ephemeral=True) == hint
+
+
+@pytest.mark.parametrize(
+    ("hint", "named"),
+    [
+        ("run the same command again", "run the same command again with -c default"),
+        ("run the command again with --user x", "run the command again with -c default --user x"),
+        (
+            "conclave down, then rerun this command",
+            "conclave down, then rerun this command with -c default",
+        ),
+        ("run the command again with -c shop", "run the command again with -c shop"),
+    ],
+)
+def test_repeated_command_names_its_cluster(hint, named):
+    assert for_repetition("default", hint) == named

@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from conclave.cluster.model.errors import NotRunning
-from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -85,5 +84,5 @@ def working(session: Session, driver: Driver, text: str, late: str = "") -> Iter
         ) from error
     except (KeyboardInterrupt, Terminated):
         message = late if driver.has_begun else "interrupted: no data was replaced"
-        session.note(for_cluster(session.chosen, message))
+        session.note(session.safe_hint(message))
         raise

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from dataclasses import replace
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any
@@ -34,6 +35,10 @@ STATUS_SCHEMA = "conclave/snapshot.status.v1"
 RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
 NO_QUORUM = "there is no quorum, so the snapshot may lack acknowledged writes"
+OLD_SUPERVISOR = (
+    "the supervisor is of an earlier version, so the data that is set aside lacks the writes of "
+    "the last second; stop the writers first, or restart the cluster"
+)
 RESTORE_GOES_ON = (
     "interrupted too late: the restore goes on, and replaces the data; conclave doctor lists the "
     "old stores; to wait for its end: conclave up, then conclave wait healthy"
@@ -169,6 +174,8 @@ def restore_command(
         ) from error
     with working(session, driver, "reading the snapshot"):
         source = source_of(site, file, bump)
+    if has_old_supervisor(site):
+        source = replace(source, warnings=[*source.warnings, OLD_SUPERVISOR])
     session.warn(source.warnings)
     if not bump:
         session.note(NO_BUMP)

@@ -31,8 +31,10 @@ def chosen_name(session: Session) -> str:
     Raises:
         Failure: the name is malformed, or there are several clusters to choose from.
     """
-    given = session.cluster
-    session.chosen = sole_running(known_clusters()) if given is None else checked_name(given)
+    if session.cluster is not None:
+        session.chosen = checked_name(session.cluster)
+    elif not session.is_implied:  # the choice stays, even if that cluster stops
+        session.chosen, session.is_implied = sole_running(known_clusters()), True
     return session.chosen
 
 

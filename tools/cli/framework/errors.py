@@ -103,11 +103,11 @@ def concerns_output(error: OSError) -> bool:
 
 def failure_from(error: ClusterError, session: Session) -> Failure:
     """An error of the supervisor as a failure of the command."""
-    name = session.cluster
-    option = f" -c {name}" if name else ""
+    name = session.cluster or session.chosen or DEFAULT
+    option = f" -c {name}" if session.cluster else ""
     if isinstance(error, NotRunning) and not isinstance(error, Unreachable):
         return Failure(
-            f"cluster {name or DEFAULT!r} is not running",
+            f"cluster {name!r} is not running",
             code=Exit.NOT_RUNNING,
             cause=error.message,
             hint=f"conclave up{option}, conclave ls",

@@ -11,6 +11,7 @@ import json
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from typing import Concatenate, ParamSpec, TextIO
 
 from conclave.tools.cli.framework.exit import Failure
@@ -32,8 +33,10 @@ class Session:
     def __init__(self, *, json: bool = False, cluster: str | None = None) -> None:
         self.json = json
         self.cluster = cluster
-        self.chosen = "default"
-        """The cluster on which the command acts, once that is known."""
+        self.chosen = ""
+        """The cluster on which the command acts; "" = none so far."""
+        self.is_implied = False
+        """The command has chosen that cluster without `-c`."""
         self.colour: Choice = "auto"
         self.verbosity = 0
         self.mistake: Failure | None = None
@@ -120,14 +123,25 @@ class Session:
             message = f"ignored settings: {self.mistake.message}"
             self.note("\n".join(report_lines(label, message, self.mistake, self.err)))
 
+    def safe_hint(self, hint: str) -> str:
+        """Adapt a hint, so that it reaches the chosen cluster and keeps its data."""
+        if not (name := self.chosen):
+            return hint
+        # Imported here: most commands succeed.
+        from conclave.cluster.directories.known_clusters import ephemeral_directory, known_clusters
+        from conclave.cluster.model.hints import for_cluster, for_repetition
+
+        others_run = True
+        with suppress(OSError):  # the failure may be that no file can be opened
+            others_run = any(k.state == "running" and k.name != name for k in known_clusters())
+        if self.is_implied and (others_run or name != "default"):
+            hint = for_repetition(name, hint)
+        is_ephemeral = ephemeral_directory(name) is not None
+        return for_cluster(name, hint, is_ephemeral=is_ephemeral, others_run=others_run)
+
     def fail(self, failure: Failure) -> None:
         """Print a failure on stderr."""
-        # Imported here: most commands succeed.
-        from conclave.cluster.directories.known_clusters import ephemeral_directory
-        from conclave.cluster.model.hints import for_cluster
-
-        is_ephemeral = ephemeral_directory(self.chosen) is not None
-        failure.hint = for_cluster(self.chosen, failure.hint, is_ephemeral=is_ephemeral)
+        failure.hint = self.safe_hint(failure.hint)
         if self.json:
             text = encode(error_document(failure))
         else:
