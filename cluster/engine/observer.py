@@ -158,6 +158,8 @@ class Observer:
         self._refusal = ""
         self._alarms: list[str] | None = None
         self._alarms_due = 0.0
+        self._read_index = 0
+        """The member has served a linearizable read since its commit index was this one."""
         self._listed: dict[int, bool] = {}
         """While it leads: ID of each member → whether it is a learner."""
         self._listed_at = 0
@@ -285,7 +287,9 @@ class Observer:
             started_at_ns=self._started_at_ns,
             now_ns=time.monotonic_ns(),
         )
-        page = msgspec.structs.replace(page, sync_p99_ns=self._sync_p99_ns)
+        # After a snapshot from the leader, etcd reports its old applied index until the next entry.
+        applied = max(page.applied, min(self._read_index, page.commit))
+        page = msgspec.structs.replace(page, sync_p99_ns=self._sync_p99_ns, applied=applied)
         if page.role != Role.LEADER:
             # A member of conclave reports the term in which it campaigns, and may win that term.
             if page.leader or before is None:
@@ -353,7 +357,7 @@ class Observer:
                         await _ask(connection, RANGE, READ, also=NOT_PERMITTED)
                         confirmed = True
                 if confirmed:
-                    now_ns = time.monotonic_ns()
+                    now_ns, self._read_index = time.monotonic_ns(), page.commit
                     self._page.link(page.leader).record_exchange(now_ns, now_ns - began_ns)
                     self._record_round_trip(page, now_ns, now_ns - began_ns)
                 await asyncio.sleep(CONTACT_S)

@@ -18,6 +18,7 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.tools.cli.framework.exit import Exit
 from tests.e2e.conftest import ENGINES
 from tests.support.api_client import ApiClient
+from tests.support.burst import put_all
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster, running_cluster
 from tests.support.process_end import wait_ended
@@ -222,3 +223,19 @@ def test_json_gateway_serves_a_client_with_a_certificate(fresh: Callable[..., Li
 
     with urlopen(url, b'{"key":"YQ=="}', timeout=30, context=context) as response:
         assert json.load(response)["header"]["revision"] == "2"
+
+
+def test_follower_that_has_received_a_snapshot_is_not_behind(
+    fresh: Callable[..., LiveCluster],
+) -> None:
+    cluster = fresh(3, "--engine", "etcd", "--snapshot-count", "100", "--election-timeout", "3s")
+    follower = cluster.followers[0]
+    cluster.client.partition([[follower]])
+    log = Path(cluster.client.logs([follower])[follower])
+    # etcd keeps 5,000 entries for slow followers, and has up to 4,096 messages in flight.
+    put_all(cluster.port(cluster.leader), ((b"k", b"") for _ in range(12_000)))
+
+    cluster.client.heal()
+
+    cluster.client.wait("converged", timeout_ms=60_000)
+    assert "restored snapshot" in log.read_text()
