@@ -102,7 +102,9 @@ def plan(survey: Survey) -> RecoveryPlan:
         warnings = [*_losses(survey, survivor), *member_changes(survey)]
     elif needed:
         instead = [restore_command(_other_data(survey), survey.cluster)]
-        if survey.has_set_aside:
+        if survey.taken_disks:
+            warnings = list(_other_sources(survey))
+        elif survey.has_set_aside:
             warnings = ["without a backup, restore the older data that conclave doctor lists"]
     else:
         instead = [command_for(survey.cluster, words) for words in _repairs(survey)]

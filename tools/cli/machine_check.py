@@ -425,15 +425,21 @@ def check_etcdctl(found: str | None) -> Finding:
 
 
 def check_set_aside(data: Path) -> list[Finding]:
-    """List the stores that `recover`, `snapshot restore`, `replace` and `remove` have kept."""
+    """List the stores that were set aside. Those of nodes that still lack them may be the only
+    copy of some writes, so the fix does not delete them."""
+    paths, taken = ClusterPaths(data.absolute(), Path()), None
+    with suppress(ClusterError, OSError):  # `check_files` reports it
+        taken = (stored := load(paths.config)) and aside.taken_disks(paths, stored[1])
     return [
         Finding(
             "set aside",
             "ok",
             f"{format_bytes(size)} in {place}",
-            f"if you no longer need this data: rm -r {quote(str(place))}",
+            f"keep it until {' '.join(sorted(taken.nodes))} can run again"
+            if taken and taken.place == place
+            else f"if you no longer need this data: rm -r {quote(str(place))}",
         )
-        for place, size in aside.sizes(ClusterPaths(data.absolute(), Path())).items()
+        for place, size in aside.sizes(paths).items()
     ]
 
 
