@@ -102,6 +102,7 @@ def run_all(
     Raises:
         Failure: a drill did not pass; the worst one decides the exit code.
     """
+    from conclave.tools.drill.library.weakness import ROLLS_BACK
     from conclave.tools.drill.run.batch import run_drills, with_seed
     from conclave.tools.drill.run.cluster import open_cluster
     from conclave.tools.drill.run.footprint import footprint, growth_lines
@@ -115,6 +116,8 @@ def run_all(
     if options["dry_run"]:
         show_plans(session, drills)
         return
+    if trial is not None and trial.fault == "restore":
+        session.warn([ROLLS_BACK])
     opened: AbstractContextManager[tuple[ClusterClient, Path]]
     target_state, may_lose_data = None, False
     if options.get("target"):
@@ -174,7 +177,9 @@ def cluster_for(session: Session, drill: Drill, options: Mapping[str, Any]) -> C
     ):
         text = f"{name} loses data, and needs a service of the running cluster"
         raise Failure(text, code=Exit.USAGE, hint=hint)
-    session.note(f"{name} loses data, so it runs on a temporary cluster; {hint}")
+    session.note(
+        f"{name} loses data, so it runs on a temporary cluster with default settings; {hint}"
+    )
     return None
 
 
@@ -204,6 +209,7 @@ def run_outside(session: Session, drill: Drill, options: Mapping[str, Any]) -> N
     from conclave.tools.drill.run.rejudge import save_run
     from conclave.tools.drill.run.runner import observe_etcd
 
+    session.warn([f"--endpoints runs only the load and the checks of {drill.name}, and no step"])
     drill = with_seed(drill, options["seed"])
     endpoints = options["endpoints"].split(",")
     root = options["report_dir"] or standalone_reports()

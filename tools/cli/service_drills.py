@@ -18,7 +18,7 @@ from conclave.tools.cli.drill_run import announcer, show_plans
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.drill.judge.weakness import Finding, not_testable
-from conclave.tools.drill.library.weakness import USUAL, WEAKNESSES, service_drill
+from conclave.tools.drill.library.weakness import ROLLS_BACK, USUAL, WEAKNESSES, service_drill
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.batch import with_seed
 from conclave.tools.drill.run.cluster import lock_cluster
@@ -65,6 +65,8 @@ def drill_service(
     if options["dry_run"]:
         show_plans(session, list(drills.values()))
         return
+    if "restore" in drills:
+        session.warn([ROLLS_BACK])
     untraced = client.traces([service])["untraced"]
     with lock_cluster(client) as usual, ProgressBar(service, shown=session.draws) as gauge:
         root: Path = options["report_dir"] or usual

@@ -408,7 +408,8 @@ def chaos_command(session: Session, /, **options: Any) -> None:
 @click.option(
     "--faults",
     metavar="FAULT,…",
-    help="Run only the drills for these faults.  [default: all except `restore`]",
+    help="Run only the drills for these faults. `restore` rolls back the writes of all clients."
+    "  [default: all except `restore`]",
 )
 @click.option(
     "--allowed",

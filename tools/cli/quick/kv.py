@@ -85,7 +85,7 @@ def empty_input_warning(revision: int) -> str:
     """The command before the pipe may have failed."""
     return (
         "stdin was empty, so the value is now empty (pass '' if you mean that); "
-        f"kv get shows an earlier value with --rev {revision - 1}"
+        f"if it had a value, kv get shows that with --rev {revision - 1}"
     )
 
 

@@ -395,6 +395,10 @@ WEAKNESSES: Final[Mapping[str, Weakness]] = {
 """By the names of the faults."""
 USUAL: Final = tuple(fault for fault in WEAKNESSES if fault != "restore")
 """A restore takes the user's writes back, so it runs only on request."""
+ROLLS_BACK: Final = (
+    "the fault 'restore' rolls back the writes that all clients make from now until the restore; "
+    "the old data is set aside"
+)
 
 
 def fault_of(name: str, title: str) -> str:

@@ -140,7 +140,8 @@ class RecordingClient(ClusterClient):
         kind = STEP_TYPES.get(method)
         recovers = kind is Recover and not params.get("dry_run")
         if (recovers or params.get("lose_disk")) and not self._may_lose_data:
-            raise Unsafe(f"{method} would lose data of {self.name!r}; {CONSENT_HINT}")
+            hint = "a target does not allow that" if "target" in self.status() else CONSENT_HINT
+            raise Unsafe(f"{method} would lose data of {self.name!r}; {hint}")
         if recovers:
             self._performer.proceed()
             done = self._performer.record(
