@@ -8,7 +8,7 @@ import pytest
 
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.live_cluster import DEADLINE_S
-from tests.support.recovery import BOTH_ENGINES, conclave, document, follow, keys, put
+from tests.support.recovery import BOTH_ENGINES, client_of, conclave, document, follow, keys, put
 
 pytestmark = pytest.mark.e2e
 
@@ -46,6 +46,23 @@ steps:
       timeout: 1m
   - restore
   - sleep: 1s
+"""
+LOCK = f"""{LOAD}
+services:
+  lock: {{run: sleep 600, leads: {{command: "true"}}}}
+steps:
+  - snapshot
+  - restore
+"""
+SLOW = f"""{LOAD}
+services:
+  cache: {{run: sleep 600, probe: {{command: test ! -e FLAG}}}}
+steps:
+  - snapshot
+  - restore
+  - exec: touch FLAG; setsid -f sh -c 'sleep 4; rm FLAG' >/dev/null 2>&1
+recovery: 1s
+budget: {{downtime_max: 2m}}
 """
 SCRIPT = """
 from conclave import drill
@@ -93,6 +110,7 @@ def test_recovery_names_the_lost_disks_that_have_more_writes(fresh, engine):
     cluster.down()
 
     assert document(cluster, "recover", "--dry-run")["plan"]["warnings"][-1].endswith(restore)
+    assert "rm -r" not in conclave(cluster, "doctor").stdout
     shutil.rmtree(cluster.data / "n3/db")
     assert document(cluster, "recover", "--dry-run")["plan"]["instead"] == [restore]
     follow(cluster, f"{restore} --yes")
@@ -116,6 +134,24 @@ def test_drill_measures_each_disaster(fresh, engine, tmp_path):
     assert report["unexplained_elections"] == []
     assert found[0]["given_up"] == 0 < found[2]["given_up"]
     assert all(Path(place).is_dir() for each in found for place in each["set_aside"])
+
+
+def test_leaders_are_watched_until_the_restored_leases_can_expire(fresh, tmp_path):
+    cluster = fresh(1)
+    with client_of(cluster) as client:
+        client.lease_grant(15)
+
+    report = run_drill(cluster, tmp_path / "lock.yaml", LOCK, "--allow-data-loss")
+
+    assert report["duration_ms"] > report["injections"][-1]["ended_ms"] + 15_000
+
+
+def test_service_may_use_the_budget_of_the_downtime(fresh, tmp_path):
+    text = SLOW.replace("FLAG", str(tmp_path / "down"))
+
+    report = run_drill(fresh(1), tmp_path / "slow.yaml", text, "--allow-data-loss")
+
+    assert report["disasters"][0]["services"][0]["downtime_ms"] > 2_000, report["reasons"]
 
 
 def test_recovery_in_python_is_a_step(fresh, tmp_path):

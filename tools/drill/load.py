@@ -36,6 +36,7 @@ from conclave.tools.drill.plan.drill import (
 from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.probe import Live
 from conclave.tools.drill.report.document import Report
+from conclave.tools.drill.run.leases import await_restored_leases
 from conclave.tools.drill.run.perform import Performer
 from conclave.tools.drill.run.recorded_run import RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
@@ -106,7 +107,9 @@ class Load:
                 result.rollbacks, result.reads = done.data.rollbacks, done.data.reads
                 if services := self._drill.services:
                     now_ms = self._recorded.clock.supervisor_ms
-                    result.down = silent_services(services, self._client, now_ms, RECOVERY_MS)
+                    await_restored_leases(self._client, services, result.rollbacks, lambda _: None)
+                    recovery_ms = max(RECOVERY_MS, self._drill.budget.downtime_max_ms or 0.0)
+                    result.down = silent_services(services, self._client, now_ms, recovery_ms)
                 self.report = judge_recorded(self._recorded.finish(result), self._folder)
 
 

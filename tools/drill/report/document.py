@@ -489,7 +489,8 @@ class ServiceDisaster(msgspec.Struct, frozen=True, kw_only=True):
     """The service."""
     downtime_ms: float | None
     """From the start of the outage until the service responded, had one leader and served fresh
-    data again. 0 = it was not affected; None = it did not work again."""
+    data again, without times of 2 s or more in which it worked. 0 = it was not affected; None = it
+    did not work again."""
     given_up: int | None
     """Its acknowledged writes that were given up; None = not tested."""
 

@@ -12,6 +12,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.contents import COUNT_NOTHING
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.client.permission import LOAD_KEYS
+from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.node_choice import endpoints_of, serving_first
 from conclave.cluster.model.recovery import Replaced
 from conclave.node.client.etcd_client import ClientError
@@ -92,7 +93,13 @@ class DataSteps:
         return self._record(result, began_ns, source.summary.revision, snapshot_ns=asked_ns)
 
     def _recover(self) -> dict[str, Any]:
-        began_ns, recovery = time.monotonic_ns(), self._cluster.recover()
+        began_ns = time.monotonic_ns()
+        try:
+            recovery = self._cluster.recover()
+        except Conflict as error:
+            if "plan" not in error.data:
+                raise
+            raise BadRequest(error.message, hint=error.hint) from error  # the drill's mistake
         plan, result = recovery["plan"], recovery["result"]
         if plan is None or result is None:
             return {**recovery, "resolved": []}

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from threading import Event, Thread
 from typing import Final
@@ -14,11 +15,18 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.drill.errors import NotSteady
+from conclave.tools.drill.judge.disaster.epoch import Rollback
+from conclave.tools.drill.plan.service import ServicePlan
+from conclave.tools.drill.run.services import rows_of
 
 LEASES_MAX: Final = 100
 """Leases that are examined."""
 POLL_S: Final = 0.25
 """A lease shows a TTL of 0 during its last second, so several polls see that."""
+EXPIRY_S_MAX: Final = 120
+"""The longest wait for the leases that a rollback has brought back."""
+TAKEOVER_S: Final = 4.0
+"""Time after a lease's TTL for its revocation, and for a check to see the next holder."""
 
 
 def user_leases(
@@ -67,3 +75,30 @@ def watching_leases(client: ClusterClient) -> Iterator[list[float]]:
         yield moments_ms
     finally:
         done.set()
+
+
+def await_restored_leases(
+    client: ClusterClient,
+    services: Mapping[str, ServicePlan],
+    rollbacks: Sequence[Rollback],
+    say: Callable[[str], None],
+) -> None:
+    """Wait until the leases of the last rollback can have expired, if a service has a leader.
+
+    A rollback brings back the lock of an earlier leader. The current one may not notice that, and
+    a second replica takes the lock only when its lease expires.
+    """
+    if not rollbacks:
+        return
+    with suppress(ClusterError):  # the other checks report a cluster that does not respond
+        rows = rows_of(services, client.status()).values()
+        if not any("leads" in row.get("promises", ()) for row in rows):
+            return
+        if not (ttl_s := max((each.grantedTTL for each in user_leases(client)), default=0)):
+            return
+        if ttl_s > EXPIRY_S_MAX:
+            say(f"note: the expiry of a restored lease of {ttl_s} s is not tested; add a 'sleep'")
+        end_s = rollbacks[-1].ended_ns / 1e9 + min(ttl_s, EXPIRY_S_MAX) + TAKEOVER_S
+        if (left_s := end_s - time.monotonic()) > 0:
+            say(f"waiting {left_s:.0f} s for the restored leases to expire")
+            time.sleep(left_s)

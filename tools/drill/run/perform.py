@@ -22,7 +22,7 @@ from conclave.cluster.client.contents import COUNT_NOTHING
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.client.interruption import Interrupter
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, ClusterError, WaitTimeout
 from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.request_id import new_request_id
 from conclave.node.client.etcd_client import ClientError, EtcdClient
@@ -262,7 +262,7 @@ class Performer:
     def _call_with_effect(self, step: Command, status: StatusDocument) -> dict[str, Any]:
         answer = self._call(step)
         if isinstance(step, DataStep) and not answer.get("done"):
-            raise StepFailed("the cluster has not lost its majority", hint="use 'replace' instead")
+            raise BadRequest("the cluster has not lost its majority", hint="use 'replace' instead")
         if step.must_change and not answer.get("done"):
             rows = {row["name"]: row["state"] for row in (*status["nodes"], *status["services"])}
             states = ", ".join(

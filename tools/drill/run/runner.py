@@ -42,6 +42,7 @@ from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.command_exit import exited_ns
 from conclave.tools.drill.run.images import images_of, offering
 from conclave.tools.drill.run.kubernetes import control_plane, discover_kinds, plane_of
+from conclave.tools.drill.run.leases import await_restored_leases
 from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
 from conclave.tools.drill.run.perform import Performer, all_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
@@ -252,10 +253,10 @@ def _run_steps(
     result.rollbacks, result.reads = performer.data.rollbacks, performer.data.reads
     result.aborted = result.aborted or "; ".join(last.failures) or _not_recovered(client)
     if result.interruption is None and drill.services:
+        await_restored_leases(client, drill.services, result.rollbacks, say)
+        recovery_ms = max(drill.recovery_ms, drill.budget.downtime_max_ms or 0.0)
         with suppress(NotRunning):  # the caller reports that the cluster has ended
-            result.down = silent_services(
-                drill.services, client, clock.supervisor_ms, drill.recovery_ms
-            )
+            result.down = silent_services(drill.services, client, clock.supervisor_ms, recovery_ms)
     return result
 
 

@@ -11,6 +11,7 @@ from conclave.tools.drill.judge.disaster.epoch import READER, UNPLANNED, UNREAD,
 from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.judge import Run, judge_run
 from conclave.tools.drill.judge.promise import PromiseRun, stale_spans, writes_of
+from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.plan.drill import Budget
 from conclave.tools.drill.probe import Recording
 from conclave.tools.drill.report.document import (
@@ -66,7 +67,7 @@ class Day:
             self.do(replace(EVERYTHING, revision=bumped), READER, "")
         self.write(10)  # overwrites every key
 
-    def report(self, events=(), **limits):
+    def report(self, events=(), services=(), **limits):
         self.do(EVERYTHING)
         run = Run(
             name="test",
@@ -79,6 +80,7 @@ class Day:
             endpoints={"n1": "n1", "n2": "n2"},
             budget=Budget(**limits),
             events=events,
+            services=services,
             injections=tuple(self.steps),
             rollbacks=tuple(self.rollbacks),
         )
@@ -245,3 +247,33 @@ def test_service_works_again_when_it_shows_the_first_new_value(last_ms, downtime
     service = ServiceResult(name="a", outcome="passed", spans=spans, **unharmed)
 
     assert service_downtime_ms(service, (0, 10_000), 1_000, 2_000) == downtime_ms
+
+
+@pytest.mark.parametrize(("sent_ms", "outcome"), [(22, "passed"), (900, "violated")])
+def test_write_that_a_service_acknowledges_without_a_leader_is_lost(sent_ms, outcome):
+    day = Day()
+    revision, kvs, copied_ns = day.copy()
+    day.write(150)
+    day.now_ns += 1_000 * MS
+    day.roll_back("restore", revision, kvs, copied_ns)
+    events = (
+        {"type": "leader.lost", "at_ms": 321.0, "node": "n1"},
+        {"type": "leader.elected", "at_ms": 2_000.0, "node": "n1"},
+    )
+    times = ((1, sent_ms, sent_ms + 5),)
+    promises = PromiseRun(keys=("writes",), writes=((1, True, 0),), write_times=times)
+
+    report = day.report(events, services=(ServiceRun(name="shop", promises=promises),))
+
+    assert report.outcome == outcome, report.reasons
+
+
+def test_downtime_of_a_service_leaves_out_the_time_in_which_it_worked():
+    spans = tuple(
+        ServiceSpan(kind="no-leader", replicas=(), began_ms=began_ms, ended_ms=began_ms + 1_000)
+        for began_ms in (1_000, 2_500, 14_000)
+    )
+    unharmed = {"unavailable_max_ms": 0, "unavailable_total_ms": 0, "probes": 0, "failed": 0}
+    service = ServiceResult(name="a", outcome="passed", spans=spans, **unharmed)
+
+    assert service_downtime_ms(service, (0, 20_000), 1_000, 2_000) == 3_500

@@ -13,11 +13,12 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from conclave.tools.check import History, Operation
-from conclave.tools.drill.judge.disaster.epoch import Rollback, split
+from conclave.tools.drill.judge.disaster.epoch import Epoch, Rollback, split
 from conclave.tools.drill.judge.disaster.kept import losses_of
 from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.lateness import Lateness
+from conclave.tools.drill.judge.leader_loss import times_without_leader
 from conclave.tools.drill.judge.measure import longest_silence
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.probe.message import Recording
@@ -35,6 +36,10 @@ from conclave.tools.drill.report.document import (
 UNSAVED_MS: Final = 1_000.0
 """A node may show a write that a majority has saved before it has saved the write itself. So its
 responses in this time before a kill prove nothing about its disk."""
+UNSEEN_MS: Final = 250.0
+"""A member may lead for this long before the supervisor notices it."""
+WORKING_MS: Final = 2_000.0
+"""A service that has no failure for this long works. A shorter pause is a part of its downtime."""
 
 
 class LostDisk(NamedTuple):
@@ -80,6 +85,7 @@ class Disasters:
             if each["type"] == "node.disk_lost"
             or (each["type"] == "change.finished" and each["command"] in ("replace", "remove"))
         ]
+        self._leaderless = times_without_leader(events)
         self._kills = [each for each in injections if each.verb == "kill"]
         self._given_up: dict[tuple[str, int | None], list[tuple[float, float]]] = {}
         """The times of the writes that were given up, by service and rollback."""
@@ -121,9 +127,23 @@ class Disasters:
     def _excused(self, service: ServiceRun) -> ServiceRun:
         promises = service.promises
         for number, loss in enumerate(self.losses):
-            times = map(self._at_ms, (loss.safe_ns, loss.rollback.began_ns, loss.served_ns))
+            times_ns = loss.safe_ns, loss.rollback.began_ns, loss.served_ns
+            times = *map(self._at_ms, times_ns), self._halted_ms(number)
             promises, self._given_up[service.name, number] = excused(promises, *times)
         return replace(service, promises=promises)
+
+    def _halted_ms(self, number: int) -> float:
+        """Return when the stores before a rollback had stopped committing for good: they had no
+        leader, and no client got a response. Infinite = that is not known."""
+        loss = self.losses[number]
+        began_ms, served_ms = self._at_ms(loss.rollback.began_ns), self._at_ms(loss.served_ns)
+        lost = [lo for lo, hi in self._leaderless if lo < served_ms and hi > began_ms]
+        return max([max(lost, default=inf), *self._acked_ms(self.epochs[number])]) + UNSEEN_MS
+
+    def _acked_ms(self, epoch: Epoch, client: str = "") -> Iterator[float]:
+        """Yield when the writes of one client were acknowledged; "" = of all."""
+        writes = epoch.writes.values()
+        return (self._times(each)[1] for each in writes if client in ("", each.client))
 
     def _periods(self) -> Iterator[Period]:
         rollbacks = [
@@ -155,26 +175,10 @@ class Disasters:
         loss = None if number is None else self.losses[number]
         verbs = ("restore", "recover") if loss else ("replace", "remove", "exec")
         repair = self._step(period.repaired_ms, *verbs)
-        began_ms = disks[0].at_ms if disks else period.repaired_ms
-        if disks and (kill := self._step(began_ms, "kill")) and disks[0].node in kill.nodes:
-            began_ms = kill.at_ms
-        if number is not None:  # an earlier fault may have begun the outage
-            old = (self._times(each)[1] for each in self.epochs[number].writes.values())
-            began_ms = min(began_ms, max(old, default=inf))
-        served = [
-            self._times(each)[1]
-            for epoch in self.epochs[0 if number is None else number + 1 :]
-            for each in epoch.writes.values()
-            if each.client == FAILOVER and (loss or self._times(each)[0] > disks[-1].at_ms)
-        ]
-        served_ms = min(served, default=inf)
+        began_ms, served_ms = self._began_ms(period), self._served_ms(period)
         outage = self._longest_outage(began_ms, served_ms)
-        commits = {each.name: each.promises.commits for each in self.services}
-        faults = (each.at_ms for each in self._injections if each.harmful)
-        next_ms = min((at_ms for at_ms in faults if at_ms > period.repaired_ms), default=inf)
-        theirs = {each.name: self._given_up.get((each.name, number), []) for each in services}
         writes = [self._times(each) for each in loss.given_up] if loss else []
-        writes += [times for each in theirs.values() for times in each]
+        writes += [times for s in services for times in self._given_up.get((s.name, number), ())]
         moments = [at_ms for times in writes for at_ms in times] or [0.0]
         places = [each.set_aside for each in disks] + ([loss.rollback.set_aside] if loss else [])
         return Disaster(
@@ -182,30 +186,58 @@ class Disasters:
             disks=tuple(sorted({each.node for each in disks})),
             repair=repair.verb if repair else "",
             repaired_ms=repair.ended_ms - began_ms if repair and repair.ended_ms else None,
-            downtime_ms=lateness.waited_ms(*outage) if served else None,
+            downtime_ms=lateness.waited_ms(*outage) if served_ms < inf else None,
             given_up=len(writes) if period.repaired_ms < inf else None,
             given_up_ms=max(moments) - min(moments) if period.repaired_ms < inf else None,
             services=tuple(
-                ServiceDisaster(
-                    name=each.name,
-                    downtime_ms=service_downtime_ms(
-                        each,
-                        (began_ms, next_ms),
-                        outage[0],
-                        min((ms for _, ms in commits[each.name] if ms >= served_ms), default=inf),
-                    ),
-                    given_up=len(theirs[each.name]) if each.writes else None,
-                )
+                self._of_service(each, period, began_ms, outage[0], served_ms)
                 for each in services
                 if each.probes or each.spans
             ),
             set_aside=tuple(dict.fromkeys(places)),
         )
 
+    def _began_ms(self, period: Period) -> float:
+        disks = period.disks
+        began_ms = disks[0].at_ms if disks else period.repaired_ms
+        if disks and (kill := self._step(began_ms, "kill")) and disks[0].node in kill.nodes:
+            began_ms = kill.at_ms
+        if period.rollback is None:
+            return began_ms
+        # An earlier fault may have begun the outage.
+        return min(began_ms, max(self._acked_ms(self.epochs[period.rollback]), default=inf))
+
+    def _served_ms(self, period: Period) -> float:
+        """Return when the client that fails over could write again; infinite = never."""
+        if period.rollback is not None:
+            later = self.epochs[period.rollback + 1 :]
+            return min((ms for each in later for ms in self._acked_ms(each, FAILOVER)), default=inf)
+        writes = (w for each in self.epochs for w in each.writes.values() if w.client == FAILOVER)
+        times = map(self._times, writes)
+        return min((acked for sent, acked in times if sent > period.disks[-1].at_ms), default=inf)
+
+    def _of_service(
+        self,
+        service: ServiceResult,
+        period: Period,
+        began_ms: float,
+        outage_ms: float,
+        served_ms: float,
+    ) -> ServiceDisaster:
+        faults = (each.at_ms for each in self._injections if each.harmful)
+        next_ms = min((at_ms for at_ms in faults if at_ms > period.repaired_ms), default=inf)
+        commits = next(each.promises.commits for each in self.services if each.name == service.name)
+        commit_ms = min((ms for _, ms in commits if ms >= served_ms), default=inf)
+        given_up = self._given_up.get((service.name, period.rollback), ())
+        return ServiceDisaster(
+            name=service.name,
+            downtime_ms=service_downtime_ms(service, (began_ms, next_ms), outage_ms, commit_ms),
+            given_up=len(given_up) if service.writes else None,
+        )
+
     def _longest_outage(self, began_ms: float, served_ms: float) -> tuple[float, float]:
         """A cluster may serve for a long time between the loss of two disks."""
-        writes = (each for epoch in self.epochs for each in epoch.writes.values())
-        acked = sorted(self._times(each)[1] for each in writes if each.client == FAILOVER)
+        acked = sorted(ms for each in self.epochs for ms in self._acked_ms(each, FAILOVER))
         return longest_silence(acked, began_ms, served_ms)
 
     def _times(self, write: Operation) -> tuple[float, float]:
@@ -215,7 +247,8 @@ class Disasters:
 def service_downtime_ms(
     service: ServiceResult, period: tuple[float, float], outage_ms: float, commit_ms: float
 ) -> float | None:
-    """Return the time until a service's last failure had ended; None = it has not.
+    """Return the time until a service's last failure had ended, without the times in which it
+    worked; None = it has not ended.
 
     Args:
         period: from the start of the disaster until the next fault.
@@ -233,6 +266,10 @@ def service_downtime_ms(
     ]
     own = [f for f in failures if f.began_ms < next_ms and (f.ended_ms or inf) > began_ms]
     since_ms = max(began_ms, min([outage_ms, *(each.began_ms for each in own)]))
-    ended_ms = max([since_ms, *(each.ended_ms or inf for each in own)])
+    ended_ms, worked_ms = since_ms, 0.0
+    for failure in sorted(own, key=lambda each: each.began_ms):
+        if failure.began_ms - ended_ms >= WORKING_MS:
+            worked_ms += failure.began_ms - ended_ms
+        ended_ms = max(ended_ms, failure.ended_ms or inf)
     is_gone = service.outcome in ("died", "down") and next_ms == inf
-    return None if is_gone or ended_ms == inf else ended_ms - since_ms
+    return None if is_gone or ended_ms == inf else ended_ms - since_ms - worked_ms
