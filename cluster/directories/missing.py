@@ -113,7 +113,7 @@ def location_warnings(name: str, named: Path) -> list[str]:
         back = f"conclave down -c {name}, then conclave up -c {name} --data DIR"
         text = f"{name} is a new, empty cluster, and its data is missing from {missing}"
         return [f"{text}; if that data is in DIR: {back}"] if missing else []
-    text = f"{named} had the data of cluster {owner!r}, which is now called {name!r}"
+    text = f"{named} had the data of cluster {owner!r}, and now belongs to {name!r}"
     return [] if owner == name else [text]
 
 

@@ -39,6 +39,7 @@ OLD_SUPERVISOR = (
     "the supervisor is of an earlier version, so the data that is set aside lacks the writes of "
     "the last second; stop the writers first, or restart the cluster"
 )
+MAY_BE_RESTORED = "interrupted: the data may have been replaced; conclave doctor lists the old"
 RESTORE_GOES_ON = (
     "interrupted too late: the restore goes on, and replaces the data; conclave doctor lists the "
     "old stores; to wait for its end: conclave up, then conclave wait healthy"
@@ -174,7 +175,7 @@ def restore_command(
         ) from error
     with working(session, driver, "reading the snapshot"):
         source = source_of(site, file, bump)
-    if has_old_supervisor(site):
+    if is_old := has_old_supervisor(site):
         source = replace(source, warnings=[*source.warnings, OLD_SUPERVISOR])
     session.warn(source.warnings)
     if not bump:
@@ -183,8 +184,8 @@ def restore_command(
     question = f"replace all data in {client.name} with the snapshot {file} ({contents})"
     confirm(session, question, yes, no="nothing was changed")
     began = time.monotonic()
-    with working(session, driver, "restoring", RESTORE_GOES_ON):
-        if has_old_supervisor(site):
+    with working(session, driver, "restoring", MAY_BE_RESTORED if is_old else RESTORE_GOES_ON):
+        if is_old:
             from conclave.cluster.management.snapshot_import import restore_as_saved_state
 
             driver.has_begun = True
