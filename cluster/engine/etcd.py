@@ -27,7 +27,7 @@ from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, chosen_flags, command
 from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
-from conclave.cluster.engine.stores.etcd_log import start_refusal
+from conclave.cluster.engine.stores.etcd_log import join_refusal, start_refusal
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, StartFailed
@@ -169,7 +169,10 @@ class EtcdEngine(Engine):
             tls=tls,
             known=self._flags,
         )
-        refusal = "" if bootstrap else start_refusal(paths.database(name), identity.cluster_id)
+        if bootstrap:
+            refusal = join_refusal(paths.database(name), identity.member_id(name))
+        else:
+            refusal = start_refusal(paths.database(name), identity.cluster_id)
         self._refusals[name] = refusal
         return MemberOrder(name, arguments, str(paths.run_directory), str(paths.log(name)), refusal)
 

@@ -93,6 +93,18 @@ def start_refusal(directory: Path, cluster: int) -> str:
     return ""
 
 
+def join_refusal(directory: Path, member: int) -> str:
+    """Why a member that has never served must not start with this data directory; "" = it may.
+
+    A new etcd asks a peer for the ID that has its URL. A peer that has not applied the change yet
+    gives that of the replaced member. With that ID in its WAL, etcd never joins and may not exit.
+    """
+    found = read_ids(directory)[1]
+    if found not in (0, member):
+        return f"the data belongs to member {found:x}, not to member {member:x}"
+    return ""
+
+
 def read_log(directory: Path, term: int, applied: int) -> Log:
     """Read a log as far as it is intact. `term` and `applied` are the database's position."""
     log, reaches_database = Log(term, applied), False
