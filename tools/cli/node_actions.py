@@ -83,8 +83,7 @@ def run_on_nodes(session: Session, command: str, **params: Any) -> None:
         affected = cast(Affected, error.data)
         failure = failure_of(command, affected, error)
     document = {"schema": f"conclave/{command}.v1", **affected}
-    if session.json or failure is None or affected["done"] or affected["unchanged"]:
-        session.done(document, affected_lines(command, affected))
+    session.done(document, affected_lines(command, affected))
     if failure is not None:
         raise failure
 
