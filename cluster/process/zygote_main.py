@@ -17,13 +17,14 @@ from __future__ import annotations
 
 import gc
 import os
+import pickle
 import signal
 import sys
-import traceback
 from collections.abc import Sequence
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
+from types import TracebackType
 from typing import NoReturn
 
 from conclave.node.kernel import name_process
@@ -69,12 +70,13 @@ def run_zygote(listener: int, alive: int, modules: Sequence[str]) -> NoReturn:
         signal.alarm(0)
         gc.freeze()
         gc.enable()
+        sys.excepthook = _print_unless_incomplete
         keyed = hasattr(forkserver, "_AUTHKEY_LEN")
         forkserver.main(listener, alive, [], **({"authkey_r": os.dup(alive)} if keyed else {}))
     except SystemExit:
         code = 0
-    except BaseException:
-        traceback.print_exc()
+    except BaseException as error:
+        sys.excepthook(type(error), error, error.__traceback__)
     finally:
         # Do not return into the code that this process was forked from.
         _kill_children()
@@ -93,6 +95,15 @@ def close_all_but(keep: set[int]) -> None:
         if lo < descriptor:
             os.closerange(lo, descriptor)
         lo = descriptor + 1
+
+
+def _print_unless_incomplete(
+    kind: type[BaseException], error: BaseException, trace: TracebackType | None
+) -> None:
+    """A killed supervisor may leave an incomplete request. The traceback of the zygote or the new
+    child would look like the cause of the supervisor's end."""
+    if not isinstance(error, EOFError | pickle.UnpicklingError):
+        sys.__excepthook__(kind, error, trace)
 
 
 def _kill_children() -> None:

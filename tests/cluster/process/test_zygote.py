@@ -327,3 +327,43 @@ def test_zygote_that_never_loads_is_ended(tmp_path: Path) -> None:
     )
 
     assert ended.returncode == -signal.SIGALRM
+
+
+KILLED_DURING_A_REQUEST = """
+import os, signal, time
+from multiprocess import forkserver, reduction
+from conclave.cluster.process.zygote import Zygote
+
+def die(*_):
+    time.sleep(0.5)  # the zygote begins to read
+    os.kill(os.getpid(), signal.SIGKILL)
+
+def die_after(sent):
+    connect = forkserver.connect_to_new_process
+    return lambda descriptors: die(os.write(connect(descriptors)[1], sent))
+
+{sabotage}
+zygote = Zygote([])
+zygote.start(by_fork=True)
+zygote.fork("tiny", print, b"")
+"""
+
+
+@pytest.mark.parametrize(
+    "sabotage",
+    [
+        "reduction.sendfds = die",
+        "forkserver.connect_to_new_process = die_after(b'')",
+        "forkserver.connect_to_new_process = die_after(reduction.pickle.dumps('half')[:-3])",
+    ],
+    ids=["no descriptors", "no data", "half of the data"],
+)
+def test_supervisor_killed_during_a_request_leaves_no_traceback(sabotage: str) -> None:
+    """`up` would show it as the cause of the supervisor's end."""
+    program = KILLED_DURING_A_REQUEST.format(sabotage=sabotage)
+
+    ended = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, timeout=PATIENCE_S
+    )
+
+    assert (ended.returncode, ended.stderr) == (-signal.SIGKILL, "")
