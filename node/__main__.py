@@ -84,7 +84,7 @@ HELD_SECONDS_MAX = 5.0
 
 def temporary_file(directory: Path) -> BinaryIO:
     """Open an empty file without a name. It is deleted when it is closed."""
-    return cast(BinaryIO, TemporaryFile(dir=directory))
+    return cast(BinaryIO, TemporaryFile(buffering=1 << 18, dir=directory))
 
 
 @dataclass(frozen=True, slots=True)

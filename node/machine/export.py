@@ -38,8 +38,8 @@ from conclave.node.machine.record import (
     REMOVED,
     REVISION,
     ROLE,
+    TOMBSTONE,
     USER,
-    is_tombstone,
     number,
     table_end,
     unpack_number,
@@ -112,15 +112,11 @@ def _keys(view: View) -> Iterator[tuple[bytes, bytes]]:
     for key, record in view.scan(REVISION, table_end(REVISION)):
         # etcd's key is main, "_" and sub, which has 8 bytes there and 4 here. "t" = tombstone.
         sort = key[_ID] + b"_\0\0\0\0" + key[9:13]
-        yield sort + b"t" if is_tombstone(record) else sort, _key_value(record)
-
-
-def _key_value(record: bytes) -> bytes:
-    """The KeyValue of a version record, without the tag and length of its field."""
-    start = record[0] + 1
-    while record[start] & 0x80:
-        start += 1
-    return record[start + 1 :]
+        # The KeyValue follows the header, and the tag and the length of its field.
+        start = record[0] + 1
+        while record[start] > 0x7F:
+            start += 1
+        yield sort + b"t" if record[1] & TOMBSTONE else sort, record[start + 1 :]
 
 
 def _leases(view: View) -> Iterator[tuple[bytes, bytes]]:

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from hashlib import sha256
-from itertools import islice
 from typing import BinaryIO
 
 from conclave.failpoint import armed, failpoint
@@ -34,11 +33,12 @@ class Backup:
         self._file = file
         self._writer = BoltWriter(file)
         self._buckets: Iterator[Bucket] = buckets(state, origin)
-        self._items: Iterator[tuple[bytes, bytes]] | None = iter(())
+        self._items: Iterator[tuple[bytes, bytes]] | None = None
         self._digest = sha256()
         self.closed = False
         self.remaining = 0
         """Bytes that `read` has not returned yet; valid when `work` is done."""
+        self._next_bucket()
 
     def work(self, records_max: int) -> bool:
         """Convert up to `records_max` records. Returns True when the file is complete."""
@@ -46,13 +46,14 @@ class Backup:
             failpoint("backup.before-slice")
         if self._items is None:
             return True
-        found = 0
-        for key, value in islice(self._items, records_max):
-            self._writer.add(key, value)
-            found += 1
-        if found < records_max:
+        if not self._writer.take(self._items, records_max):
             self._next_bucket()
         return self._items is None
+
+    @property
+    def converted_bytes(self) -> int:
+        """The size that the file has reached."""
+        return self._writer.size
 
     def _next_bucket(self) -> None:
         bucket = next(self._buckets, None)

@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
+from itertools import chain
 from zlib import crc32
 
 import msgspec
@@ -340,6 +341,4 @@ class Snapshots:
 
 def checksum_of(records: Records, checksum: int) -> int:
     """Continue a CRC-32 over keys and values."""
-    for key, value in records:
-        checksum = crc32(value, crc32(key, checksum))
-    return checksum
+    return crc32(b"".join(chain.from_iterable(records)), checksum)

@@ -7,7 +7,8 @@ endless loop or a read out of bounds.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
+from itertools import chain
 
 from conclave.store.bolt.page import (
     BRANCH,
@@ -25,8 +26,9 @@ from conclave.store.bolt.page import (
 )
 from conclave.store.errors import Damaged
 
-Item = tuple[int, bytes, bytes]
-"""Flags, key and value of a leaf element."""
+Item = tuple[bytes, bytes]
+"""Key and value of a leaf element."""
+REPORT_BYTES = 1 << 20
 
 
 class BoltReader:
@@ -57,50 +59,61 @@ class BoltReader:
         Raises:
             Damaged: a page is invalid.
         """
-        return [key for flags, key, _ in self._root() if flags & IS_BUCKET]
+        return list(self._root())
 
-    def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def items(
+        self, bucket: bytes, on_progress: Callable[[int], None] = lambda _: None
+    ) -> Iterator[Item]:
         """Keys and values of one bucket in key order; none if there is no such bucket.
+
+        Args:
+            on_progress: called from time to time with the bytes that were read.
 
         Raises:
             Damaged: a page is invalid. The items before it are correct.
         """
-        for flags, key, value in self._root():
-            if flags & IS_BUCKET and key == bucket:
-                for _, name, content in self._bucket(value):
-                    yield name, content
-
-    def _root(self) -> Iterator[Item]:
-        return self._walk(self._meta.root)
-
-    def _bucket(self, header: bytes) -> Iterator[Item]:
+        header = self._root().get(bucket)
+        if header is None:
+            return iter(())
         if len(header) < BUCKET.size:
             raise Damaged("a bucket's header is too short")
         root, _ = BUCKET.unpack_from(header)
         if root:
-            return self._walk(root)
-        inline = memoryview(header)[BUCKET.size :]
-        return iter(_leaf(inline, _header(inline, LEAF, "an inline bucket")))
+            return chain.from_iterable(items for _, items in self._leaves(root, on_progress))
+        inline = header[BUCKET.size :]
+        return iter(_leaf(inline, _header(inline, LEAF, "an inline bucket"), None))
 
-    def _walk(self, root: int) -> Iterator[Item]:
-        """All items of the leaves below a page."""
+    def _root(self) -> dict[bytes, bytes]:
+        """The headers of the buckets, by name."""
+        return {
+            name: header
+            for page, items in self._leaves(self._meta.root, lambda _: None)
+            for (flags, *_), (name, header) in zip(_elements(page, len(items)), items, strict=True)
+            if flags & IS_BUCKET
+        }
+
+    def _leaves(
+        self, root: int, on_progress: Callable[[int], None]
+    ) -> Iterator[tuple[bytes, list[Item]]]:
+        """The leaves below a page, with their items."""
         stack, seen, last = [root], set[int](), None
+        read_bytes = reported_bytes = 0
         while stack:
             number = stack.pop()
             if number in seen:
                 raise Damaged(f"page {number} is used twice")
             seen.add(number)
             page, flags, count = self._page(number)
+            read_bytes += len(page)
+            if read_bytes - reported_bytes >= REPORT_BYTES:
+                on_progress(reported_bytes := read_bytes)
             if flags == BRANCH:
                 stack += reversed(_branch(page, count))
-                continue
-            for item in _leaf(page, count):
-                if last is not None and item[1] <= last:
-                    raise Damaged(f"keys are out of order in page {number}")
-                last = item[1]
-                yield item
+            elif items := _leaf(page, count, last):
+                last = items[-1][0]
+                yield page, items
 
-    def _page(self, number: int) -> tuple[memoryview, int, int]:
+    def _page(self, number: int) -> tuple[bytes, int, int]:
         """A page with its overflow pages, its flags and its count."""
         size = self._meta.page_bytes
         if not 2 <= number < self._meta.pages:
@@ -111,7 +124,7 @@ class BoltReader:
             raise Damaged(f"page {number} has an invalid ID or type")
         if number + overflow >= self._meta.pages:
             raise Damaged(f"page {number} extends beyond the file")
-        return self._content[start : start + (1 + overflow) * size], flags, count
+        return self._content[start : start + (1 + overflow) * size].tobytes(), flags, count
 
 
 def _newest_meta(content: memoryview) -> Meta | None:
@@ -130,7 +143,7 @@ def _newest_meta(content: memoryview) -> Meta | None:
     return max(found, key=lambda meta: meta.transaction, default=None)
 
 
-def _header(page: memoryview, wanted: int, what: str) -> int:
+def _header(page: bytes, wanted: int, what: str) -> int:
     if len(page) < HEADER.size:
         raise Damaged(f"{what} is too short")
     _, flags, count, _ = HEADER.unpack_from(page)
@@ -139,25 +152,33 @@ def _header(page: memoryview, wanted: int, what: str) -> int:
     return int(count)
 
 
-def _leaf(page: memoryview, count: int) -> Sequence[Item]:
+def _leaf(page: bytes, count: int, last: bytes | None) -> list[Item]:
+    """The items of a leaf. `last` is the key before them."""
     items = []
-    for flags, at, key_bytes, value_bytes in _elements(page, count, LEAF_ELEMENT.size):
-        middle, end = at + key_bytes, at + key_bytes + value_bytes
-        if end > len(page):
+    element, element_bytes, page_bytes = HEADER.size, LEAF_ELEMENT.size, len(page)
+    for _, position, key_bytes, value_bytes in _elements(page, count):
+        start = element + position
+        middle = start + key_bytes
+        end = middle + value_bytes
+        if end > page_bytes:
             raise Damaged("a value extends beyond its page")
-        items.append((flags, bytes(page[at:middle]), bytes(page[middle:end])))
+        key = page[start:middle]
+        if last is not None and key <= last:
+            raise Damaged(f"keys are out of order in page {HEADER.unpack_from(page)[0]}")
+        items.append((key, page[middle:end]))
+        last = key
+        element += element_bytes
     return items
 
 
-def _elements(page: memoryview, count: int, size: int) -> Iterator[tuple[int, int, int, int]]:
-    if HEADER.size + count * size > len(page):
+def _elements(page: bytes, count: int) -> Iterator[tuple[int, ...]]:
+    end = HEADER.size + count * LEAF_ELEMENT.size
+    if end > len(page):
         raise Damaged("a page is too short for its elements")
-    for start in range(HEADER.size, HEADER.size + count * size, size):
-        flags, position, key_bytes, value_bytes = LEAF_ELEMENT.unpack_from(page, start)
-        yield flags, start + position, key_bytes, value_bytes
+    return LEAF_ELEMENT.iter_unpack(page[HEADER.size : end])
 
 
-def _branch(page: memoryview, count: int) -> list[int]:
+def _branch(page: bytes, count: int) -> list[int]:
     end = HEADER.size + count * BRANCH_ELEMENT.size
     if not count or end > len(page):
         raise Damaged("a page is too short for its elements")

@@ -10,6 +10,8 @@ to.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import BinaryIO, Final
 
 from conclave.store.bolt.page import (
@@ -25,7 +27,7 @@ from conclave.store.bolt.page import (
     Meta,
     encode_meta,
 )
-from conclave.store.errors import check
+from conclave.store.errors import InvariantViolated, check
 
 PAGE_BYTES: Final = 4096
 _META_PAGES: Final = 2
@@ -35,7 +37,7 @@ Child = tuple[bytes, int]
 
 
 class BoltWriter:
-    """Writes one file: `begin`, then `add` for each item, for each bucket; then `close`. Buckets
+    """Writes one file: `begin`, then `add` or `take`, for each bucket; then `close`. Buckets
     and their items come in ascending order."""
 
     def __init__(self, file: BinaryIO) -> None:
@@ -59,16 +61,25 @@ class BoltWriter:
 
     def add(self, key: bytes, value: bytes) -> None:
         """Add an item to the current bucket."""
-        check(bool(self._name), "an item outside of a bucket", key)
-        check(self._last is None or key > self._last, "items must be in order", key)
-        self._add(key, value)
+        self.take(iter([(key, value)]), 1)
+
+    def take(self, items: Iterator[tuple[bytes, bytes]], count: int) -> bool:
+        """Add the next `count` items to the current bucket; False = none was left."""
+        check(bool(self._name), "an item outside of a bucket")
+        before = self._last
+        self._fill_leaves(islice(items, count))
+        return self._last != before
+
+    @property
+    def size(self) -> int:
+        """Bytes of the pages that are written."""
+        return self._next_page * PAGE_BYTES
 
     def close(self) -> int:
         """End the last bucket and complete the file. Returns its size in bytes."""
         self._end_bucket()
         self._flags = IS_BUCKET
-        for name, root in self._buckets:
-            self._add(name, BUCKET.pack(root, 0))
+        self._fill_leaves((name, BUCKET.pack(root, 0)) for name, root in self._buckets)
         root = self._end_tree()
         freelist = self._write_page(FREELIST, 0, b"")
         for page in range(_META_PAGES):
@@ -76,21 +87,28 @@ class BoltWriter:
             self._file.seek(page * PAGE_BYTES)
             self._file.write(encode_meta(meta, page).ljust(PAGE_BYTES, b"\0"))
         self._file.flush()
-        return self._next_page * PAGE_BYTES
+        return self.size
 
     def _end_bucket(self) -> None:
         if self._name:
             self._buckets.append((self._name, self._end_tree()))
             self._name = b""
 
-    def _add(self, key: bytes, value: bytes) -> None:
-        size = LEAF_ELEMENT.size + len(key) + len(value)
-        full = self._leaf_bytes + size > PAGE_BYTES or len(self._leaf) == ELEMENTS_MAX
-        if self._leaf and full:
-            self._write_leaf()
-        self._leaf.append((key, value))
-        self._leaf_bytes += size
-        self._last = key
+    def _fill_leaves(self, items: Iterable[tuple[bytes, bytes]]) -> None:
+        leaf, used, last = self._leaf, self._leaf_bytes, self._last
+        element_bytes = LEAF_ELEMENT.size
+        for item in items:
+            key, value = item
+            if last is not None and key <= last:
+                raise InvariantViolated(f"items must be in order: {key!r}")
+            size = element_bytes + len(key) + len(value)
+            used += size
+            if used > PAGE_BYTES and leaf:
+                self._write_leaf()
+                used = HEADER.size + size
+            leaf.append(item)
+            last = key
+        self._leaf_bytes, self._last = used, last
 
     def _end_tree(self) -> int:
         """Write the rest of a bucket and return the ID of its root page."""
@@ -102,16 +120,20 @@ class BoltWriter:
         return level[0][1]
 
     def _write_leaf(self) -> None:
-        items, self._leaf = self._leaf, []
-        self._leaf_bytes = HEADER.size
+        items, flags = self._leaf, self._flags
+        pack, element_bytes = LEAF_ELEMENT.pack, LEAF_ELEMENT.size
         elements: list[bytes] = []
-        position = LEAF_ELEMENT.size * len(items)
-        for key, value in items:
-            elements.append(LEAF_ELEMENT.pack(self._flags, position, len(key), len(value)))
-            position += len(key) + len(value) - LEAF_ELEMENT.size
-        content = b"".join(elements) + b"".join([part for item in items for part in item])
-        page = self._write_page(LEAF, len(items), content)
+        data: list[bytes] = []
+        position = element_bytes * len(items)
+        for item in items:
+            key_bytes, value_bytes = len(item[0]), len(item[1])
+            elements.append(pack(flags, position, key_bytes, value_bytes))
+            data += item
+            position += key_bytes + value_bytes - element_bytes
+        page = self._write_page(LEAF, len(items), b"".join(elements + data))
         self._children.append((items[0][0] if items else b"", page))
+        items.clear()
+        self._leaf_bytes = HEADER.size
 
     def _write_branches(self, children: list[Child]) -> list[Child]:
         level: list[Child] = []
