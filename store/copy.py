@@ -1,7 +1,8 @@
-"""Copies the files of a member for a saved state, and restores them from it.
+"""Copies the files of a member for a saved state or for another founder, and restores them.
 
     to save:     copy_member (while the member is suspended or stopped), then settle
     to restore:  link_member (another copy), then place_member (moves it into the member's place)
+    to found:    clone_founder
 
 A copy of a suspended member has the files that a kill at that moment would have left, and the
 store can start from these. `settle` moves its write-ahead log into tables. LevelDB begins a new log
@@ -12,11 +13,17 @@ files of a settled one. Each has its own mark file (`store.mark`), which is chan
 import errno
 import os
 import shutil
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
+from conclave import progress
 from conclave.store.config import StoreConfig
 from conclave.store.directory import DataDirectory, sync_path
+from conclave.store.mark import Mark
+from conclave.store.record import META, Meta, encode_meta
 
 _OWN: Final = frozenset({"LOCK", "LOG", "LOG.old"})
 """LevelDB's files without data."""
@@ -95,6 +102,33 @@ def place_member(copy: Path, target: Path) -> None:
     mark = DataDirectory(copy).mark_path
     if mark.exists():
         os.replace(mark, DataDirectory(target).mark_path)
+
+
+def clone_founder(source: Path, target: Path, cluster_id: int, member_id: int) -> None:
+    """Copy a closed store that has never run, for another founding member, and sync it.
+
+    The members share no files, so that damage to one does not reach the others.
+
+    Raises:
+        One of `LevelDBEngine.failures`: a file cannot be read or written.
+    """
+    from conclave.store.leveldb import LevelDBEngine
+
+    target.mkdir(parents=True)
+    files = [path for path in source.iterdir() if path.name not in _OWN]
+    for done, path in enumerate(files, 1):
+        shutil.copyfile(path, target / path.name)
+        sync_path(target / path.name)
+        progress.report(f"copying the data for {target.parent.name}", done, len(files))
+    uuid = os.urandom(16)
+    with closing(LevelDBEngine(target, StoreConfig())) as engine:
+        engine.write([(META, encode_meta(Meta(uuid, cluster_id, member_id)))])
+    with (
+        closing(Mark(DataDirectory(source).mark_path)) as original,
+        closing(Mark.create(DataDirectory(target).mark_path, uuid, member_id)) as mark,
+    ):
+        mark.update(replace(original.figures, uuid=uuid, member_id=member_id))
+        mark.sync()
 
 
 def _link(path: Path, target: Path) -> bool:

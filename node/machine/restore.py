@@ -4,12 +4,16 @@ All versions of all keys are rebuilt in the order of their revisions, which also
 version of each key and the keys of each lease. Users and roles are copied. Members, alarms and the
 position in the log are not restored, because the new cluster has its own.
 
+LevelDB is fastest if records arrive in key order. The history does. The newest versions are held
+back, and follow in long sorted runs (`_NewestVersions`).
+
 Source: etcd server/storage/mvcc/kvstore.go (restore), server/storage/schema.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from struct import Struct
 
 from google.protobuf.message import DecodeError
 
@@ -31,6 +35,7 @@ from conclave.node.machine.record import (
     USER,
     as_reference,
     build,
+    is_tombstone,
     lease_moved,
     lease_of,
     main_of,
@@ -40,14 +45,22 @@ from conclave.node.machine.record import (
 from conclave.node.machine.wire import field, tombstone_field, varint
 from conclave.node.proto import auth, kv, rpc
 
-BATCH = 500
-"""Number of versions per batch."""
+BATCH_BYTES = 2 << 20
+RUN_BYTES = 96 << 20
+"""Memory for one batch, and for the newest versions that are held back."""
+_OVERHEAD_BYTES = 160
+"""Memory that Python needs for a record, besides its key and value."""
+_HASH_SLOTS = 1 << 24
+"""With a million keys, 6 % of the slots are taken."""
 
 Items = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
 """Returns the keys and values of a bucket, in order."""
 Get = Callable[[bytes], bytes | None]
 
-_SORT_KEY_BYTES = 17
+_SORT_KEY = Struct(">q5sI")
+"""etcd's revision: main, "_" and sub. A position has only the lower four bytes of sub."""
+_SORT_KEY_BYTES = _SORT_KEY.size
+_SEPARATOR = b"_\0\0\0\0"
 _ID_BYTES = 8
 
 
@@ -77,9 +90,8 @@ def count_keys(items: Items) -> tuple[int, int]:
     Raises: SnapshotUnusable, as `records`.
     """
     main, live = 1, set[int]()  # hashes need less memory than the keys
-    for sort_key, stored in items(b"key"):
-        main, _, dead = _parse_revision(sort_key)
-        key = _decoded(stored).key
+    for main, _, dead, key_value, _ in _decoded(items(b"key")):  # noqa: B007  the last one counts
+        key = key_value.key
         if dead:
             live.discard(hash(key))
         elif key:
@@ -95,92 +107,107 @@ def _compact_revision(items: Items) -> int | None:
     return max(revisions, default=None)
 
 
+class _NewestVersions:
+    """The newest version or tombstone of each key, which is held back or already stored."""
+
+    def __init__(self, get: Get) -> None:
+        self._get = get
+        self.held: dict[bytes, bytes] = {}
+        self._stored_hashes = bytearray()
+        """A slot is 1 if a stored key has its hash. So most new keys need no read."""
+        self._replaced: dict[bytes, bytes] = {}
+        """The table of the stored record, for the held keys that have one."""
+
+    def parent_of(self, key: bytes) -> bytes | None:
+        """The newest record of a key, which the caller then replaces in `held`."""
+        record = self.held.get(key)
+        if record is None and self._stored_hashes and self._stored_hashes[hash(key) % _HASH_SLOTS]:
+            for table in (CURRENT, DEAD):
+                if (record := self._get(table + key)) is not None:
+                    self._replaced[key] = table
+                    break
+        return record
+
+    def release(self) -> Iterator[list[Operation]]:
+        """Yield the held records in key order."""
+        hashes = self._stored_hashes = self._stored_hashes or bytearray(_HASH_SLOTS)
+        batch: list[Operation] = []
+        size = 0
+        for key in sorted(self.held):
+            record = self.held.pop(key)
+            hashes[hash(key) % _HASH_SLOTS] = 1
+            table = DEAD if is_tombstone(record) else CURRENT
+            if (former := self._replaced.pop(key, table)) != table:
+                batch.append((former + key, None))
+            batch.append((table + key, record))
+            size += len(key) + len(record) + _OVERHEAD_BYTES
+            if size >= BATCH_BYTES:
+                yield batch
+                batch, size = [], 0
+        yield batch
+
+
 def _versions(
     items: Iterable[tuple[bytes, bytes]], get: Get, compacted: int
 ) -> Iterator[list[Operation]]:
-    recent: dict[bytes, bytes | None] = {}
-
-    def newest(key: bytes) -> bytes | None:
-        return recent[key] if key in recent else get(key)
-
-    for count, (sort_key, stored) in enumerate(items, 1):
-        main, sub, dead = _parse_revision(sort_key)
-        key_value = _decoded(stored)
-        if not key_value.key:
+    newest = _NewestVersions(get)
+    batch: list[Operation] = []
+    batch_bytes = run_bytes = deleted_at = 0
+    for main, sub, dead, key_value, stored in _decoded(items):
+        key = key_value.key
+        if not key:
             # `etcdutl snapshot restore --bump-revision` marks the new revision with an empty
             # version. No request can name its key, and the compaction there keeps the revision.
             continue
+        place, parent = position(main, sub), newest.parent_of(key)
+        if parent and is_tombstone(parent) and (dead or main_of(parent) < compacted):
+            parent = None
         if dead:
-            recent.update(_deletion(key_value.key, main, sub, newest))
+            lease, deleted_at = 0, main
+            record = build(TOMBSTONE, place, parent, 0, 0, 0, tombstone_field(key, varint(main)))
+        elif key_value.mod_revision == main:
+            create, version, lease = key_value.create_revision, key_value.version, key_value.lease
+            record = build(0, place, parent, create, version, lease, field(2, stored))
         else:
-            recent.update(_put(key_value, stored, main, sub, newest, compacted))
-        if count % BATCH == 0:
-            yield list(recent.items())
-            recent.clear()
-    yield list(recent.items())
+            raise SnapshotUnusable(
+                f"revision {main} contains a key with mod_revision {key_value.mod_revision}"
+            )
+        batch.append((REVISION + place, record))
+        if (former := lease_of(parent) if parent else 0) != lease:
+            batch += lease_moved(key, former, lease)
+        inline = dead or len(key_value.value) <= INLINE_BYTES_MAX
+        newest.held[key] = record if inline else as_reference(record)
+        batch_bytes += len(key) + len(record) + _OVERHEAD_BYTES
+        if batch_bytes >= BATCH_BYTES:
+            yield batch
+            batch, batch_bytes, run_bytes = [], 0, run_bytes + batch_bytes
+            if run_bytes >= RUN_BYTES:
+                yield from newest.release()
+                run_bytes = 0
+    yield batch
+    yield from newest.release()
+    if deleted_at:
+        yield [(TOMBSTONE_REVISION, number(deleted_at))]
 
 
-def _put(
-    key_value: kv.KeyValue, stored: bytes, main: int, sub: int, newest: Get, compacted: int
-) -> Iterator[Operation]:
-    key, lease = key_value.key, key_value.lease
-    if key_value.mod_revision != main:
-        raise SnapshotUnusable(
-            f"revision {main} contains a key with mod_revision {key_value.mod_revision}"
-        )
-    old = newest(CURRENT + key)
-    parent = old
-    if old is None:
-        tombstone = newest(DEAD + key)
-        if tombstone is not None:
-            yield DEAD + key, None
-            parent = tombstone if main_of(tombstone) >= compacted else None
-    record = build(
-        0,
-        position(main, sub),
-        parent,
-        key_value.create_revision,
-        key_value.version,
-        lease,
-        field(2, stored),
-    )
-    inline = len(key_value.value) <= INLINE_BYTES_MAX
-    yield REVISION + position(main, sub), record
-    yield CURRENT + key, record if inline else as_reference(record)
-    yield from _lease_records(key, old, lease)
-
-
-def _deletion(key: bytes, main: int, sub: int, newest: Get) -> Iterator[Operation]:
-    old = newest(CURRENT + key)
-    place = position(main, sub)
-    record = build(TOMBSTONE, place, old, 0, 0, 0, tombstone_field(key, varint(main)))
-    yield REVISION + place, record
-    yield CURRENT + key, None
-    yield DEAD + key, record
-    yield TOMBSTONE_REVISION, number(main)
-    yield from _lease_records(key, old, 0)
-
-
-def _lease_records(key: bytes, old: bytes | None, lease: int) -> list[Operation]:
-    """The records that move the key from its old lease to the new one."""
-    former = lease_of(old) if old is not None else 0
-    return lease_moved(key, former, lease) if former != lease else []
-
-
-def _parse_revision(sort_key: bytes) -> tuple[int, int, bool]:
-    """Decode the main and sub revision, and whether it is a deletion."""
-    marks = sort_key[8:9], sort_key[_SORT_KEY_BYTES:]
-    main, sub = int.from_bytes(sort_key[:8], "big"), int.from_bytes(sort_key[9:17], "big")
-    if marks not in ((b"_", b""), (b"_", b"t")) or not 0 < main < 1 << 63 or sub >= 1 << 32:
-        raise SnapshotUnusable(f"invalid revision key {sort_key.hex()}")
-    return main, sub, marks[1] == b"t"
-
-
-def _decoded(stored: bytes) -> kv.KeyValue:
-    try:
-        return kv.KeyValue.FromString(stored)
-    except DecodeError as error:
-        raise SnapshotUnusable(f"failed to decode a key version: {error}") from error
+def _decoded(
+    items: Iterable[tuple[bytes, bytes]],
+) -> Iterator[tuple[int, int, bool, kv.KeyValue, bytes]]:
+    """For each version: main and sub revision, whether it is a deletion, its KeyValue, and the
+    encoding of that."""
+    unpack, decode = _SORT_KEY.unpack_from, kv.KeyValue.FromString
+    for sort_key, stored in items:
+        dead = len(sort_key) != _SORT_KEY_BYTES
+        if dead and sort_key[_SORT_KEY_BYTES:] != b"t":
+            raise SnapshotUnusable(f"invalid revision key {sort_key.hex()}")
+        main, separator, sub = unpack(sort_key)
+        if main <= 0 or separator != _SEPARATOR:
+            raise SnapshotUnusable(f"invalid revision key {sort_key.hex()}")
+        try:
+            key_value = decode(stored)
+        except DecodeError as error:
+            raise SnapshotUnusable(f"failed to decode a key version: {error}") from error
+        yield main, sub, dead, key_value, stored
 
 
 def _lease(key: bytes, stored: bytes) -> Operation:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from conclave import progress
 from conclave.node.config import ETCD_VERSION
 from conclave.node.machine.answer import Applied
 from conclave.node.machine.envelope import unpack
@@ -29,6 +30,8 @@ from conclave.store.engine import Engine
 from conclave.store.log import DurableLog
 from conclave.store.overlay import StateView
 from conclave.store.record import LogEntry
+
+RECORDS_PER_REPORT = 2_000
 
 
 class Salvaged:
@@ -52,12 +55,15 @@ class Salvaged:
             if view.staged_records > STAGED_RECORDS_MAX:
                 engine.write(view.seal(entry.index))
                 view.retire(entry.index)
+                progress.report("applying the log", entry.index, image.last.index)
 
     def verify(self) -> bytes:
         """Read every record, which checks its block's checksum. Returns a digest of the current
         keys, the leases' IDs and the users."""
         digest = sha256(number(self.machine.revision))
-        for key, value in self._view.scan(b"\0", b"\xff"):
+        for done, (key, value) in enumerate(self._view.scan(b"\0", b"\xff")):
+            if not done % RECORDS_PER_REPORT:
+                progress.report("verifying a store", done)
             if key.startswith(LEASE):
                 digest.update(key)
             elif key.startswith((CURRENT, AUTH_ENABLED, ROLE, USER)):

@@ -15,6 +15,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from hashlib import sha256
 from itertools import chain
 from pathlib import Path
@@ -22,6 +23,7 @@ from stat import S_ISREG
 from tempfile import TemporaryFile
 from typing import IO, Final
 
+from conclave import progress
 from conclave.node.errors import ConfigError
 from conclave.node.machine.restore import SnapshotUnusable, count_keys
 from conclave.store.bolt import BoltReader, BoltWriter
@@ -32,6 +34,7 @@ DIGEST_BYTES: Final = 32
 GZIP: Final = b"\x1f\x8b"
 OTHER_COMPRESSIONS: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"BZh": "bzip2"}
 PIECE_BYTES: Final = 1 << 20
+ITEMS_PER_REPORT: Final = 1_000
 STREAM_BYTES_MAX: Final = 128 << 30
 """Sixteen times the largest database that etcd recommends."""
 Buckets = Iterable[tuple[bytes, Iterable[tuple[bytes, bytes]]]]
@@ -67,7 +70,10 @@ class SnapshotFile:
         extra = len(content) % PAGE_BYTES_MIN
         end = len(content) - extra if extra == DIGEST_BYTES else _padded_checksum_at(content)
         self.has_checksum = end < len(content)
-        digest = sha256(content[:end])
+        digest = sha256()
+        for start in range(0, end, PIECE_BYTES):
+            digest.update(content[start : min(start + PIECE_BYTES, end)])
+            progress.report("verifying the checksum", start, end)
         if self.has_checksum and digest.digest() != content[end : end + DIGEST_BYTES]:
             raise ConfigError(f"{name} is corrupt: SHA-256 checksum mismatch")
         digest.update(content[end:])
@@ -103,7 +109,7 @@ class SnapshotFile:
             for bucket in set(self.database.buckets()) - {b"key"}:
                 for _ in self.database.items(bucket):
                     pass
-            revision, keys = count_keys(self.database.items)
+            revision, keys = count_keys(partial(self._read, "checking the snapshot"))
         return Summary(revision, keys, len(self._content), self.digest, self.has_checksum)
 
     def position(self) -> tuple[int, int]:
@@ -118,7 +124,7 @@ class SnapshotFile:
             bump_to: a revision after the last one, at which the history counts as compacted, as
                 with etcd's `--bump-revision --mark-compacted`; 0 = keep the revisions.
         """
-        stored = self.database.items(bucket)
+        stored = self._read("converting the snapshot", bucket)
         revision = bump_to.to_bytes(8, "big") + b"_" + bytes(8)
         match bucket:
             case b"alarm":
@@ -128,6 +134,10 @@ class SnapshotFile:
             case b"meta" if bump_to:
                 return sorted({**dict(stored), b"scheduledCompactRev": revision}.items())
         return stored
+
+    def _read(self, activity: str, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
+        total = self.database.used_bytes
+        return self.database.items(bucket, lambda done: progress.report(activity, done, total))
 
     def pieces(self) -> Iterator[bytes]:
         """The bytes of the file, without compression."""
@@ -152,17 +162,19 @@ def position_of(database: BoltReader) -> tuple[int, int]:
 
 def write_snapshot(path: Path, buckets: Buckets) -> None:
     """Write a snapshot with its checksum. The buckets and their keys must be in order."""
-    with open(path, "w+b") as file:
+    with open(path, "w+b", PIECE_BYTES) as file:
         writer = BoltWriter(file)
         for name, items in buckets:
             writer.begin(name)
-            for key, value in items:
-                writer.add(key, value)
+            rest = iter(items)
+            while writer.take(rest, ITEMS_PER_REPORT):
+                progress.report("writing the snapshot", writer.size)
         writer.close()
         file.seek(0)
         digest = sha256()
         while piece := file.read(PIECE_BYTES):
             digest.update(piece)
+            progress.report("computing the checksum", file.tell(), writer.size)
         file.write(digest.digest())
 
 
@@ -211,6 +223,7 @@ def _spooled(stream: IO[bytes] | gzip.GzipFile, name: str) -> Iterator[IO[bytes]
                 file.flush()
             except OSError as error:
                 raise ConfigError(f"cannot copy {name} to $TMPDIR: {error.strerror}") from error
+            progress.report("reading the snapshot", file.tell())
         yield file
 
 

@@ -22,7 +22,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from conclave import syscalls
+import psutil
+
+from conclave import progress, syscalls
 from conclave.cluster.engine.binary import find_etcd, find_etcdutl
 from conclave.cluster.engine.stores.etcd_log import (
     Log,
@@ -45,7 +47,7 @@ from conclave.store.errors import Damaged
 
 DATABASE: Final = Path("member", "snap", "db")
 PROGRAM_S: Final = 1_800.0
-"""Time limit for one run of etcdutl or etcd."""
+"""Time limit for etcdutl or etcd while it makes no progress."""
 POLL_S: Final = 0.02
 REQUEST_HEADER: Final = 100
 ABOUT_MEMBERS: Final = range(1300, 1303)
@@ -245,7 +247,7 @@ def _run(
     Raises:
         ClusterError: it has failed.
     """
-    log, deadline = directory / "program.log", time.monotonic() + PROGRAM_S
+    log = directory / "program.log"
     with open(log, "wb") as output, ExitStack() as ending:
         # Python would lose a Ctrl-C in the hooks that it runs around this fork.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM})
@@ -265,11 +267,22 @@ def _run(
             ending.callback(process.kill)
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-        while process.poll() is None and time.monotonic() < deadline and not until():
-            time.sleep(POLL_S)
+        _wait(process, Path(command[0]).name, until)
     if process.returncode and not until():
         raise ClusterError(
             f"{command[0]} failed with status {process.returncode}",
             hint="conclave doctor",
             data={"log": last_lines(log, 20)},
         )
+
+
+def _wait(process: subprocess.Popen[bytes], name: str, until: Callable[[], bool]) -> None:
+    """Wait for a program. Each MiB that it reads or writes is progress; an idle etcd makes none."""
+    deadline, done_mib = time.monotonic() + PROGRAM_S, 0
+    while process.poll() is None and time.monotonic() < deadline and not until():
+        time.sleep(POLL_S)
+        with suppress(psutil.Error, AttributeError):  # it has exited, or the kernel does not count
+            counters = psutil.Process(process.pid).io_counters()
+            if (moved_mib := (counters.read_chars + counters.write_chars) >> 20) > done_mib:
+                deadline, done_mib = time.monotonic() + PROGRAM_S, moved_mib
+                progress.report(f"running {name}", done_mib)

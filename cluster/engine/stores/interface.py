@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol
 
+from conclave import progress
 from conclave.cluster.model.recovery import Condition
 from conclave.cluster.settings.config import Identity
 
@@ -116,11 +117,13 @@ def copy_unchanged(source: Path, target: Path, version: Callable[[Path], object]
 def _copy_files(source: Path, target: Path) -> None:
     """Unlike `shutil.copytree`, this keeps the number of an error."""
     target.mkdir()
-    for path in source.iterdir():
+    paths = list(source.iterdir())
+    for done, path in enumerate(paths, 1):
         if path.is_dir():
             _copy_files(path, target / path.name)
         elif path.is_file() and path.suffix != ".tmp":  # etcd's reserve for its next log file
             shutil.copyfile(path, target / path.name)
+            progress.report("copying a store", done, len(paths))
 
 
 def raise_host_error(message: str, path: Path) -> None:

@@ -6,7 +6,6 @@ import shutil
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
-from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -18,17 +17,16 @@ from conclave.node.storage.disk import encode_conf
 from conclave.node.storage.restore import first_state
 from conclave.node.storage.salvage import Salvaged
 from conclave.node.storage.snapshot_file import SnapshotFile
-from conclave.store.boot import FirstState, Store, check_against_mark, open_store
+from conclave.store.boot import check_against_mark, open_store
 from conclave.store.config import StoreConfig
+from conclave.store.copy import clone_founder
 from conclave.store.directory import DataDirectory
-from conclave.store.engine import Operation
 from conclave.store.errors import Damaged, DiskFailed, Quarantined
 from conclave.store.leveldb import LevelDBEngine, describe_failure
 from conclave.store.mark import Mark, MarkFigures
 from conclave.store.record import Position
 from conclave.store.repair import repair_copy
 
-BATCH_RECORDS: Final = 1_000
 WRITE_FAILURES: Final[tuple[type[Exception], ...]] = (DiskFailed, *LevelDBEngine.failures)
 
 
@@ -63,40 +61,30 @@ class OwnStores:
         bump_to: int,
         may_keep_ids: bool,
     ) -> Identity:
-        """Convert the snapshot for the first member, and copy its records for the others."""
+        """Convert the snapshot for the first member, and copy its files for the others."""
         identity = old if may_keep_ids else replace(Identity.draw(old.names), changed=old.changed)
         conf = ConfState(
             tuple(sorted(member for name, member in identity.members if name not in learners)),
             tuple(sorted(member for name, member in identity.members if name in learners)),
         )
-
-        def create_store(name: str, state: FirstState) -> Store:
-            return open_store(
-                DataDirectory(folder / name / "db"),
+        (first, first_id), *others = identity.members
+        converted = folder / first / "db"
+        try:
+            open_store(
+                DataDirectory(converted),
                 identity.cluster_id,
-                identity.member_id(name),
+                first_id,
                 StoreConfig(),
                 first_conf=encode_conf(conf),
                 first_position=Position(FOUNDING_INDEX, FOUNDING_TERM),
-                first_state=state,
-            )
-
-        first, *others = identity.names
-        try:
-            converted = create_store(first, lambda state: first_state(snapshot, state, bump_to))
-            with closing(converted):
-                for name in others:
-                    create_store(name, lambda _: _batches(converted)).close()
+                first_state=lambda state: first_state(snapshot, state, bump_to),
+            ).close()
+            for name, member_id in others:
+                clone_founder(converted, folder / name / "db", identity.cluster_id, member_id)
         except WRITE_FAILURES as error:
             raise_host_error(describe_failure(error), folder)
             raise DiskFailed(describe_failure(error)) from error
         return identity
-
-
-def _batches(store: Store) -> Iterator[list[Operation]]:
-    records = store.view.scan(b"\0", b"\xff")
-    while batch := list[Operation](islice(records, BATCH_RECORDS)):
-        yield batch
 
 
 def _read_mark(database: Path, scratch: Path) -> MarkFigures | None:

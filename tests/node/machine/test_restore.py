@@ -175,10 +175,33 @@ def test_users_and_roles_are_taken_over() -> None:
 
 
 def test_batches_need_no_memory_of_what_came_before(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(restore, "BATCH", 1)
+    monkeypatch.setattr(restore, "BATCH_BYTES", 1)
+    monkeypatch.setattr(restore, "RUN_BYTES", 1)
     replica = lived([("put", b"a", b"v", 11), ("delete", b"a"), ("put", b"a", b"w", 12)] * 3)
 
     assert everything(restored(exported(replica))) == everything(replica.view)
+
+
+@given(histories, st.integers(1, 1_500), st.sampled_from([1, 64]))
+def test_state_does_not_depend_on_the_length_of_a_run(history, run_bytes, slots) -> None:
+    found = exported(lived(history))
+    in_one_run = everything(restored(found))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(restore, "BATCH_BYTES", 1)
+        patch.setattr(restore, "RUN_BYTES", run_bytes)
+        patch.setattr(restore, "_HASH_SLOTS", slots)
+
+        assert everything(restored(found)) == in_one_run
+
+
+def test_new_keys_are_restored_without_reads() -> None:
+    found = exported(lived([("put", b"%d" % number, b"v", 0) for number in range(100)]))
+    reads = []
+
+    list(records(lambda name: found.get(name, {}).items(), reads.append))
+
+    assert reads == []
 
 
 def broken(change: Callable[[Buckets], object]) -> Buckets:
