@@ -27,11 +27,12 @@ from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import NoDowngrade, Refusal, Timeout
 from conclave.node.metrics.status import ALARMS, MemberStatus
 from conclave.node.proto import rpc
-from conclave.node.release import SNAPSHOT_VERSION
+from conclave.node.release import PROGRESS_METADATA, SNAPSHOT_VERSION
 from conclave.node.storage.backup import Backup
 
 BLOB_BYTES = 32 << 10
 BLOBS_PER_STEP = 8
+PROGRESS_SECONDS = 0.05
 
 
 class Maintenance:
@@ -197,7 +198,11 @@ class Maintenance:
 
 
 class SnapshotStream(Stream):
-    """One snapshot: waits until the state is on disk, converts it, and sends it."""
+    """One snapshot: waits until the state is on disk, converts it, and sends it.
+
+    The first bytes of the file are known last. Until then, a client that asks for progress gets
+    responses without a blob. Other clients get none, because etcd sends none.
+    """
 
     ends_with_leader = False
     """As in etcd. A backup is most valuable when the cluster has lost quorum."""
@@ -209,6 +214,7 @@ class SnapshotStream(Stream):
         self._backup: Backup | None = None
         self._ready = False
         self._paused = False
+        self._progress_at = member.now()
 
     def received(self, message: bytes) -> None:
         rpc.SnapshotRequest.FromString(message)
@@ -252,6 +258,8 @@ class SnapshotStream(Stream):
         if isinstance(backup, Refusal):
             self._call.fail(error_of(backup))
         elif backup is None:
+            if self._member.scans_wait:  # a purge runs, and has its own time limit
+                self._send_progress(0)
             self._later(REST_SECONDS, self._open)
         else:
             self._backup = backup
@@ -262,7 +270,16 @@ class SnapshotStream(Stream):
                 lambda: call.over,
                 backup.work,
                 self._on_converted,
+                urgent=True,
+                before_pause=lambda: self._send_progress(backup.converted_bytes),
             )
+
+    def _send_progress(self, converted_bytes: int) -> None:
+        now = self._member.now()
+        is_due = now >= self._progress_at + PROGRESS_SECONDS and not self._paused
+        if is_due and PROGRESS_METADATA in self._call.metadata:
+            self._progress_at = now
+            self._respond(converted_bytes, b"")
 
     def _on_converted(self) -> None:
         self._ready = True

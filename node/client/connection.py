@@ -20,6 +20,7 @@ from conclave.transport.grpc import (
     Status,
     UnaryReply,
 )
+from conclave.transport.http2.event import Headers
 from conclave.transport.tls.context import BadCertificate, client_context, reason_of
 from conclave.transport.tls.files import ClientFiles
 
@@ -174,9 +175,9 @@ class Connection:
         self._grpc.send(call_id, message.SerializeToString())
         return call_id
 
-    def open_stream(self, method: str, request: bytes) -> None:
+    def open_stream(self, method: str, request: bytes, metadata: Headers = ()) -> None:
         """Start to read a stream of responses. The connection is used for nothing else."""
-        call_id = self._grpc.start(f"/etcdserverpb.{method}")
+        call_id = self._grpc.start(f"/etcdserverpb.{method}", metadata)
         self._grpc.send(call_id, request)
         self._grpc.half_close(call_id)
 

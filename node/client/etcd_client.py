@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final, Self
 
 from google.protobuf.message import Message
 
+from conclave import progress
 from conclave.node.client.connection import (
     Address,
     AnswerLost,
@@ -34,8 +35,10 @@ from conclave.node.client.connection import (
 )
 from conclave.node.client.watch import CHECK_S, Health, follow, health_of
 from conclave.node.proto import rpc
+from conclave.node.release import PROGRESS_METADATA
 from conclave.transport.errors import ConnectionLost
 from conclave.transport.grpc import CallEnded, MessageReceived, Status
+from conclave.transport.http2.event import Headers
 from conclave.transport.tls.files import ClientFiles
 
 if TYPE_CHECKING:
@@ -45,6 +48,7 @@ __all__ = ["Address", "AnswerLost", "CallFailed", "ClientError", "EtcdClient", "
 
 _PAUSE_S: Final = 0.02
 """Pause between two attempts."""
+_REPORT_BYTES: Final = 1 << 20
 _STALE_TOKEN: Final = ("invalid auth token", "revision of auth store is old")
 _MEMBER_IS_STUCK: Final = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE)
 
@@ -308,11 +312,19 @@ class EtcdClient:
     def snapshot(self) -> Iterator[bytes]:
         """Yield the parts of a snapshot file in etcd's format; its last 32 bytes are its SHA-256.
 
-        The timeout applies to each part.
+        The timeout applies to each part, and to each step of a node that prepares the file.
         """
-        request = rpc.SnapshotRequest().SerializeToString()
-        for part in self._stream("Maintenance/Snapshot", request):
-            yield rpc.SnapshotResponse.FromString(part).blob
+        request, received = rpc.SnapshotRequest().SerializeToString(), 0
+        for part in self._stream("Maintenance/Snapshot", request, ((PROGRESS_METADATA, b"true"),)):
+            response = rpc.SnapshotResponse.FromString(part)
+            if blob := response.blob:
+                before, received = received, received + len(blob)
+                if before // _REPORT_BYTES != received // _REPORT_BYTES:
+                    total = received + response.remaining_bytes
+                    progress.report("receiving the snapshot", received, total)
+                yield blob
+            else:
+                progress.report("the node prepares the snapshot", response.remaining_bytes)
 
     def _range_at(
         self, endpoint: int, request: rpc.RangeRequest, timeout_s: float
@@ -374,11 +386,11 @@ class EtcdClient:
                     return number
         return None
 
-    def _stream(self, method: str, request: bytes) -> Iterator[bytes]:
+    def _stream(self, method: str, request: bytes, metadata: Headers = ()) -> Iterator[bytes]:
         """Yield the responses of a call. The timeout applies to each of them."""
         connection = self._connect(time.monotonic() + self._timeout)
         try:
-            connection.open_stream(method, request)
+            connection.open_stream(method, request, metadata)
             while True:
                 for event in connection.exchange(time.monotonic() + self._timeout):
                     match event:

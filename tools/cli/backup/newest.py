@@ -23,7 +23,7 @@ from conclave.node.proto import rpc
 from conclave.tools.cli.framework.chosen_cluster import status_after_election
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.options.connection import connected, load_token
+from conclave.tools.cli.options.connection import connected, load_token, status_command
 from conclave.tools.cli.options.tls_options import destination
 from conclave.tools.settings.quantity import format_bytes
 from conclave.transport.grpc import Status
@@ -70,10 +70,26 @@ def newest(session: Session, options: Mapping[str, Any]) -> Iterator[Newest]:
             name = nodes[chosen]["name"] if chosen in nodes else chosen
             try:
                 yield Newest(name, has_quorum, client.snapshot())
+            except CallFailed as error:
+                if error.status == Status.DEADLINE_EXCEEDED:
+                    raise _stalled(name, error, options) from error
+                raise
             except Unreachable as error:
                 if status and status["engine"] == "conclave":
                     _check_space(Path(status["directory"], name), error)
                 raise
+
+
+def _stalled(name: str, error: CallFailed, options: Mapping[str, Any]) -> Failure:
+    """Explain a timeout. A snapshot needs neither a leader nor a quorum."""
+    return Failure(
+        error.text,
+        code=Exit.TIMED_OUT,
+        cause=f"{name} has sent nothing for {options['timeout'] / 1_000:g} s: it is paused or "
+        "overloaded, or its disk or its network is stalled",
+        hint=f"{status_command(options)}, or rerun the command with a longer --timeout",
+        data={"grpc_status": error.status},
+    )
 
 
 def _check_space(folder: Path, error: Unreachable) -> None:
