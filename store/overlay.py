@@ -326,8 +326,9 @@ class StateSnapshot:
         The key is None if nothing is left. Continuing from any returned key is allowed.
         """
         records: list[tuple[bytes, bytes]] = []
-        room = bytes_max
-        for key, value in self.scan(lo, b""):
+        room, prefix, skip = bytes_max, self._prefix, len(self._prefix)
+        for full_key, value in self._snapshot.scan(prefix + lo, record.after_prefix(prefix)):
+            key = full_key[skip:]
             if room <= 0:
                 return records, key
             records.append((key, value))

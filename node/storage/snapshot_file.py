@@ -60,20 +60,34 @@ class Summary:
     has_checksum: bool
 
 
+class _Hashed:
+    """The SHA-256 of the first `size` bytes of a file."""
+
+    def __init__(self) -> None:
+        self.digest = sha256()
+        self.size = 0
+
+    def add(self, piece: bytes | memoryview) -> None:
+        self.digest.update(piece)
+        self.size += len(piece)
+
+
 class SnapshotFile:
     """A snapshot whose size and checksum are right. All methods may raise ConfigError."""
 
-    def __init__(self, file: IO[bytes], name: str) -> None:
+    def __init__(self, file: IO[bytes], name: str, hashed: _Hashed | None = None) -> None:
         """Map a regular file, which may be closed afterwards. `name` is for messages."""
         self.name = name
         self._content = content = _map(file, name)
         extra = len(content) % PAGE_BYTES_MIN
         end = len(content) - extra if extra == DIGEST_BYTES else _padded_checksum_at(content)
         self.has_checksum = end < len(content)
-        digest = sha256()
-        for start in range(0, end, PIECE_BYTES):
-            digest.update(content[start : min(start + PIECE_BYTES, end)])
-            progress.report("verifying the checksum", start, end)
+        if hashed is None or hashed.size > end:
+            hashed = _Hashed()
+        while hashed.size < end:
+            hashed.add(content[hashed.size : min(hashed.size + PIECE_BYTES, end)])
+            progress.report("verifying the checksum", hashed.size, end)
+        digest = hashed.digest
         if self.has_checksum and digest.digest() != content[end : end + DIGEST_BYTES]:
             raise ConfigError(f"{name} is corrupt: SHA-256 checksum mismatch")
         digest.update(content[end:])
@@ -102,6 +116,17 @@ class SnapshotFile:
         """Read a stream to its end, into a temporary file without a name."""
         with _reading(name), _spooled(stream, name) as file:
             return cls(file, name)
+
+    @classmethod
+    def receive(cls, pieces: Iterable[bytes], file: IO[bytes], name: str) -> SnapshotFile:
+        """Write a member's snapshot to an empty file, and compute its checksum as it arrives."""
+        hashed, previous = _Hashed(), b""
+        for piece in pieces:
+            file.write(piece)
+            hashed.add(previous)  # the last piece has the checksum itself
+            previous = piece
+        file.flush()
+        return cls(file, name, hashed)
 
     def summary(self) -> Summary:
         """Read and check all pages."""

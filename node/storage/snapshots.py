@@ -27,9 +27,9 @@ from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import chain
-from zlib import crc32
 
 import msgspec
+from fastcrc.crc32 import iso_hdlc as crc32  # zlib's checksum, but faster
 
 from conclave.failpoint import armed, failpoint
 from conclave.node.raft.message import ConfState, InstallSnapshot, Number, SnapshotMeta

@@ -2,6 +2,7 @@
 
 import gzip
 import lzma
+from tempfile import TemporaryFile
 
 import pytest
 
@@ -55,6 +56,18 @@ def test_altered_file_is_refused(file, change, reason):
 
     with pytest.raises(ConfigError, match=reason):
         SnapshotFile.at(file)
+
+
+@pytest.mark.parametrize("piece_bytes", [7, 4096, 1 << 20])
+def test_received_snapshot_is_checked_however_it_is_cut(file, piece_bytes):
+    def receive(content):
+        pieces = (content[at : at + piece_bytes] for at in range(0, len(content), piece_bytes))
+        with TemporaryFile() as target:
+            return SnapshotFile.receive(pieces, target, "it")
+
+    assert receive(file.read_bytes()).summary() == SnapshotFile.at(file).summary()
+    with pytest.raises(ConfigError, match="checksum mismatch"):
+        receive(file.read_bytes().replace(b"precious", b"precioux"))
 
 
 def test_bump_moves_the_revision_and_adds_no_key(file):

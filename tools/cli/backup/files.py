@@ -133,10 +133,8 @@ def save_to_stdout(pieces: Iterable[bytes]) -> Summary:
 
 
 def _receive(pieces: Iterable[bytes], file: IO[bytes]) -> tuple[SnapshotFile, Summary]:
-    file.writelines(pieces)
-    file.flush()
     try:
-        snapshot = SnapshotFile(file, "it")
+        snapshot = SnapshotFile.receive(pieces, file, "it")
         return snapshot, snapshot.summary()
     except ConfigError as error:
         raise Failure(
