@@ -45,8 +45,7 @@ EngineT = TypeVar("EngineT", bound=Engine)
 
 _FIRST_GENERATION = 1
 FirstState = Callable[[Reader], Iterable[Sequence[Operation]]]
-"""State records in batches. Each batch is readable through the reader before the next one is
-requested."""
+"""State records in batches. The reader shows the earlier ones, as `Engine.load` guarantees."""
 BEGINNING = Position(0, 0)
 """The position before the first entry of any log."""
 
@@ -261,8 +260,8 @@ def _write_initial_state(engine: Engine, first_state: FirstState) -> None:
     begins again."""
     prefix = record.state_prefix(_FIRST_GENERATION)
     try:
-        for batch in first_state(engine.prefixed(prefix)):
-            engine.write([(prefix + key, value) for key, value in batch])
+        batches = first_state(engine.prefixed(prefix))
+        engine.load([(prefix + key, value) for key, value in batch] for batch in batches)
     except BaseException:
         engine.close()
         raise

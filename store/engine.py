@@ -10,11 +10,12 @@ LevelDB has changed to a new log file in between.
 Threads: one thread writes, any thread reads. Call `close` after all of them have finished.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol, Self
 
 Operation = tuple[bytes, bytes | None]
 """Key (not empty) and new value. None deletes the key, which does not have to exist."""
+Ranges = Sequence[tuple[bytes, bytes]]
 
 
 class Reader(Protocol):
@@ -63,6 +64,9 @@ class Engine(Reader, Protocol):
         the process, without a retry or a read.
         """
 
+    def load(self, batches: Iterable[Iterable[Operation]]) -> None:
+        """`write` each batch. When a batch is requested, all but the last one are readable."""
+
     def snapshot(self) -> EngineSnapshot:
         """A reader that does not see later writes."""
 
@@ -82,12 +86,15 @@ class Engine(Reader, Protocol):
         """Free the space of deleted records in `[lo, hi)`. Blocks the caller, but not other
         threads."""
 
-    def rewrite(self, lo: bytes, hi: bytes) -> None:
+    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = ()) -> None:
         """Free the space of all deleted or overwritten records in `[lo, hi)`, whatever it costs.
 
         Blocks the caller, but not other threads. Any thread may call it, one at a time. `lo` and
         `hi` are not empty. No record has a key up to and including `lo`, or the key just below
         `hi`, because the engine may delete these two keys.
+
+        Args:
+            clean: ascending ranges without such records, which the engine may skip.
         """
 
     def close(self) -> None:

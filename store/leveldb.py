@@ -8,7 +8,7 @@ Options, and the reason for each:
 - `paranoid_checks`: without it, LevelDB skips a damaged block of the write-ahead log, and its
   records are missing from the middle of the log.
 - `verify_checksums` on every read: without it, a flipped bit in a table is returned as good data.
-- `sync=True` on every write, and `transaction=True`, so that an incomplete batch is not written.
+- `sync=True` on every write. A batch is only written when it is complete.
 - No compression: files are mapped into memory, and each read verifies the block that it uses.
 
 Beyond LevelDB's own behaviour:
@@ -31,6 +31,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
 from itertools import chain, takewhile
@@ -41,7 +42,7 @@ from typing import Any, Final, Self
 from conclave.failpoint import armed, failpoint
 from conclave.store.background import Background, final_time
 from conclave.store.config import StoreConfig
-from conclave.store.engine import Operation, Reader
+from conclave.store.engine import Operation, Ranges, Reader
 
 try:
     import plyvel_next as plyvel
@@ -146,21 +147,38 @@ class LevelDBEngine:
         return _Prefixed(self._db, prefix)
 
     def write(self, operations: Iterable[Operation]) -> None:
+        self._commit(*self._batch_of(operations))
+
+    def load(self, batches: Iterable[Iterable[Operation]]) -> None:
+        """LevelDB writes a batch without the GIL, while Python computes the next one."""
+        with ThreadPoolExecutor(1, "store-loader") as thread:
+            written = thread.submit(lambda: None)
+            for operations in batches:
+                batch, size = self._batch_of(operations)
+                written.result()
+                written = thread.submit(self._commit, batch, size)
+            written.result()
+
+    def _batch_of(self, operations: Iterable[Operation]) -> tuple[Any, int]:
+        """A batch of LevelDB, and the bytes of its values."""
+        batch, size = self._db.write_batch(sync=True), 0
+        put, delete = batch.put, batch.delete
+        for key, value in operations:
+            if value is None:
+                delete(key)
+            else:
+                put(key, value)
+                size += len(value)
+        return batch, size
+
+    def _commit(self, batch: Any, size: int) -> None:
         if (before_write := self.before_write) is not None:  # the fault may end on another thread
             before_write()
         if armed:
             failpoint("store.before-sync")
         if self._next_write_at:
             time.sleep(max(0.0, self._next_write_at - time.monotonic()))
-        size = 0
-        with self._db.write_batch(transaction=True, sync=True) as batch:
-            put, delete = batch.put, batch.delete
-            for key, value in operations:
-                if value is None:
-                    delete(key)
-                else:
-                    put(key, value)
-                    size += len(value)
+        batch.write()
         self._sync_directory_if_changed()
         self._next_write_at = 0.0
         if size >= _SLOWDOWN_WRITE_BYTES:
@@ -187,7 +205,7 @@ class LevelDBEngine:
         self._await_flush()
         self._db.compact_range(start=lo, stop=hi or None)
 
-    def rewrite(self, lo: bytes, hi: bytes) -> None:
+    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = ()) -> None:
         """Merge all tables of the range, including the lowest level.
 
         LevelDB merges tables only downwards, where one overlaps another. It never cleans up
@@ -199,11 +217,12 @@ class LevelDBEngine:
         """
         if armed:
             failpoint("defragmentation.before-rewrite")
+        bounds = [lo, *chain.from_iterable(clean), hi]
         for _ in range(2):
-            with self._db.write_batch(sync=True) as ends:
-                ends.delete(lo)
-                ends.delete(_before(hi))
-            self.compact(lo, hi)
+            ends, _ = self._batch_of([(lo, None), (_before(hi), None)])
+            ends.write()
+            for start, stop in zip(bounds[::2], bounds[1::2], strict=True):
+                self.compact(start, stop)
         if armed:
             failpoint("defragmentation.after-rewrite")
 

@@ -16,7 +16,7 @@ from typing import Self
 
 from conclave.store import record
 from conclave.store.config import StoreConfig
-from conclave.store.engine import Operation, Reader
+from conclave.store.engine import Operation, Ranges, Reader
 from conclave.store.errors import check
 from conclave.store.mark import Mark, MemoryMark
 
@@ -125,6 +125,10 @@ class MemoryEngine(_Records):
         if self.after_write is not None:
             self.after_write(batch)
 
+    def load(self, batches: Iterable[Iterable[Operation]]) -> None:
+        for batch in batches:
+            self.write(batch)
+
     def snapshot(self) -> MemorySnapshot:
         with self._lock:
             return MemorySnapshot(self._order.copy(), self._values.copy())
@@ -142,7 +146,7 @@ class MemoryEngine(_Records):
     def compact(self, lo: bytes, hi: bytes) -> None:
         """No effect: deleted records use no space."""
 
-    def rewrite(self, lo: bytes, hi: bytes) -> None:
+    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = ()) -> None:
         """No effect, see `compact`."""
 
 

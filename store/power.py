@@ -78,21 +78,18 @@ class SyncRecord:
 
 
 class _RecordedBatch:
-    """A synced batch that is recorded at its end. Cheaper than `contextlib`."""
+    """A synced batch that is recorded when it is written."""
 
-    __slots__ = ("_batch", "_record")
+    __slots__ = ("_batch", "_record", "delete", "put")
 
     def __init__(self, batch: Any, record: SyncRecord) -> None:
         self._batch = batch
         self._record = record
+        self.put, self.delete = batch.put, batch.delete
 
-    def __enter__(self) -> Any:
-        return self._batch.__enter__()
-
-    def __exit__(self, kind: type[BaseException] | None, error: Any, trace: Any) -> None:
-        self._batch.__exit__(kind, error, trace)
-        if kind is None:
-            self._record.synced()
+    def write(self) -> None:
+        self._batch.write()
+        self._record.synced()
 
 
 class _RecordedDatabase:

@@ -10,16 +10,14 @@ interrupted one as from any crash.
 """
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Protocol
 
-from conclave.store.engine import Engine
+from conclave.store.engine import Engine, Ranges
 from conclave.store.errors import check
 
 EVERYTHING = (b"\x00", b"\xff")
 """A range that contains all keys of a member's database. They begin with letters."""
-
-Ranges = Sequence[tuple[bytes, bytes]]
 
 
 class Rewriter(Protocol):
@@ -29,8 +27,8 @@ class Rewriter(Protocol):
     def busy(self) -> bool:
         """Whether a rewrite is running."""
 
-    def begin(self, ranges: Ranges = ()) -> None:
-        """Start a rewrite of `ranges`; () = of everything. None may be running."""
+    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> None:
+        """Start a rewrite of `ranges`; () = of everything but `clean`. None may be running."""
 
 
 class ThreadRewriter:
@@ -46,16 +44,16 @@ class ThreadRewriter:
     def busy(self) -> bool:
         return self._thread is not None and self._thread.is_alive()
 
-    def begin(self, ranges: Ranges = ()) -> None:
+    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> None:
         check(not self.busy, "a rewrite is already running")
         self._thread = threading.Thread(
-            target=self._run, args=(ranges,), name="store-rewriter", daemon=True
+            target=self._run, args=(ranges, clean), name="store-rewriter", daemon=True
         )
         self._thread.start()
 
-    def _run(self, ranges: Ranges) -> None:
+    def _run(self, ranges: Ranges, clean: Ranges) -> None:
         try:
-            _rewrite(self._engine, ranges)
+            _rewrite(self._engine, ranges, clean)
         except BaseException as error:
             self._die(error)
 
@@ -68,12 +66,12 @@ class ImmediateRewriter:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
-    def begin(self, ranges: Ranges = ()) -> None:
-        _rewrite(self._engine, ranges)
+    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> None:
+        _rewrite(self._engine, ranges, clean)
 
 
-def _rewrite(engine: Engine, ranges: Ranges) -> None:
+def _rewrite(engine: Engine, ranges: Ranges, clean: Ranges) -> None:
     for lo, hi in ranges:
         engine.compact(lo, hi)
     if not ranges:
-        engine.rewrite(*EVERYTHING)
+        engine.rewrite(*EVERYTHING, clean)

@@ -46,7 +46,7 @@ from conclave.node.machine.wire import field, tombstone_field, varint
 from conclave.node.proto import auth, kv, rpc
 
 BATCH_BYTES = 2 << 20
-RUN_BYTES = 96 << 20
+RUN_BYTES = 80 << 20
 """Memory for one batch, and for the newest versions that are held back."""
 _OVERHEAD_BYTES = 160
 """Memory that Python needs for a record, besides its key and value."""
@@ -69,8 +69,8 @@ class SnapshotUnusable(Exception):
 
 
 def records(items: Items, get: Get) -> Iterator[list[Operation]]:
-    """The state's records in batches. Before the next batch is requested, `get` must return the
-    records of the last one.
+    """The state's records in batches. When a batch is requested, `get` must return the records of
+    all batches but the last one.
 
     Raises: SnapshotUnusable, if the buckets contain data that etcd does not write.
     """
@@ -145,6 +145,7 @@ class _NewestVersions:
                 yield batch
                 batch, size = [], 0
         yield batch
+        yield []  # `get` may lag by one batch
 
 
 def _versions(

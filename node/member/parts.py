@@ -220,7 +220,9 @@ class Parts:
             write_long=disk.write_long,
             purge=self.purge,
         )
-        self.defragmentation = Defragmentation(disk, store.rewriter, lambda: self.machine)
+        self.defragmentation = Defragmentation(
+            disk, store.view, store.rewriter, lambda: self.machine
+        )
         self.quota = Quota(
             member_id, limits.quota_bytes, disk.state_size, lambda: self.machine, self._propose
         )

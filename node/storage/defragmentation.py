@@ -15,7 +15,11 @@ from collections.abc import Callable
 
 from conclave.node.machine.errors import Refusal, TooManyRequests
 from conclave.node.machine.machine import Machine
+from conclave.node.machine.record import REVISION, position
 from conclave.node.storage.disk import Disk
+from conclave.store import record
+from conclave.store.engine import Ranges
+from conclave.store.overlay import StateView
 from conclave.store.rewrite import Rewriter
 
 OnDone = Callable[[Refusal | None], None]
@@ -27,9 +31,12 @@ WAITING_MAX = 256
 class Defragmentation:
     """Queues requests and runs the rewrite for them."""
 
-    def __init__(self, disk: Disk, rewriter: Rewriter, machine: Callable[[], Machine]) -> None:
+    def __init__(
+        self, disk: Disk, view: StateView, rewriter: Rewriter, machine: Callable[[], Machine]
+    ) -> None:
         """`machine` returns the current state machine."""
         self._disk = disk
+        self._view = view
         self._rewriter = rewriter
         self._machine = machine
         self._waiting: list[OnDone] = []
@@ -60,7 +67,17 @@ class Defragmentation:
         if self._waiting and self._deletions_durable():
             self._served, self._waiting = self._waiting, []
             self._write = None
-            self._rewriter.begin()
+            self._rewriter.begin(clean=self._clean_ranges())
+
+    def _clean_ranges(self) -> Ranges:
+        """The log and the history that are not compacted. Records are appended there, so a rewrite
+        would only copy them."""
+        history = record.state_prefix(self._view.generation) + REVISION
+        compacted = max(0, self._machine().compact_revision)
+        return [
+            (record.entry_key(self._disk.first_index()), record.after_prefix(record.ENTRY)),
+            (history + position(compacted + 1, 0), record.after_prefix(history)),
+        ]
 
     def _deletions_durable(self) -> bool:
         """Whether the deletions of the last compaction are on disk."""

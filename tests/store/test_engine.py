@@ -153,6 +153,41 @@ def test_rewrite_gives_back_what_is_dead(tmp_path: Path, count: int) -> None:
     engine.close()
 
 
+def test_rewrite_frees_both_sides_of_a_clean_range(tmp_path: Path) -> None:
+    engine = LevelDBEngine(tmp_path / "db", StoreConfig(), create=True)
+    for number in range(20):
+        engine.write([(key, bytes(MEGABYTE)) for key in (b"a", b"m%02d" % number, b"z")])
+
+    engine.rewrite(b"\0", b"\xff", clean=[(b"m", b"n")])
+
+    assert engine.size_on_disk() // MEGABYTE == 22
+    engine.close()
+
+
+def test_load_shows_all_batches_but_the_last(engine: Engine) -> None:
+    def batches():
+        for number in range(20):
+            assert number < 2 or engine.get(b"%d" % (number - 2)) == b"v"
+            yield [(b"%d" % number, b"v")]
+
+    engine.load(batches())
+
+    assert len(list(engine.scan(b"", b""))) == 20
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_load_ends_at_a_failed_write(engine: Engine, count: int) -> None:
+    def fail_once(*_):
+        engine.before_write = None
+        raise OSError("disk is full")
+
+    engine.before_write = fail_once
+
+    with pytest.raises(OSError, match="disk is full"):
+        engine.load([RECORDS] * count)
+    assert list(engine.scan(b"", b"")) == []
+
+
 def test_size_of_counts_a_range(engine: Engine) -> None:
     engine.write([(b"a%d" % number, bytes(1000)) for number in range(100)])
     engine.write([(b"b%d" % number, bytes(1000)) for number in range(10)])

@@ -41,9 +41,12 @@ def exported(replica: Replica) -> Buckets:
 
 
 def restored(found: Buckets) -> MemoryView:
-    view = MemoryView()
+    """The view lags by one batch, as a store may."""
+    view, last = MemoryView(), []
     for batch in records(lambda name: found.get(name, {}).items(), view.get):
-        view.stage(batch)
+        view.stage(last)
+        last = batch
+    view.stage(last)
     return view
 
 

@@ -20,7 +20,8 @@ class Rewrites:
         self._node = node
         node.parts.defragmentation._rewriter = self
 
-    def begin(self) -> None:
+    def begin(self, clean) -> None:
+        self.clean = clean
         self.busy = self.lasting
         prefix = b"s" + bytes((self._node.parts.disk._state.generation,)) + b"r"
         found = self._node.engine.scan(prefix, prefix[:-1] + b"s")
@@ -46,6 +47,25 @@ def test_defragment_is_answered_after_the_rewrite() -> None:
     cluster.until(lambda: asked.done)
 
     assert (during, asked.answers, len(rewrites.revisions)) == ([], [None], 1)
+
+
+def test_defragment_skips_only_records_that_were_never_deleted() -> None:
+    cluster = MemberCluster(1)
+    leader = cluster.elect()
+    rewrites, written = Rewrites(leader), []
+    leader.engine.after_write = written.extend
+    for number in range(20):
+        leader.put(b"k", b"%d" % number)
+    cluster.settle()
+    leader.compact(10)
+    cluster.settle()
+
+    asked = ask(leader)
+    cluster.until(lambda: asked.done)
+
+    skipped = [value for key, value in written for lo, hi in rewrites.clean if lo <= key < hi]
+    assert None not in skipped
+    assert len(list(leader.engine.scan(*rewrites.clean[1]))) == 11  # revisions 11 to 21
 
 
 def test_defragment_waits_for_what_was_compacted() -> None:
