@@ -43,7 +43,12 @@ kube: up ; $(BIN)/conclave kube up --fake-nodes 3
 screenshots: .venv/installed ; $(BIN)/python -m tests.support.screenshots
 proto: .venv/installed ; $(BIN)/python -m tests.generators.proto
 reference: .venv/installed ; $(BIN)/python -m tests.generators.reference
-bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_HEAVY) && $(BENCH_COMMANDS) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
+bench: compile ; $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP)) && $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.leader_loss $(ETCD:%=--etcd %) && $(BENCH_HEAVY) && $(BENCH_SIZE) && $(BENCH_COMMANDS) && $(BENCH_PROXY) && $(BENCH_EXPLORE)
+.PHONY: bench-size
+bench-size: compile
+	$(BENCH_SIZE)
+BENCH_SIZE = $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.data_size \
+	$(ETCD:%=--etcd %) $(BENCHMARK:%=--benchmark %) $(KEYS:%=--keys %)
 bench-commands: compile ; $(BENCH_COMMANDS)
 BENCH_COMMANDS = $(BIN)/python -m tests.bench.commands $(BASELINE:%=--baseline %)
 bench-proxy: compile ; $(BENCH_PROXY)

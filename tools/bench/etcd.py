@@ -53,7 +53,7 @@ class EtcdCluster:
         self._flags = list(flags)
         ports = free_ports(2 * size)
         self._client_urls = [f"http://127.0.0.1:{port}" for port in ports[:size]]
-        self._peer_urls = [f"http://127.0.0.1:{port}" for port in ports[size:]]
+        self.peer_urls = [f"http://127.0.0.1:{port}" for port in ports[size:]]
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> Self:
@@ -81,16 +81,17 @@ class EtcdCluster:
         """The running processes."""
         return [process.pid for process in self._processes.values()]
 
-    def start(self, member: int) -> None:
+    def start(self, member: int, *flags: str) -> None:
         """Start a member with its existing data, without waiting."""
         command = [
             self._binary,
             *self._founding_flags(member),
             f"--listen-client-urls={self._client_urls[member]}",
             f"--advertise-client-urls={self._client_urls[member]}",
-            f"--listen-peer-urls={self._peer_urls[member]}",
+            f"--listen-peer-urls={self.peer_urls[member]}",
             "--log-level=panic",
             *self._flags,
+            *flags,
         ]
         self._processes[member] = subprocess.Popen(
             command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
@@ -144,11 +145,11 @@ class EtcdCluster:
 
     def _founding_flags(self, member: int) -> list[str]:
         """The flags that a new member and a restored one need."""
-        names = [f"m{number}={url}" for number, url in enumerate(self._peer_urls)]
+        names = [f"m{number}={url}" for number, url in enumerate(self.peer_urls)]
         return [
             f"--name=m{member}",
             f"--data-dir={self._directory / f'm{member}'}",
-            f"--initial-advertise-peer-urls={self._peer_urls[member]}",
+            f"--initial-advertise-peer-urls={self.peer_urls[member]}",
             f"--initial-cluster={','.join(names)}",
         ]
 

@@ -19,7 +19,7 @@ _TXN_KEYS: Final = 100
 _WRITERS: Final = 4
 
 
-def load_scattered(side: Side, keys: int = KEYS) -> float:
+def load_scattered(side: Side, keys: int = KEYS, value_bytes: int = VALUE_BYTES) -> float:
     """Put `keys` new keys into a running cluster, and return the keys per second.
 
     Raises:
@@ -29,19 +29,18 @@ def load_scattered(side: Side, keys: int = KEYS) -> float:
     began = time.perf_counter()
     try:
         with ThreadPoolExecutor(_WRITERS) as pool:
-            for done in [pool.submit(_write, side, seed, txns) for seed in range(_WRITERS)]:
-                done.result()
+            list(pool.map(lambda seed: _write(side, seed, txns, value_bytes), range(_WRITERS)))
     except ClientError as error:
         raise BenchFailed(f"{side.name} failed under the {TITLE}: {error}") from error
     return txns * _TXN_KEYS * _WRITERS / (time.perf_counter() - began)
 
 
-def _write(side: Side, seed: int, txns: int) -> None:
+def _write(side: Side, seed: int, txns: int, value_bytes: int) -> None:
     draw = Random(seed).randbytes  # noqa: S311 -- load, no secret
     with EtcdClient(side.endpoints, timeout_s=60.0) as client:
         for _ in range(txns):
             puts = (
-                rpc.PutRequest(key=b"scattered/" + draw(8), value=draw(VALUE_BYTES))
+                rpc.PutRequest(key=b"scattered/" + draw(8), value=draw(value_bytes))
                 for _ in range(_TXN_KEYS)
             )
             client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))

@@ -1,0 +1,217 @@
+"""Times the commands whose work grows with the data, beside a real etcd.
+
+    python -m tests.bench.data_size [--keys 300000] [--rounds 3] [--etcd PATH] [--benchmark PATH]
+
+Each round loads a new cluster of each side, and runs the commands as an operator would. Repeat
+--keys to see the growth. Without etcd's program `benchmark`, conclave's own client sends the loads.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from collections import Counter
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import psutil
+
+from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.proto import rpc
+from conclave.tools.bench.compare import paired_row, rendered
+from conclave.tools.bench.etcd import newest_etcd
+from conclave.tools.bench.scattered import load_scattered
+from conclave.tools.bench.side import ConclaveSide, EtcdSide
+from tests.bench.heavy_requests import status_of
+from tests.bench.load_generators import Load, run_benchmark, run_own
+
+VALUE_BYTES = 256
+COMMAND_S = 1_800
+SINGLE_PUT = "put of a single client"
+
+
+def run(*command):
+    done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_S)
+    assert not done.returncode, done
+    assert "Error distribution" not in done.stdout, done
+
+
+class Ours(ConclaveSide):
+    def conclave(self, *words):
+        run(sys.executable, "-m", "conclave.tools.cli", "-c", self.client.name, *words)
+
+    def save_to(self, file):
+        self.conclave("snapshot", "save", file)
+
+    def restore_from(self, file):
+        self.conclave("snapshot", "restore", file, "--yes")
+
+    def defrag(self):
+        self.conclave("defrag", "all")
+
+    def replace_follower(self):
+        self.conclave("replace", f"n{(self._leader() + 1) % 3 + 1}")
+
+    def lose_majority(self):
+        self.conclave("kill", "n2", "n3")
+        for name in ("n2", "n3"):
+            shutil.rmtree(Path(self.client.status()["directory"], name, "db"))
+
+    def recover(self, file):
+        self.conclave("recover", "--yes")
+
+
+class Theirs(EtcdSide):
+    def __init__(self, binary):
+        # The check refuses a membership change in the first five seconds of a connection.
+        super().__init__(["--strict-reconfig-check=false"], binary=binary)
+        self._etcdctl = Path(binary).with_name("etcdctl")
+
+    def etcdctl(self, member, *words):
+        options = f"--endpoints={self.endpoints[member]}", f"--command-timeout={COMMAND_S}s"
+        run(self._etcdctl, *options, *words)
+
+    def save_to(self, file):
+        self.etcdctl(0, "snapshot", "save", file)
+
+    def restore_from(self, file):
+        self._cluster.restore(file)
+
+    def defrag(self):
+        self.etcdctl(0, "defrag", "--cluster")
+
+    def replace_follower(self):
+        leader = self._leader()
+        follower = (leader + 1) % 3
+        old_id = status_of(self.endpoints[follower]).header.member_id
+        self.etcdctl(leader, "member", "remove", f"{old_id:x}")
+        self.kill(follower)
+        shutil.rmtree(Path(self._directory.name, f"m{follower}"))
+        url = self._cluster.peer_urls[follower]
+        self.etcdctl(leader, "member", "add", f"m{follower}", f"--peer-urls={url}")
+        self._cluster.start(follower, "--initial-cluster-state=existing")
+        await_read(self.endpoints[follower])
+
+    def lose_majority(self):
+        self.kill(1)
+        self.kill(2)
+
+    def recover(self, file):
+        """As in etcd's guide to disaster recovery. It does not apply the rest of the log."""
+        self.save_to(file)
+        self.restore_from(file)
+
+
+def await_read(endpoint):
+    deadline = time.monotonic() + COMMAND_S
+    while time.monotonic() < deadline:
+        with suppress(ClientError), EtcdClient([endpoint], timeout_s=1) as client:
+            client.range(rpc.RangeRequest(key=b"absent"))
+            return
+        time.sleep(0.02)
+    raise TimeoutError(endpoint)
+
+
+def load(side, keys, benchmark):
+    if not benchmark:
+        load_scattered(side, keys, VALUE_BYTES)
+        return
+    run(
+        *(benchmark, "txn-put", f"--endpoints={','.join(side.endpoints)}"),
+        *("--clients=4", "--conns=4", "--txn-ops=100", f"--total={keys // 100}"),
+        *(f"--key-space-size={keys}", "--key-size=16", f"--val-size={VALUE_BYTES}"),
+    )
+
+
+def count_keys(side):
+    with EtcdClient(side.endpoints, timeout_s=60) as client:
+        return client.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)).count
+
+
+@contextmanager
+def peak_memory(side, peaks, title):
+    """Sample the anonymous memory of the cluster's processes and of the commands, in MB."""
+    roots, ended = [psutil.Process(), psutil.Process(side.processes()[0])], threading.Event()
+
+    def sample():
+        while not ended.wait(0.25):
+            for root in roots:
+                with suppress(psutil.Error):
+                    for process in (root, *root.children(recursive=True)):
+                        memory = process.memory_info()
+                        peaks[title] = max(peaks[title], (memory.rss - memory.shared) / 1e6)
+
+    sampler = threading.Thread(target=sample)
+    sampler.start()
+    try:
+        yield
+    finally:
+        ended.set()
+        sampler.join()
+
+
+def measure(side, keys, benchmark):
+    """Return the results of one round, by title and unit."""
+    results, peaks = {}, Counter()
+
+    def timed(title, work, *arguments):
+        os.sync()
+        with peak_memory(side, peaks, title):
+            began = time.perf_counter()
+            work(*arguments)
+            results[title, "s"] = seconds = time.perf_counter() - began
+        print(
+            f"  {side.name:<9} {title:<17}{seconds:6.2f} s {peaks[title]:5.0f} MB", file=sys.stderr
+        )
+
+    with TemporaryDirectory() as folder, side:
+        file, puts = Path(folder, "snapshot.db"), Load("put", 1, 2_000)
+        term = status_of(side.endpoints[0]).raftTerm
+        speed = run_benchmark(benchmark, side, puts) if benchmark else run_own(side, puts)
+        results[SINGLE_PUT, "ms"] = 1e3 / speed.rate
+        timed("bulk load", load, side, keys, benchmark)
+        loaded = count_keys(side)
+        timed("snapshot save", side.save_to, file)
+        timed("defrag all", side.defrag)
+        timed("replace", side.replace_follower)
+        results["elections", ""] = status_of(side.endpoints[0]).raftTerm - term
+        timed("snapshot restore", side.restore_from, file)
+        side.lose_majority()
+        timed("recover", side.recover, file)
+        assert count_keys(side) == loaded
+    results["anonymous memory, largest process", "MB"] = max(peaks.values(), default=0)
+    return results
+
+
+def main():
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--keys", type=int, action="append")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--etcd", action="append", default=[], help="etcd, beside its tools")
+    parser.add_argument("--benchmark", help="by default, the one beside etcd")
+    chosen = parser.parse_args()
+    binary, version = newest_etcd(chosen.etcd)
+    benchmark = chosen.benchmark or shutil.which("benchmark", path=Path(binary).parent)
+    for keys in chosen.keys or [300_000]:
+        rounds = [
+            [measure(side, keys, benchmark) for side in (Ours(), Theirs(binary))]
+            for _ in range(chosen.rounds)
+        ]
+        rows = [
+            paired_row(*row, [(ours[row], theirs[row]) for ours, theirs in rounds])
+            for row in rounds[0][0]
+        ]
+        print(f"{keys:,} keys, etcd {version}, loads by {benchmark or 'the own client'}")
+        print(rendered(rows), flush=True)
+
+
+if __name__ == "__main__":
+    main()
