@@ -39,9 +39,10 @@ class Background:
     Create it before the database is opened: threads that exist by then are not LevelDB's.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, lowers_priority: bool = True) -> None:
         """`path` is the directory of the database."""
         self._path = path
+        self._lowers_priority = lowers_priority
         self._known = _thread_ids()
         """Threads that existed before the database, or whose priority is decided."""
         self._new: set[int] = set()
@@ -75,7 +76,8 @@ class Background:
         changed_ns = os.stat(self._path).st_mtime_ns
         if changed_ns == self._seen_ns and not self._new:
             return False  # a compaction, for which LevelDB starts its thread, creates files
-        self._lower_priority()
+        if self._lowers_priority:
+            self._lower_priority()
         self._keep_open(self._newest_files())
         self._seen_ns = final_time(changed_ns)
         return True

@@ -53,9 +53,15 @@ class StoreConfig:
     compact_after_records: int = 50_000
     """After this many deletions, the idle writer compacts the range to drop the tombstones."""
     compact_idle_seconds: float = 1.0
+    serves_clients: bool = True
+    """Whether LevelDB's compactions get a lower priority. A restore would only wait for them."""
 
     def __post_init__(self) -> None:
         check(self.group_bytes_max <= self.queue_bytes_max, "a group commit must fit the queue")
         check(self.group_bytes_max <= self.write_buffer_bytes, "a group commit must fit the buffer")
         check(self.queue_batches_max > 0, "the queue needs room for a batch")
         check(self.sweep_records > 0, "a sweep must delete at least one record")
+
+
+OFFLINE = StoreConfig(serves_clients=False)
+"""For a store that is read or built without its member."""

@@ -20,7 +20,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave import progress
-from conclave.store.config import StoreConfig
+from conclave.store.config import OFFLINE
 from conclave.store.directory import DataDirectory, sync_path
 from conclave.store.mark import Mark
 from conclave.store.record import META, Meta, encode_meta
@@ -62,7 +62,7 @@ def settle(copy: Path) -> None:
         shutil.copyfile(table, separate)
         os.replace(separate, table)
     try:
-        LevelDBEngine(copy, StoreConfig()).close()
+        LevelDBEngine(copy, OFFLINE).close()
     except LevelDBEngine.failures as error:
         raise OSError(errno.EIO, describe_failure(error), str(copy)) from error
     for path in (*copy.iterdir(), DataDirectory(copy).mark_path, copy, copy.parent):
@@ -121,7 +121,7 @@ def clone_founder(source: Path, target: Path, cluster_id: int, member_id: int) -
         sync_path(target / path.name)
         progress.report(f"copying the data for {target.parent.name}", done, len(files))
     uuid = os.urandom(16)
-    with closing(LevelDBEngine(target, StoreConfig())) as engine:
+    with closing(LevelDBEngine(target, OFFLINE)) as engine:
         engine.write([(META, encode_meta(Meta(uuid, cluster_id, member_id)))])
     with (
         closing(Mark(DataDirectory(source).mark_path)) as original,

@@ -108,7 +108,7 @@ class LevelDBEngine:
                 already.
         """
         self._path = path
-        self._background = Background(path)
+        self._background = Background(path, lowers_priority=config.serves_clients)
         self._db: Any = plyvel.DB(
             os.fspath(path),
             create_if_missing=create,

@@ -115,6 +115,27 @@ def test_an_open_database_keeps_nothing_that_was_deleted(tmp_path: Path) -> None
     assert open_files(path) == set()
 
 
+def test_offline_store_keeps_the_priority_of_leveldbs_thread(tmp_path: Path) -> None:
+    program = """
+        import os, sys
+        from pathlib import Path
+        from conclave.store.config import OFFLINE
+        from conclave.store.leveldb import LevelDBEngine
+
+        engine = LevelDBEngine(Path(sys.argv[1]), OFFLINE, create=True)
+        engine._background.close()  # only this thread looks
+        engine.write([(b"key", b"value")])
+        engine.compact(b"", b"")
+        engine._background.look(), engine._background.look()
+        threads = map(int, os.listdir("/proc/self/task"))
+        print(len({os.getpriority(os.PRIO_PROCESS, thread) for thread in threads}))
+        engine.close()
+    """
+    command = [sys.executable, "-c", textwrap.dedent(program), tmp_path / "db"]
+
+    assert subprocess.check_output(command, text=True, timeout=60) == "1\n"
+
+
 def test_only_leveldbs_thread_gets_a_lower_priority(tmp_path: Path) -> None:
     """In a process of its own: LevelDB has one such thread for all databases of a process."""
     program = """

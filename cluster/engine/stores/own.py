@@ -18,7 +18,7 @@ from conclave.node.storage.restore import first_state
 from conclave.node.storage.salvage import Salvaged
 from conclave.node.storage.snapshot_file import SnapshotFile
 from conclave.store.boot import check_against_mark, open_store
-from conclave.store.config import StoreConfig
+from conclave.store.config import OFFLINE
 from conclave.store.copy import clone_founder
 from conclave.store.directory import DataDirectory
 from conclave.store.errors import Damaged, DiskFailed, Quarantined
@@ -74,7 +74,7 @@ class OwnStores:
                 DataDirectory(converted),
                 identity.cluster_id,
                 first_id,
-                StoreConfig(),
+                OFFLINE,
                 first_conf=encode_conf(conf),
                 first_position=Position(FOUNDING_INDEX, FOUNDING_TERM),
                 first_state=lambda state: first_state(snapshot, state, bump_to),
@@ -111,7 +111,7 @@ def _salvaged(database: Path, scratch: Path) -> Iterator[tuple[Salvaged, str]]:
     copy_unchanged(database, copy, _version)
     repaired = repair_copy(copy)
     try:
-        with closing(LevelDBEngine(copy, StoreConfig())) as engine:
+        with closing(LevelDBEngine(copy, OFFLINE)) as engine:
             yield Salvaged(engine), repaired
     except LevelDBEngine.failures as error:
         reason = describe_failure(error)
