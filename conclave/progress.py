@@ -9,10 +9,13 @@ a step that it has completed, never from a timer.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import NamedTuple
+
+THROTTLE_S = 0.1
 
 
 class Step(NamedTuple):
@@ -42,3 +45,28 @@ def listening(listener: Callable[[Step], object]) -> Iterator[None]:
         yield
     finally:
         _listener.reset(token)
+
+
+def current_listener() -> Callable[[Step], object]:
+    """The listener of this thread or task, for work that runs in another."""
+    return _listener.get() or (lambda _: None)
+
+
+def also_listening(listener: Callable[[Step], object]) -> AbstractContextManager[None]:
+    """Receive the reports of this thread or task, and pass them on to an outer listener."""
+    outer = current_listener()
+    return listening(lambda step: (listener(step), outer(step)))
+
+
+def throttled(listener: Callable[[Step], object]) -> Callable[[Step], None]:
+    """Pass only the first step of each activity to a listener, and then one per THROTTLE_S."""
+    due, seen = 0.0, set[str]()
+
+    def listen(step: Step) -> None:
+        nonlocal due
+        if (now := time.monotonic()) >= due or step.activity not in seen:
+            seen.add(step.activity)
+            due = now + THROTTLE_S
+            listener(step)
+
+    return listen
