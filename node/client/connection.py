@@ -5,6 +5,8 @@ from __future__ import annotations
 import socket
 import ssl
 import time
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -25,6 +27,7 @@ from conclave.transport.tls.context import BadCertificate, client_context, reaso
 from conclave.transport.tls.files import ClientFiles
 
 _RECEIVE_BYTES: Final = 256 * 1024
+_ASK_S: Final = 0.25
 _REQUIRE_LEADER: Final = ((b"hasleader", b"true"),)
 
 
@@ -144,18 +147,28 @@ class Connection:
             return False
         return not self._going_away
 
-    def call(self, path: str, request: bytes, deadline: float) -> bytes:
+    def call(
+        self,
+        path: str,
+        request: bytes,
+        deadline: float,
+        time_left: Callable[[], float] | None = None,
+    ) -> bytes:
         """Make a unary call and return the encoded response.
+
+        Args:
+            time_left: replaces the deadline, for a small request that causes long work. It is
+                called a few times a second, and returns the seconds that the call may still take.
 
         Raises:
             ConnectionLost: the outcome is unknown.
             CallFailed: the server refused the call, or the deadline has passed.
         """
         left = max(deadline - time.monotonic(), 1e-3)
-        call_id = self._grpc.unary(path, request, timeout=left)
+        call_id = self._grpc.unary(path, request, timeout=None if time_left else left)
         answer: bytes | None = None
         while True:
-            for event in self.exchange(deadline):
+            for event in self._await_events(time_left) if time_left else self.exchange(deadline):
                 match event:
                     case UnaryReply(ended, message) if ended == call_id:
                         return message
@@ -163,6 +176,12 @@ class Connection:
                         answer = message
                     case CallEnded(ended, status, text) if ended == call_id:
                         return _answer_or_raise(answer, status, text)
+
+    def _await_events(self, time_left: Callable[[], float]) -> list[ClientEvent]:
+        while (left_s := time_left()) > 0:
+            with suppress(CallFailed):
+                return self.exchange(time.monotonic() + min(left_s, _ASK_S))
+        raise CallFailed(Status.DEADLINE_EXCEEDED, "context deadline exceeded")
 
     def ask_for_leader(self) -> int:
         """Start a call that a member without a leader refuses as unavailable. Returns its ID."""

@@ -92,6 +92,8 @@ class EtcdClient:
         self._timeout = timeout_s
         self.token = token
         """Auth token for all calls; "" = none."""
+        self.time_left: Callable[[], float] | None = None
+        """Replaces the timeout for the response to a unary call; see `Connection.call`."""
         self._login = login
         self._renews_token = login is not None
         self._preferred = 0
@@ -461,7 +463,8 @@ class EtcdClient:
             self.close()
             self._connection = self._connect(deadline)
         try:
-            return self._connection.call(f"/etcdserverpb.{method}", request, deadline)
+            path = f"/etcdserverpb.{method}"
+            return self._connection.call(path, request, deadline, self.time_left)
         except ConnectionLost as lost:
             self._preferred += 1
             self._loss = str(lost)
