@@ -16,6 +16,7 @@ from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING
 
+from conclave.progress import Step, also_listening, throttled
 from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
@@ -35,6 +36,9 @@ class ProgressBar:
         after_s: draw the bar only after this time.
         most_s: the work ends after about this time, even if steps are left.
     """
+
+    _lifts_stdout = True
+    """Whether text for stdout is printed above the bar, and so on stderr."""
 
     def __init__(
         self, text: str, *, shown: bool, after_s: float = 0.0, most_s: float = inf
@@ -130,6 +134,7 @@ class ProgressBar:
                 speed_estimate_period=SPEED_WINDOW_S,
                 console=console,
                 transient=True,
+                redirect_stdout=self._lifts_stdout,
                 refresh_per_second=5,
             )
             task = progress.add_task(
@@ -137,6 +142,42 @@ class ProgressBar:
             )
             progress.start()
             self._line = progress, task
+
+
+class WorkBar(ProgressBar):
+    """A bar that shows the reports of `conclave.progress`, once its block has taken a second."""
+
+    _lifts_stdout = False
+
+    def __init__(self, text: str, *, shown: bool) -> None:
+        super().__init__(text, shown=shown, after_s=1.0)
+        self._listening = also_listening(throttled(self._show))
+
+    def __enter__(self) -> ProgressBar:
+        self._listening.__enter__()
+        return super().__enter__()
+
+    def __exit__(self, *_: object) -> None:
+        super().__exit__()
+        self._listening.__exit__(None, None, None)
+
+    def _show(self, step: Step) -> None:
+        # The total is an estimate, and `rich` stops the clock of a task that reaches it.
+        done, total = (min(step.done, step.total - 1), step.total) if step.total else (0, None)
+        with self._lock:
+            if self._line is not None and (step.activity != self._text or done < self._done):
+                # A new task, because `rich` keeps the total and the speed of the old one.
+                progress, old = self._line
+                text = printable(step.activity)
+                new = progress.add_task(text, total=total, completed=done, visible=False, count="")
+                progress.tasks[1].start_time = progress.tasks[0].start_time
+                progress.remove_task(old)
+                progress.update(new, visible=True)
+                self._line = progress, new
+        self.move(done, total, step.activity)
+
+    def _count(self) -> str:
+        return f"{100 * self._done // self._total}%" if self._total else ""
 
 
 def time_left(task: Task, most_s: float) -> str:

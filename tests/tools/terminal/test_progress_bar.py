@@ -19,6 +19,17 @@ with ProgressBar("working", shown=sys.stderr.isatty()) as gauge:
         print("x" * 200)
 print("done")
 """
+REPORTED_WORK = """
+import sys
+from conclave.progress import report
+from conclave.tools.terminal.progress_bar import WorkBar
+with WorkBar("working", shown=True):
+    report("reading", 5, 20)
+    sys.stdin.readline()
+    report("copying", 1, 2)
+    assert sys.stdout is sys.__stdout__
+print("done")
+"""
 LONG_WORK = """
 import time
 from conclave.tools.terminal.progress_bar import ProgressBar
@@ -55,4 +66,14 @@ def test_long_text_leaves_room_for_the_time_left() -> None:
     seen = terminal.read_until("done")
 
     assert re.search(r"2/99999 .*0:0\d:\d\d left", seen)
+    assert terminal.close() == 0
+
+
+def test_bar_shows_reports_and_leaves_stdout_alone() -> None:
+    terminal = Terminal(command=[sys.executable, "-c", REPORTED_WORK])
+
+    terminal.read_until("25%")
+    terminal.answer("\n")
+
+    assert re.search("copying .*50%", terminal.read_until("done"))
     assert terminal.close() == 0
