@@ -37,6 +37,7 @@ from conclave.cluster.directories.known_clusters import (
 )
 from conclave.cluster.model.errors import BadRequest, Held, Unreachable, WaitTimeout
 from conclave.cluster.model.request_id import current_request_id
+from conclave.cluster.model.time_limits import IDLE_MS
 
 if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess
@@ -87,6 +88,9 @@ OPERATION_MS = 3_600_000
 RESTORE_MS = 300_000
 """Time limit of a restore. Services that keep a copy of the keys start again after it, and
 Kubernetes takes long on a busy machine."""
+OWN_LIMITS_MS = {**IDLE_MS, "restore": RESTORE_MS, "recover": OPERATION_MS, "install": OPERATION_MS}
+"""For commands without `timeout_ms`. An earlier supervisor reports no progress, so there these
+limit the whole command."""
 
 
 class ClusterClient:
@@ -94,11 +98,13 @@ class ClusterClient:
     cheap."""
 
     def __init__(
-        self, name: str = "default", *, socket: Path | None = None, timeout_ms: int = 30_000
+        self, name: str = "default", *, socket: Path | None = None, timeout_ms: int | None = None
     ) -> None:
         self.name = name
         self._given_socket = socket
-        self.timeout_ms = timeout_ms
+        self.timeout_ms = 30_000 if timeout_ms is None else timeout_ms
+        self.given_timeout_ms = timeout_ms
+        """None = `timeout_ms` counts the time without progress."""
         self._until: float | None = None
 
     def within(self, timeout_s: float) -> Self:
@@ -247,19 +253,19 @@ class ClusterClient:
         """Resume paused processes (SIGCONT)."""
         return self._on_nodes("resume", selectors)
 
-    def defrag(self, selectors: Sequence[str], *, timeout_ms: int = 120_000) -> Affected:
+    def defrag(self, selectors: Sequence[str], *, timeout_ms: int | None = None) -> Affected:
         """Rewrite the databases of nodes without their unused space, one after the other."""
         return self._on_nodes("defrag", selectors, timeout_ms=timeout_ms)
 
-    def promote(self, selectors: Sequence[str], *, timeout_ms: int = 30_000) -> Affected:
+    def promote(self, selectors: Sequence[str], *, timeout_ms: int | None = None) -> Affected:
         """Turn learners into voters, as soon as they have caught up."""
         return self._on_nodes("promote", selectors, timeout_ms=timeout_ms)
 
-    def remove(self, selectors: Sequence[str], *, timeout_ms: int = 30_000) -> Affected:
+    def remove(self, selectors: Sequence[str], *, timeout_ms: int | None = None) -> Affected:
         """Remove nodes from the cluster for good, one after the other."""
         return self._on_nodes("remove", selectors, timeout_ms=timeout_ms)
 
-    def replace(self, selectors: Sequence[str], *, timeout_ms: int = 30_000) -> Affected:
+    def replace(self, selectors: Sequence[str], *, timeout_ms: int | None = None) -> Affected:
         """Replace each node by an empty one with a new member ID."""
         return self._on_nodes("replace", selectors, timeout_ms=timeout_ms)
 
@@ -269,15 +275,15 @@ class ClusterClient:
 
     def restore(self, name: str) -> dict[str, Any]:
         """Restart all members with a saved state; returns when the cluster is ready."""
-        return self.call("restore", deadline_ms=RESTORE_MS, name=name)
+        return self.call("restore", name=name)
 
     def recover(self, *, dry_run: bool = False) -> Recovery:
         """Bring back a cluster that has lost its majority for good, or only plan that."""
-        return cast("Recovery", self.call("recover", deadline_ms=OPERATION_MS, dry_run=dry_run))
+        return cast("Recovery", self.call("recover", dry_run=dry_run))
 
     def install(self, name: str = "") -> Replaced:
         """Restart all nodes with the stores in a scratch directory (`cluster.operations`)."""
-        return cast("Replaced", self.call("install", deadline_ms=OPERATION_MS, name=name))
+        return cast("Replaced", self.call("install", name=name))
 
     def partition(
         self,
@@ -351,7 +357,7 @@ class ClusterClient:
         """The faults that are active."""
         return cast("FaultsDocument", self._get("/v1/faults"))
 
-    def add(self, *, learner: bool = False, timeout_ms: int = 30_000) -> dict[str, Any]:
+    def add(self, *, learner: bool = False, timeout_ms: int | None = None) -> dict[str, Any]:
         """Add a node; returns {"node", "id", "role", …} when it has caught up."""
         return self.call("add", learner=learner, timeout_ms=timeout_ms)
 
@@ -461,15 +467,23 @@ class ClusterClient:
         self,
         revision: int | None,
         *,
-        timeout_ms: int = 5_000,
+        timeout_ms: int | None = None,
+        idle_ms: int = 5_000,
         login: tuple[str, str] | None = None,
     ) -> int:
         """Compact the history of all keys up to a revision (None = the newest); returns it.
-        Only a real etcd with authentication needs `login`, a user and a password."""
+        Only a real etcd with authentication needs `login`, a user and a password.
+        Without `timeout_ms`, it fails after `idle_ms` without progress."""
         from conclave.cluster.client.contents import compact  # loads the messages of etcd's API
 
+        timeout_s = None if timeout_ms is None else timeout_ms / 1e3
         return compact(
-            self.status(), self.token(), revision, timeout_s=timeout_ms / 1e3, login=login
+            self.status(),
+            self.token(),
+            revision,
+            timeout_s=timeout_s,
+            idle_s=idle_ms / 1e3,
+            login=login,
         )
 
     def alarms(self, *, login: tuple[str, str] | None = None) -> list[Alarm]:
@@ -615,7 +629,8 @@ class ClusterClient:
         for flag in ("force", "lose_disk"):
             if given.get(flag) is False:
                 del given[flag]  # the supervisor of an earlier version refuses the parameter
-        deadline_ms = max(deadline_ms, _own_limit_ms(given), self.timeout_ms)
+        extends = not deadline_ms and self.given_timeout_ms is None and self._until is None
+        deadline_ms = max(deadline_ms, _own_limit_ms(method, given), self.timeout_ms)
         patience = self._patience(deadline_ms + GRACE_MS)
         if isinstance(timeout_ms := given.get("timeout_ms"), int) and self._until is None:
             if method == "wait":
@@ -623,6 +638,7 @@ class ClusterClient:
             elif method not in KILLING_TIMEOUTS:
                 silence_s = min(patience.silence_s, timeout_ms / 1e3 + LATE_S)
                 patience = Patience(patience.total_s, silence_s)
+        patience.extends = extends and (timeout_ms is None or method in KILLING_TIMEOUTS)
         return self._post(method, given, deadline_ms, patience)
 
     def _post(
@@ -720,10 +736,10 @@ def _is_rolling(params: Mapping[str, Any]) -> bool:
     return bool(params.get("rolling") or params.get("gap_ms"))
 
 
-def _own_limit_ms(params: Mapping[str, Any]) -> int:
+def _own_limit_ms(method: str, params: Mapping[str, Any]) -> int:
     """The time that a command may need, by its parameters."""
     if not _is_rolling(params):
-        return int(params.get("timeout_ms", 0)) + GRACE_MS
+        return int(params.get("timeout_ms", OWN_LIMITS_MS.get(method, 0))) + GRACE_MS
     pauses = (params.get(name) for name in ("gap_ms", "restart_after_ms"))
     pause_ms = sum(each for each in pauses if isinstance(each, int))
     return min(ROLLING_MS + ROLLING_PAUSES * pause_ms, DEADLINE_MAX_MS)

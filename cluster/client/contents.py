@@ -6,11 +6,16 @@ This is a separate module because importing the messages of that API takes time.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from pathlib import Path
 
 from conclave.cluster.client.etcd_access import CALL_S, as_owner, open_client, serving_endpoints
 from conclave.cluster.client.permission import KEYS, check_owned
+from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Inconsistent, WaitTimeout
+from conclave.cluster.settings.config import ClusterPaths
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
@@ -75,25 +80,52 @@ def compact(
     token: str = "",
     revision: int | None = None,
     *,
-    timeout_s: float = CALL_S,
+    timeout_s: float | None = None,
+    idle_s: float = CALL_S,
     login: tuple[str, str] | None = None,
 ) -> int:
     """Compact the history up to a revision, by default the newest, and return it.
+
+    Without `timeout_s`, it fails after `idle_s` without progress.
 
     Raises:
         BadRequest: the revision does not exist yet.
         ClusterError: as `as_owner`.
     """
-    with as_owner("compact the history", status, token, login, timeout_s=timeout_s) as client:
-        newest = int(client.range(COUNT_NOTHING).header.revision)
+    limit_s = idle_s if timeout_s is None else timeout_s
+    with as_owner("compact the history", status, token, login, timeout_s=limit_s) as client:
+        header = client.range(COUNT_NOTHING).header
+        newest = int(header.revision)
         revision = newest if revision is None else revision
         if revision > newest:
             raise BadRequest(
                 f"revision {revision} does not exist yet: the latest is {newest}",
                 hint="choose an earlier revision, or omit it",
             )
-        _compact(client, revision)
+        deadline = Deadline(limit_s * 1e3, fixed=timeout_s is not None)
+        client.time_left = _compaction_limit(status, header.member_id, deadline)
+        with deadline.following():
+            _compact(client, revision)
     return revision
+
+
+def _compaction_limit(
+    status: StatusDocument, member_id: int, deadline: Deadline
+) -> Callable[[], float] | None:
+    """An `EtcdClient.time_left` that follows a member's store; None = it is not conclave's."""
+    node = next((each for each in status["nodes"] if int(each["id"], 16) == member_id), None)
+    if node is None or "target" in status:
+        return None
+    paths, name = ClusterPaths(Path(status["directory"]), Path()), node["name"]
+    watch = StoreWatch(paths.database(name), node["pid"])
+
+    def time_left() -> float:
+        watch.look(f"{name} is deleting old revisions")
+        if left_s := deadline.left_s:
+            return left_s
+        raise ClientError(f"waiting for {name} to delete the old revisions: {deadline.expiry}")
+
+    return time_left
 
 
 def advance(status: StatusDocument, token: str = "") -> None:

@@ -19,7 +19,7 @@ from shlex import quote
 from typing import TYPE_CHECKING, Any, cast
 
 from conclave import syscalls
-from conclave.cluster.client.patience import LATE_S, SILENCE_S
+from conclave.cluster.client.patience import LATE_S, SILENCE_S, Patience, Unresponsive
 from conclave.cluster.client.unix_http import request_json
 from conclave.cluster.directories.foreign import refuse_etcd
 from conclave.cluster.directories.known_clusters import (
@@ -36,10 +36,12 @@ from conclave.cluster.directories.removal import (
     remove_data,
 )
 from conclave.cluster.host.accounts import is_trusted, user_name
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.ownership import make_folder, open_log, private_folder
 from conclave.cluster.host.places import HOMELESS, data_root, read_json
 from conclave.cluster.host.refusal import explained, usable
+from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.model.errors import (
     ClusterError,
     Conflict,
@@ -50,7 +52,9 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
     error_from,
 )
+from conclave.cluster.model.time_limits import IDLE_MS
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, refusal
+from conclave.progress import Step, report
 from conclave.transport.readable import readable
 
 if TYPE_CHECKING:
@@ -63,12 +67,19 @@ if TYPE_CHECKING:
 LOG_TAIL_LINES = 8
 UNDO_TIMEOUT_S = 10.0
 POLL_S = 0.02
+NEXT_PHASE = {
+    "zygote": "waiting for the nodes",
+    "nodes": "waiting for a leader",
+    "leader": "waiting for the first write",
+}
+"""The activity after each phase."""
 
 
 def launch(
     config: ClusterConfig,
     *,
-    timeout_s: float = 30.0,
+    timeout_s: float | None = None,
+    idle_s: float = IDLE_MS["up"] / 1e3,
     retain: bool = False,
     owner: int | None = None,
     conclave: Sequence[str] = (),
@@ -78,6 +89,7 @@ def launch(
     The last value's phase is "ready" or "already-up".
 
     Args:
+        timeout_s: limits the whole launch; None = it fails after `idle_s` without progress.
         retain: keep a cluster that does not become ready, to examine it.
         owner: a pid. The cluster is stopped when that process ends, even by SIGKILL. A cluster that
             was already running gets no owner.
@@ -96,7 +108,7 @@ def launch(
 
     config = with_absolute_directory(config)
     paths = paths_of(config)
-    deadline = time.monotonic() + timeout_s
+    deadline = Deadline.of(None if timeout_s is None else timeout_s * 1e3, idle_s * 1e3)
     while (running := _already_up(config, paths, deadline)) is None:
         _check_directory(config, paths)
         try:
@@ -124,7 +136,7 @@ def launch(
 def _launch(
     config: ClusterConfig,
     paths: ClusterPaths,
-    deadline: float,
+    deadline: Deadline,
     *,
     retain: bool,
     owner: int | None,
@@ -221,7 +233,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
         )
 
 
-def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: float) -> Progress | None:
+def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) -> Progress | None:
     """The progress of a cluster that already runs; None = it does not. Starts nodes that are
     down."""
     from conclave.cluster.settings.config import check_beginning, load
@@ -257,17 +269,26 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: float) -> 
         if reason["code"] == "certificate":  # waiting would not help
             raise StartFailed(reason["text"], hint=reason["hint"])
     if status["state"] != "READY":
-        left_s = max(0.0, deadline - began)
-        wait = {"condition": "ready", "timeout_ms": int(left_s * 1e3)}
         try:
-            _call(paths, "start", {"nodes": ["down"]}, left_s)
-            _call(paths, "wait", wait, left_s)
+            _call(paths, "start", {"nodes": ["down"]}, deadline)
+            _await_ready(paths, deadline)
             status = _status(paths, deadline)
         except (NotRunning, Stopping):
             _await_end(paths, status["supervisor"]["pid"], deadline)
             return None
     ms = (time.monotonic() - began) * 1e3
     return cast("Progress", {"phase": "already-up", "ms": ms, "status": status})
+
+
+def _await_ready(paths: ClusterPaths, deadline: Deadline) -> None:
+    """The timeout of `wait` is fixed, so the call is repeated if it has reported progress."""
+    while True:
+        wait = {"condition": "ready", "timeout_ms": int(deadline.left_s * 1e3)}
+        try:
+            return _call(paths, "wait", wait, deadline)
+        except WaitTimeout as error:
+            if isinstance(error, Unresponsive) or deadline.left_s < POLL_S:
+                raise
 
 
 def _is_ephemeral(paths: ClusterPaths) -> bool:
@@ -298,23 +319,26 @@ def _is_own_lock(error: Held, paths: ClusterPaths) -> bool:
     return os.path.exists(paths.inner_socket) and belongs_to(paths.data, paths.runtime.name)
 
 
-def _await_supervisor(paths: ClusterPaths, deadline: float) -> None:
-    """Wait until the other supervisor answers or has ended."""
+def _await_supervisor(paths: ClusterPaths, deadline: Deadline) -> None:
+    """Wait until the other supervisor answers or has ended. It may create stores first."""
+    watch = StoreWatch(paths.saved)
     while holder(paths.pid) is not None or holder(paths.lock) is not None:
         with suppress(NotRunning):
             _status(paths, deadline)
             return
-        if time.monotonic() >= deadline:
+        with deadline.following():
+            watch.look("another command is creating the stores")
+        if not deadline.left_s:
             raise WaitTimeout(
                 "timed out waiting for the cluster, which another command started, to become ready"
             )
         time.sleep(POLL_S)
 
 
-def _await_end(paths: ClusterPaths, pid: int, deadline: float) -> None:
+def _await_end(paths: ClusterPaths, pid: int, deadline: Deadline) -> None:
     """Wait until a stopping supervisor has ended."""
     while pid in (holder(paths.pid), holder(paths.lock)):
-        if time.monotonic() >= deadline:
+        if not deadline.left_s:
             raise WaitTimeout(f"timed out waiting for supervisor {pid} to exit")
         time.sleep(POLL_S)
 
@@ -334,26 +358,39 @@ def _spawn(
         os.close(log)
 
 
-def _read_progress(reader: int, deadline: float) -> Iterator[dict[str, Any]]:
-    rest = b""
+def _read_progress(reader: int, deadline: Deadline) -> Iterator[dict[str, Any]]:
+    """Yield the supervisor's lines, except the steps within a phase, which are reported."""
+    rest, doing = b"", "starting the supervisor"
     while True:
-        if not readable(reader, timeout_s=deadline - time.monotonic()):
+        if not readable(reader, timeout_s=deadline.left_s):
+            idle = "" if deadline.fixed else f"no progress for {deadline.limit_ms / 1e3:g} s; "
             raise WaitTimeout(
-                "timed out waiting for the cluster to become ready",
-                hint="conclave up --timeout 60s",
+                f"timed out waiting for the cluster to become ready ({idle}last step: {doing})",
+                hint=f"conclave up --timeout {max(60, 2 * deadline.limit_ms / 1e3):.0f}s",
             )
         content = os.read(reader, 65_536)
         if not content:
             return
         *complete, rest = (rest + content).split(b"\n")
-        for line in complete:
-            yield json.loads(line)
+        for line in map(json.loads, complete):
+            if "step" not in line:
+                yield line
+            if step := _step_of(line):
+                doing = step.activity
+                with deadline.following():
+                    report(*step)
+
+
+def _step_of(line: dict[str, Any]) -> Step | None:
+    if line.get("phase") in NEXT_PHASE:
+        return Step(NEXT_PHASE[line["phase"]], 0)
+    return Step(*line["step"]) if "step" in line else None
 
 
 def _await_pid(reader: int) -> int | None:
     """The pidfd of a supervisor that has not sent its pid yet when the launcher gives up."""
     with suppress(WaitTimeout, ProcessLookupError):
-        for line in _read_progress(reader, time.monotonic() + UNDO_TIMEOUT_S):
+        for line in _read_progress(reader, Deadline(UNDO_TIMEOUT_S * 1e3, fixed=True)):
             if "pid" in line:
                 return syscalls.pidfd_open(line["pid"])
     return None
@@ -392,25 +429,28 @@ def make_data_folder(config: ClusterConfig, paths: ClusterPaths) -> None:
             )
 
 
-def _status(paths: ClusterPaths, deadline: float) -> dict[str, Any]:
+def _status(paths: ClusterPaths, deadline: Deadline) -> dict[str, Any]:
     return request_json(
         own_socket(paths.runtime, paths.data),
         "GET",
         "/v1/status",
-        timeout_s=min(SILENCE_S, max(0.0, deadline - time.monotonic()) + LATE_S),
+        timeout_s=min(SILENCE_S, deadline.left_s + LATE_S),
         otherwise=lambda: paths.inner_socket,
     )
 
 
-def _call(paths: ClusterPaths, method: str, params: dict[str, Any], timeout_s: float) -> None:
-    deadline_ms = int(timeout_s * 1e3)
+def _call(paths: ClusterPaths, method: str, params: dict[str, Any], deadline: Deadline) -> None:
+    deadline_ms = int(deadline.left_s * 1e3)
+    patience = Patience(deadline.left_s + UNDO_TIMEOUT_S)
+    patience.extends = not deadline.fixed
     call = {"id": 1, "method": method, "params": params, "deadline_ms": deadline_ms}
     content = json.dumps(call).encode()
-    request_json(
-        own_socket(paths.runtime, paths.data),
-        "POST",
-        "/v1/rpc",
-        content,
-        timeout_s=timeout_s + UNDO_TIMEOUT_S,
-        otherwise=lambda: paths.inner_socket,
-    )
+    with deadline.following():
+        request_json(
+            own_socket(paths.runtime, paths.data),
+            "POST",
+            "/v1/rpc",
+            content,
+            timeout_s=patience,
+            otherwise=lambda: paths.inner_socket,
+        )

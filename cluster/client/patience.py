@@ -37,6 +37,8 @@ class Patience:
         """Limit for a supervisor that does not respond to other requests either."""
         self.paused_s = paused_s
         """Until this time, the client waits for a paused supervisor to be resumed."""
+        self.extends = False
+        """Whether the limit of a command starts again at each progress that it reports."""
 
     @classmethod
     def of_wait(cls, timeout_s: float) -> Self:
@@ -51,6 +53,11 @@ class Countdown:
         self._patience = patience
         self._began = time.monotonic()
         self._paused_since: float | None = None
+
+    def note_progress(self) -> None:
+        """Start again, if the limits count the time without progress."""
+        if self._patience.extends:
+            self._began = time.monotonic()
 
     def check(self, path: Path, pid: int, silent_s: float | None = None) -> None:
         """Check that the client should go on waiting for the supervisor at a socket.

@@ -35,6 +35,7 @@ LOOK_S = 0.1
 PING_S = 1.0
 """During a long command, the client asks this often whether the supervisor still responds."""
 PING = b"GET /livez HTTP/1.1\r\nHost: conclave\r\nConnection: close\r\n\r\n"
+INTERIM = b"HTTP/1.1 102 Processing\r\nprogress: "
 
 
 class HttpAnswer:
@@ -201,6 +202,7 @@ def request(
     head = (
         f"{method} {target} HTTP/1.1\r\nHost: conclave\r\nConnection: close\r\n"
         "Interrupt: half-close\r\n"
+        f"Progress: {'extend' if patience.extends else 'report'}\r\n"
         f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
     )
     with ExitStack() as on_failure:
@@ -235,8 +237,26 @@ def _await_response(connection: socket.socket, path: Path, countdown: Countdown)
         Unresponsive: as `Countdown.check`.
     """
     with closing(_Pings(path)) as pings:
-        while not readable(connection.fileno(), timeout_s=LOOK_S):
+        while True:
+            if readable(connection.fileno(), timeout_s=LOOK_S):
+                if not _take_progress(connection):
+                    return
+                countdown.note_progress()
             countdown.check(path, listening_pid(connection), pings.silent_s())
+
+
+def _take_progress(connection: socket.socket) -> bool:
+    """Read an interim response and report its step; False = the final response is next."""
+    if not connection.recv(len(INTERIM), socket.MSG_PEEK).startswith(INTERIM):
+        return False
+    from conclave.progress import report
+
+    # Without a buffer, which would take the beginning of the next response.
+    with connection.makefile("rb", buffering=0) as stream:
+        lines = b"".join(stream.readline(LINE_BYTES_MAX) for _ in range(3))
+    step = json.loads(lines.removeprefix(INTERIM))
+    report(step["activity"], step["done"], step["total"])
+    return True
 
 
 class _Pings:

@@ -19,7 +19,7 @@ import sys
 import time
 import traceback
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count
@@ -51,6 +51,7 @@ from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.recovery_commands import RecoveryCommands
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.saved_states import SavedStates
+from conclave.cluster.management.seeding import Seeding
 from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.management.trace_commands import TraceCommands
 from conclave.cluster.model.document import (
@@ -59,7 +60,13 @@ from conclave.cluster.model.document import (
     HistoryDocument,
     StatusDocument,
 )
-from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
+from conclave.cluster.model.errors import (
+    BadRequest,
+    ClusterError,
+    StartFailed,
+    Stopping,
+    WaitTimeout,
+)
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import LIVE
 from conclave.cluster.operations import intent, miscount
@@ -94,6 +101,7 @@ from conclave.cluster.supervisor.trend import EVERY_S, Trend
 from conclave.cluster.traffic.taps import Taps
 from conclave.node.errors import ConfigError
 from conclave.node.log_file import recreate_log_file
+from conclave.progress import Step, listening, throttled
 from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
@@ -187,6 +195,8 @@ class Daemon:
             self._commands, self._registry, requests, controller, self._turns
         )
         SavedStates(self.supervisor, self._registry, paths, self._commands, self._turns)
+        self._seeding = Seeding(config, paths, self._turns, self._forker.fork)
+        self.supervisor.await_stores = self._seeding.complete
         recovery = RecoveryCommands(
             self._commands,
             self._registry,
@@ -285,8 +295,14 @@ class Daemon:
         for name, reason in self._services.held_ports():
             progress.report("node-failed", 0.0, node=f"service {name}", reason=reason)
         try:
-            await self._taps.begin()
-            await startup.run(self.status)
+            with (
+                listening(throttled(progress.step)),
+                self._registry.equal_stores() if self._seeding.is_due else nullcontext(),
+            ):
+                if self._seeding.is_due:
+                    await startup.seed(self._seeding.complete())
+                await self._taps.begin()
+                await startup.run(self.status)
             await loading
         except ClusterError as error:
             progress.fail(error)
@@ -661,7 +677,8 @@ def _run_locked(
         if unfinished := intent.pending(paths):
             intent.install(paths, unfinished)
         changes = Changes(paths)
-        config, identity, new_base = _resolve_config(wanted, paths, changes)
+        with _reading_snapshot(progress):
+            config, identity, new_base = _resolve_config(wanted, paths, changes)
         reach = reach_of(config)
         credentials = _credentials(config, paths, reach)
         names = [*identity.names, *changes.by_node] if identity else config.names
@@ -674,7 +691,8 @@ def _run_locked(
         if identity is None:
             identity = engine.draw(config.names)
             if config.seed_path:
-                identity = engine.seed(Path(config.seed_path), identity)
+                with _reading_snapshot(progress):
+                    identity = engine.seed(Path(config.seed_path), identity)
         configuration.save(paths.config, config, identity)
         if not config.ephemeral:
             create_record(paths, identity.names)
@@ -691,6 +709,17 @@ def _run_locked(
         if failure:
             exit_message.leave(paths.runtime, failure)
             remove_recreated_logs(paths)
+
+
+def _reading_snapshot(progress: ProgressPipe) -> AbstractContextManager[None]:
+    """Report the progress of work before the event loop runs, and let SIGTERM end it."""
+
+    def on_step(step: Step) -> None:
+        if signal.SIGTERM in signal.sigpending():  # blocked by `cluster.__main__`
+            raise Stopping("the cluster is being stopped", hint="conclave up")
+        progress.step(step)
+
+    return listening(throttled(on_step))
 
 
 def _credentials(config: ClusterConfig, paths: ClusterPaths, reach: Reach) -> Credentials | None:

@@ -13,18 +13,22 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import select
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, StartFailed, Stopping
 from conclave.cluster.model.state import DOWN, State
+from conclave.cluster.supervisor import catching_up
 from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
+from conclave.progress import Step
 
 TIMEOUT_MS = 600_000
 """Limits the waits if there is no launcher. A launcher has a shorter timeout of its own."""
@@ -46,6 +50,14 @@ class ProgressPipe:
     def report(self, phase: str, ms: float, **facts: Any) -> None:
         """Report that a phase is complete."""
         self._write({"phase": phase, "ms": round(ms, 3), **facts})
+
+    def step(self, step: Step) -> None:
+        """Report progress within a phase, unless a paused launcher has let the pipe fill up."""
+        if self._descriptor is not None:
+            poller = select.poll()
+            poller.register(self._descriptor, select.POLLOUT)
+            if poller.poll(0):
+                self._write({"step": step})
 
     def fail(self, error: ClusterError) -> None:
         """Report that the launch has failed, as the last line."""
@@ -83,6 +95,13 @@ class Startup:
         self._log_path = log_path
         self._launched_at = launched_at
         self._phase_began = launched_at
+        self._deadline = Deadline(TIMEOUT_MS)
+
+    async def seed(self, creating: Awaitable[None]) -> None:
+        """Wait for the stores of a cluster that starts from a snapshot, as a phase of its own."""
+        await creating
+        self._report_phase("snapshot")
+        self._deadline = Deadline(TIMEOUT_MS)
 
     async def run(self, status: Callable[[], StatusDocument]) -> None:
         """Start all nodes and wait until a write is committed.
@@ -90,20 +109,25 @@ class Startup:
         Raises:
             StartFailed: fewer nodes than a quorum came up.
         """
+        nodes = self._supervisor.nodes
+        with self._deadline.following(), catching_up.reporting(nodes, nodes):
+            await self._run(status)
+
+    async def _run(self, status: Callable[[], StatusDocument]) -> None:
         await self._start_nodes()
         leadership = self._supervisor.readiness.leadership
         reporting = asyncio.create_task(self._report_missing_members())
         try:
             await self._supervisor.until(
                 lambda: leadership.leader is not None or self._supervisor.readiness.ready,
-                TIMEOUT_MS,
+                self._deadline,
                 "leader",
             )
         finally:
             reporting.cancel()
         self._report_phase("leader", node=leadership.leader, term=leadership.term)
         await self._supervisor.until(
-            lambda: self._supervisor.readiness.ready, TIMEOUT_MS, "waiting for the first write"
+            lambda: self._supervisor.readiness.ready, self._deadline, "waiting for the first write"
         )
         await self._await_contact()
         await self._await_replay()
@@ -154,7 +178,7 @@ class Startup:
                 any(node.child for node in nodes)
                 or all(node.starts and node.state in DOWN for node in nodes)
             ),
-            TIMEOUT_MS,
+            self._deadline,
             "zygote",
         )
         self._report_phase("zygote")
@@ -186,7 +210,7 @@ class Startup:
             return
         await self._supervisor.until(
             lambda: node.state is not State.STARTING,
-            TIMEOUT_MS,
+            self._deadline,
             f"waiting for {node.name} to start",
         )
         ms = self._supervisor.events.now_ms() - node.started_ms

@@ -1,4 +1,4 @@
-"""Tells a running command whether its client still waits for it.
+"""Tells a running command whether its client still waits for it, and the client its progress.
 
 A command that acts on one node at a time stops when its client has gone. A client goes by closing
 the connection. Closing only the sending side is not enough, because `nc` and `socat` do that after
@@ -8,12 +8,16 @@ then still read what the command has done.
 
 from __future__ import annotations
 
+import asyncio
+import json
 import select
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
 
 from conclave.cluster.model.errors import ClusterError
+from conclave.progress import Step, listening, throttled
 from conclave.transport.http1 import Request, Responder
 
 _HAS_LEFT: ContextVar[Callable[[], bool]] = ContextVar("has_left", default=lambda: False)
@@ -38,6 +42,24 @@ def command_context(request: Request, response: Responder) -> Context:
 def caller_has_left() -> bool:
     """Whether the client of the running command has disconnected, or has interrupted it."""
     return _HAS_LEFT.get()()
+
+
+@contextmanager
+def sending_progress(response: Responder) -> Iterator[None]:
+    """Send the reports of a block and of its threads as interim responses (RFC 9110, 15.2)."""
+    loop, transport = asyncio.get_running_loop(), response.transport
+
+    def send(step: Step) -> None:
+        # None waits behind another, so the kernel gets each in one piece.
+        if transport and not (transport.is_closing() or transport.get_write_buffer_size()):
+            document = json.dumps(step._asdict()).encode()
+            transport.write(b"HTTP/1.1 102 Processing\r\nprogress: %b\r\n\r\n" % document)
+
+    try:
+        with listening(throttled(lambda step: loop.call_soon_threadsafe(send, step))):
+            yield
+    finally:
+        transport = None  # an operation may go on after its response
 
 
 def _is_closed(response: Responder, events: int) -> bool:

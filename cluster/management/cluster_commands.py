@@ -16,6 +16,7 @@ from conclave.cluster.model.document import LEADER_SCHEMA, LeaderDocument, Statu
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
+from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.table import Node
 
 RETRY_S = 0.05
@@ -161,7 +162,9 @@ class ClusterCommands:
 
     async def _wait(self, params: Wait) -> Result:
         began_ms = self._supervisor.events.now_ms()
-        await self._until(params)
+        nodes = self._supervisor.nodes
+        with reporting(nodes if params.condition == "ready" else (), nodes):  # for a second `up`
+            await self._until(params)
         waited_ms = round(self._supervisor.events.now_ms() - began_ms, 3)
         return {"condition": params.condition, "waited_ms": waited_ms}
 

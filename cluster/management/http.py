@@ -19,16 +19,18 @@ import re
 import socket
 import traceback
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 import msgspec
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import HINT, OWN
 from conclave.cluster.host.ownership import peer_uid
 from conclave.cluster.host.refusal import with_limit
-from conclave.cluster.management.caller import command_context
+from conclave.cluster.management.caller import command_context, sending_progress
 from conclave.cluster.management.params import Milliseconds
 from conclave.cluster.model.document import (
     EVENT_SNAPSHOT,
@@ -62,7 +64,7 @@ class Envelope(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     method: str
     id: int | str = 0
     params: dict[str, Any] = {}
-    deadline_ms: Milliseconds = DEADLINE_MS
+    deadline_ms: Milliseconds | None = None
 
 
 class ClusterApi(Protocol):
@@ -191,7 +193,8 @@ class ManagementSocket:
     def _rpc(self, request: Request, response: Responder) -> None:
         envelope = decode(request.body, Envelope, "the request")
         context = command_context(request, response)
-        self._keep(asyncio.create_task(self._run(envelope, response), context=context), response)
+        running = self._run(envelope, response, request.headers.get("progress", ""))
+        self._keep(asyncio.create_task(running, context=context), response)
 
     def _keep(self, task: asyncio.Task[None], response: Responder) -> None:
         """Keep the task of a request until it ends, or its client disconnects."""
@@ -199,13 +202,19 @@ class ManagementSocket:
         task.add_done_callback(self._tasks.discard)
         response.on_disconnect = lambda: _cancel(task)
 
-    async def _run(self, envelope: Envelope, response: Responder) -> None:
+    async def _run(self, envelope: Envelope, response: Responder, progress: str) -> None:
+        """`progress` is a header, because earlier supervisors refuse unknown fields."""
+        deadline = Deadline.of(envelope.deadline_ms, DEADLINE_MS)
+        deadline.fixed &= progress != "extend"
         try:
-            async with asyncio.timeout(envelope.deadline_ms / 1e3):
-                with request_id(envelope.id if isinstance(envelope.id, str) else ""):
+            with (
+                sending_progress(response) if progress in ("report", "extend") else nullcontext(),
+                request_id(envelope.id if isinstance(envelope.id, str) else ""),
+            ):
+                async with deadline.enforced():
                     result = await self._api.call(envelope.method, envelope.params)
         except TimeoutError:
-            late = WaitTimeout(f"{envelope.method}: timed out after {envelope.deadline_ms} ms")
+            late = WaitTimeout(f"{envelope.method}: {deadline.expiry}")
             send_error(response, late, id=envelope.id, ok=False)
         except ClusterError as error:
             send_error(response, error, id=envelope.id, ok=False)

@@ -9,7 +9,7 @@ also accepted while the NOSPACE alarm is on.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
@@ -114,14 +114,17 @@ class Members:
             text = f"{endpoint} did not transfer leadership: {error}"
             raise ClusterError(text, hint=AS_ROOT if _needs_user(error) else "") from error
 
-    def defragment(self, endpoint: str, timeout_s: float) -> None:
-        """Let a member rewrite its database.
+    def defragment(
+        self, endpoint: str, timeout_s: float, time_left: Callable[[], float] | None = None
+    ) -> None:
+        """Let a member rewrite its database. `time_left` is as for `EtcdClient`.
 
         Raises:
             ClusterError: it refused or did not answer.
         """
         try:
             with self._client([endpoint], timeout_s) as client:
+                client.time_left = time_left
                 client.defragment()
         except ClientError as error:
             raise _refusal("defragment it", error) from error

@@ -156,8 +156,8 @@ class Defrag(OnNodes, frozen=True):
     """Defragment the nodes' databases, one node at a time. A real
     etcd does not serve requests during defragmentation."""
 
-    timeout_ms: Milliseconds = 120_000
-    """Time out after this duration."""
+    timeout_ms: Milliseconds | None = None
+    """Time out after this duration. Default: after 2 minutes without progress."""
 
 
 class Authenticate(Params, frozen=True):
@@ -175,15 +175,15 @@ class Add(Params, frozen=True):
 
     learner: bool = False
     """Keep the node as a non-voting learner."""
-    timeout_ms: Milliseconds = 30_000
-    """Time out after this duration."""
+    timeout_ms: Milliseconds | None = None
+    """Time out after this duration. Default: after 30 s without progress."""
 
 
 class Change(OnNodes, frozen=True):
     """Base class of commands that change members."""
 
-    timeout_ms: Milliseconds = 30_000
-    """Time out after this duration."""
+    timeout_ms: Milliseconds | None = None
+    """Time out after this duration. Default: after 30 s without progress."""
 
 
 class Promote(Change, frozen=True):

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.caches import restart_caches
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.params import Install, Recover
@@ -33,6 +34,7 @@ from conclave.cluster.operations.rescue import rescue
 from conclave.cluster.operations.turns import Turns, Unfinished
 from conclave.cluster.process.forker import Fork
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.progress import report
 
 START_MS: Final = 300_000
 HEALTHY_MS: Final = 5_000
@@ -189,7 +191,12 @@ class RecoveryCommands:
                     await self._start_nodes(wanted, keeps_faults=keeps_faults)
                 case Step.WAIT:
                     try:
-                        await supervisor.until(lambda: step() is not Step.WAIT, START_MS, "start")
+                        await supervisor.await_work(
+                            supervisor.nodes,
+                            lambda: step() is not Step.WAIT,
+                            Deadline(START_MS),
+                            "start",
+                        )
                     except WaitTimeout:
                         is_late = True
                 case Step.FINISH:
@@ -220,6 +227,7 @@ class RecoveryCommands:
         supervisor.rewind(0)
         supervisor.events.append("cluster.restored", name=result["operation"])
         self._is_adopted, supervisor.stores_in_use = True, False
+        report("starting the nodes", 0)
         with self._registry.equal_stores():
             await asyncio.gather(*map(supervisor.start_quietly, supervisor.nodes))
 
@@ -238,7 +246,7 @@ class RecoveryCommands:
 
         if not list(supervisor.faults):
             with suppress(WaitTimeout):
-                await supervisor.until(is_healthy, HEALTHY_MS, "health")
+                await supervisor.until(is_healthy, Deadline(HEALTHY_MS), "health")
         result["warnings"] += [f"{node.name} has not started" for node in nodes if not node.live]
 
     async def _start_services(self, result: Replaced, *, restart_caching: bool) -> None:

@@ -230,6 +230,7 @@ class NodeRegistry:
             endpoint=self._engine.client_url(name)
             or f"{scheme}{self.config.host}:{resources.port}",
             page=StatusPageReader(resources.page_path),
+            database=None if self.config.target else self._paths.database(name),
             learner=learner,
             outside=bool(self.config.target),
         )

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.commands import INTERRUPTED, Action, Commands, Result, Subject
 from conclave.cluster.management.params import Kill, RestartNodes
@@ -20,6 +21,7 @@ from conclave.cluster.model.document import HealthDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, Unsafe, WaitTimeout
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import START_TIMEOUT_MS
+from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.table import Node
 
 
@@ -124,7 +126,9 @@ class Rolling:
         if caller_has_left():
             raise ClusterError(f"not {self._done}, {INTERRUPTED}", hint="conclave status")
 
-    async def until(self, condition: Callable[[], bool], timeout_ms: float, what: str) -> None:
+    async def until(
+        self, condition: Callable[[], bool], timeout_ms: float | Deadline, what: str
+    ) -> None:
         """Wait until a condition holds, or the client has left.
 
         Raises:
@@ -213,8 +217,10 @@ class Rolling:
                 commit = max(each.commit for each in pages if each)
             return page.applied >= commit
 
+        deadline = Deadline(START_TIMEOUT_MS)
         try:
-            await self.until(back, START_TIMEOUT_MS, f"waiting for {node.name} to recover")
+            with deadline.following(), reporting([node], self._nodes):
+                await self.until(back, deadline, f"waiting for {node.name} to recover")
         except WaitTimeout as error:
             texts = [reason["text"] for reason in supervisor.health.look()["reasons"]]
             raise WaitTimeout("; ".join([error.message, *texts]), hint="conclave health") from None

@@ -27,6 +27,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any, Final
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.host.refusal import refusal, usable
@@ -40,9 +41,11 @@ from conclave.cluster.operations.turns import Turns
 from conclave.cluster.resources import restored_stores
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.progress import report
 from conclave.store.directory import sync_path
 
 START_MS: Final = 60_000
+COMMITTED: Final = ".restore"
 IMPORTED: Final = "imported"
 """This file is in a state that was made from a snapshot file, and is deleted after its use."""
 
@@ -105,6 +108,18 @@ def put_back(replaced: Path) -> None:
     shutil.rmtree(replaced, ignore_errors=True)
 
 
+def finish_restore(paths: ClusterPaths) -> None:
+    """Put the copies of a committed restore in place, if there is one."""
+    if not (committed := paths.saved / COMMITTED).exists():
+        return
+    from conclave.store.copy import place_member
+
+    for folder in committed.iterdir():
+        place_member(folder / "db", paths.database(folder.name))
+    restored_stores.record(paths, {})
+    shutil.rmtree(committed)
+
+
 class SavedStates:
     """The saved states of one cluster."""
 
@@ -128,12 +143,12 @@ class SavedStates:
         self._turns = turns
         self._next = paths.saved / ".next"
         self._replaced = paths.saved / ".replaced"
-        self._committed = paths.saved / ".restore"
+        self._committed = paths.saved / COMMITTED
         with usable(paths.saved):
             put_back(self._replaced)
             for left in (self._next, *(file.parent for file in paths.saved.glob(f"*/{IMPORTED}"))):
                 shutil.rmtree(left, ignore_errors=True)
-            self._finish_restore()
+            finish_restore(self._paths)
         commands.register(
             save=self._run("save", self._save), restore=self._run("restore", self._restore)
         )
@@ -192,8 +207,9 @@ class SavedStates:
         def finish() -> None:
             from conclave.store.copy import settle
 
-            for member in members:
+            for done, member in enumerate(members, 1):
                 settle(self._next / member / "db")
+                report("syncing the copies", done, len(members))
             describe(self._next, members, changed_at)
             put_in_place(self._next, folder, self._replaced)
 
@@ -204,8 +220,9 @@ class SavedStates:
         from conclave.store.copy import copy_member
 
         self._clear_next()
-        for name in names:
+        for done, name in enumerate(names, 1):
             copy_member(self._paths.database(name), self._next / name / "db")
+            report("copying the stores", done, len(names))
 
     # Restore.
 
@@ -218,7 +235,7 @@ class SavedStates:
         await self._supervisor.kill_all()
         try:
             os.rename(self._next, self._committed)
-            self._finish_restore()
+            finish_restore(self._paths)
         except OSError as error:
             # Some nodes may have the new state, and others the old one: start none of them.
             self._supervisor.closing = True
@@ -230,8 +247,11 @@ class SavedStates:
         with self._registry.equal_stores():
             await asyncio.gather(*(self._supervisor.start(node) for node in nodes))
         await asyncio.gather(*(self._supervisor.ready(node) for node in nodes))
-        await self._supervisor.until(
-            self._supervisor.health.ready, START_MS, "waiting for the restored cluster to start"
+        await self._supervisor.await_work(
+            nodes,
+            self._supervisor.health.ready,
+            Deadline(START_MS),
+            "waiting for the restored cluster to start",
         )
 
     def _link(self, name: str, node: str) -> None:
@@ -244,17 +264,6 @@ class SavedStates:
     def _clear_next(self) -> None:
         inner_folder(self._paths.saved)
         shutil.rmtree(self._next, ignore_errors=True)
-
-    def _finish_restore(self) -> None:
-        """Put the copies of a committed restore in place, if there is one."""
-        if not self._committed.exists():
-            return
-        from conclave.store.copy import place_member
-
-        for folder in self._committed.iterdir():
-            place_member(folder / "db", self._paths.database(folder.name))
-        restored_stores.record(self._paths, {})
-        shutil.rmtree(self._committed)
 
     def _find(self, name: str) -> Mapping[str, Any]:
         """The document of a saved state.

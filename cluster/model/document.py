@@ -571,6 +571,7 @@ class ConditionMet(TypedDict):
 class Progress(TypedDict, total=False):
     """One line of the launcher's progress; `phase` and `ms` are always present.
 
+    - "snapshot": conclave's own nodes have their first stores, if these come from a snapshot.
     - "zygote": the zygote has loaded.
     - "node": a node serves (node, ms since its fork).
     - "node-failed": node (or `service NAME`), reason. A quorum may still form.

@@ -115,7 +115,7 @@ class Driver:
             if config.directory:
                 config = replace(config, directory=str(site.paths.data))
             try:
-                deque(launch(config, timeout_s=START_S, retain=True, conclave=self._conclave), 0)
+                deque(launch(config, idle_s=START_S, retain=True, conclave=self._conclave), 0)
             except ClusterError as error:
                 error.message = f"the cluster does not start with its new data: {error.message}"
                 raise

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from itertools import chain, repeat
 from typing import Final, NamedTuple, Protocol, TypeVar
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.model.document import Operation
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.progress import Step, also_listening, current_listener
 
 PAUSES_S: Final = (1.0, 1.0, 2.0, 4.0)
 """Before each attempt at an unfinished operation. The last value repeats."""
@@ -45,6 +47,8 @@ class Turns:
         self._lock = asyncio.Lock()
         self._running: asyncio.Task[object] | None = None
         self._has_ended = asyncio.Event()
+        self._waiting: list[Callable[[Step], object]] = []
+        """The listeners of the operations that wait."""
         self.reconcilers: list[Reconciler] = []
 
     def unfinished(self) -> list[Unfinished]:
@@ -69,16 +73,16 @@ class Turns:
             await self._has_ended.wait()
 
     async def run(
-        self, name: str, work: Callable[[], Awaitable[T]], deadline: float | None = None
+        self, name: str, work: Callable[[], Awaitable[T]], deadline: Deadline | None = None
     ) -> T:
-        """Wait for the earlier operations, then run this one.
+        """Wait for the earlier operations, then run this one. Their progress counts as its own.
 
         Raises:
-            WaitTimeout: its turn has not come by `deadline`, a time of the monotonic clock.
+            WaitTimeout: its turn has not come by `deadline`.
         """
         try:
-            async with asyncio.timeout_at(deadline):
-                await self._lock.acquire()
+            async with deadline.enforced() if deadline else nullcontext():
+                await self._await_turn()
         except TimeoutError:
             assert self._running is not None
             raise WaitTimeout(
@@ -91,9 +95,21 @@ class Turns:
             raise outcome
         return outcome
 
+    async def _await_turn(self) -> None:
+        self._waiting.append(listener := current_listener())
+        try:
+            await self._lock.acquire()
+        finally:
+            self._waiting.remove(listener)
+
+    def _share(self, step: Step) -> None:
+        for listener in tuple(self._waiting):
+            listener(step)
+
     async def _outcome(self, work: Callable[[], Awaitable[T]]) -> T | ClusterError | OSError:
         try:
-            return await work()
+            with also_listening(self._share):
+                return await work()
         except (ClusterError, OSError) as error:
             return error  # an exception would end the supervisor if the client has left
         finally:

@@ -20,6 +20,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Generic, TypeVar
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import Exit
 from conclave.cluster.model.errors import (
@@ -48,6 +49,8 @@ KILL_TIMEOUT_MS = 5_000
 """Time limit for the exit after SIGKILL."""
 KILLED_PAUSE_MS = 5
 POLL_S = 0.05
+WORK_POLL_S = 0.01
+"""For the steps of an operation, whose delays add up."""
 UNDECIDED = frozenset({State.STARTING, State.STOPPING})
 """States of a process that was started, is not ready, and may still end."""
 ENDING = frozenset({signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
@@ -233,22 +236,31 @@ class Processes(ABC, Generic[P]):
 
     # Waiting.
 
-    async def until(self, condition: Callable[[], bool], timeout_ms: float, what: str) -> None:
+    async def until(
+        self, condition: Callable[[], bool], timeout_ms: float | Deadline, what: str
+    ) -> None:
         """Wait until a condition holds. It is checked after every event, and every POLL_S.
 
         Raises:
             WaitTimeout: the condition did not hold in time.
         """
         loop = asyncio.get_running_loop()
+        if isinstance(timeout_ms, Deadline):
+            deadline, poll_s = timeout_ms, WORK_POLL_S
+        else:
+            deadline, poll_s = Deadline(timeout_ms, fixed=True), POLL_S
         try:
-            async with asyncio.timeout(timeout_ms / 1e3):
+            async with deadline.enforced():
                 while not condition():
                     waiter: asyncio.Future[None] = loop.create_future()
                     self._waiting.add(waiter)
-                    await asyncio.wait([waiter], timeout=POLL_S)
+                    await asyncio.wait([waiter], timeout=poll_s)
                     self._waiting.discard(waiter)
         except TimeoutError:
-            raise WaitTimeout(f"{what}: timed out after {timeout_ms:g} ms") from None
+            raise WaitTimeout(f"{what}: {deadline.expiry}") from None
+
+    async def _until_started(self, process: P, started: Callable[[], bool], what: str) -> None:
+        await self.until(started, self._start_timeout_ms(process), what)
 
     def _wake(self) -> None:
         waiting, self._waiting = self._waiting, set()
@@ -343,12 +355,12 @@ class Processes(ABC, Generic[P]):
         starts_seen = 0
         while process.starts != starts_seen:
             starts_seen = process.starts
-            await self.until(
+            await self._until_started(
+                process,
                 lambda starts_seen=starts_seen: (  # type: ignore[misc]
                     process.starts != starts_seen
                     or not (process.state in UNDECIDED or process.restarting)
                 ),
-                self._start_timeout_ms(process),
                 f"waiting for {process.name} to start",
             )
         if process.state in DOWN:

@@ -21,11 +21,12 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from conclave.cluster.faults.active import ActiveFaults
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.host.refusal import limit_behind, with_limit
 from conclave.cluster.model.document import Exit
-from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.errors import Conflict, WaitTimeout
 from conclave.cluster.model.recovery import command_for
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import Processes, exit_document
@@ -33,6 +34,7 @@ from conclave.cluster.process.restart_policy import Decision, decide
 from conclave.cluster.process.throttle import Throttle
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.settings.config import ClusterConfig
+from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.exit_cause import NOTHING, cause_of
 from conclave.cluster.supervisor.health_monitor import HealthMonitor
 from conclave.cluster.supervisor.memory import MemoryKills
@@ -85,6 +87,8 @@ class Supervisor(Processes[Node]):
         """The log index of the last known membership change."""
         self.stores_in_use = False
         """A recovery or a restore reads or moves the stores, so no node may start."""
+        self.await_stores: Callable[[], Awaitable[None]] | None = None
+        """Waits until a cluster that starts from a snapshot has its stores."""
         self._memory = MemoryKills()
         self.on_removed: Callable[[Node], object] = lambda _: None
         """Called when a node was removed from the cluster, by conclave or by etcdctl."""
@@ -151,6 +155,8 @@ class Supervisor(Processes[Node]):
     # Processes.
 
     async def start(self, process: Node) -> None:
+        if self.await_stores is not None:
+            await self.await_stores()
         if self.stores_in_use:
             raise Conflict(
                 "a recovery or a restore is unfinished",
@@ -187,6 +193,30 @@ class Supervisor(Processes[Node]):
             END_MS,
             "waiting for all nodes to exit",
         )
+
+    async def await_work(
+        self, nodes: Iterable[Node], done: Callable[[], bool], deadline: Deadline, what: str
+    ) -> None:
+        """Wait for a condition that needs nodes to start or to catch up, and report their progress.
+
+        Raises:
+            WaitTimeout: with the obstacles that `health` knows.
+        """
+        try:
+            with deadline.following(), reporting(nodes, self.nodes):
+                await self.until(done, deadline, what)
+        except WaitTimeout as error:
+            raise WaitTimeout(self.with_obstacles(error.message)) from None
+
+    def with_obstacles(self, message: str) -> str:
+        """Add the likely causes to the message of a timeout."""
+        reasons = self.health.look()["reasons"]
+        return "; ".join([message, *(r["text"] for r in reasons if r["code"] != "unfinished")])
+
+    async def _until_started(self, process: Node, started: Callable[[], bool], what: str) -> None:
+        # A real etcd serves only with a quorum, so it may wait for the work of the others.
+        nodes = [node for node in self.nodes if node is process or node.state is State.STARTING]
+        await self.await_work(nodes, started, Deadline(self._start_timeout_ms(process)), what)
 
     def _start_timeout_ms(self, process: Node) -> float:
         usual_ms = super()._start_timeout_ms(process)

@@ -9,6 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
@@ -29,6 +30,8 @@ class Node(Process):
     """Where clients connect."""
     page: StatusPageReader
     """Reads the figures that the node writes to shared memory."""
+    database: Path | None = None
+    """The directory of its store, which is watched for progress."""
     hidden_endpoint: str = ""
     """Where the process listens if `endpoint` is that of a relay (a proxy that applies faults). Set
     by the engine."""

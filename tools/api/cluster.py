@@ -91,7 +91,7 @@ class Cluster(Nodes):
         nodes: int = 3,
         *,
         name: str | None = None,
-        ready_timeout: Duration = TIMEOUT_S,
+        ready_timeout: Duration | None = None,
         **settings: Any,
     ) -> Self:
         """Start a cluster, or connect to it if it is running. Returns once a write has committed.
@@ -101,6 +101,7 @@ class Cluster(Nodes):
 
         Args:
             name: by default `default`; an ephemeral cluster gets a unique name.
+            ready_timeout: for the whole start; by default 30 s without progress.
             settings: other fields of `ClusterConfig`, such as `ephemeral=True`, or
                 `tls=ClusterTls(own=True)` for generated certificates.
 
@@ -116,9 +117,8 @@ class Cluster(Nodes):
         usual = default_config(name, engine, leader_loss)
         config = replace(usual, nodes=nodes, **settings)
         owner = os.getpid() if config.ephemeral else None
-        steps = launch(
-            config, timeout_s=seconds(ready_timeout), owner=owner, conclave=conclave_command()
-        )
+        timeout_s = None if ready_timeout is None else seconds(ready_timeout)
+        steps = launch(config, timeout_s=timeout_s, owner=owner, conclave=conclave_command())
         phases = [step["phase"] for step in steps]
         cluster = cls(name)
         cluster._owned = phases[-1] == "ready"
@@ -407,9 +407,9 @@ class Cluster(Nodes):
         """
         return self.restart("all", rolling=True, force=force)
 
-    def add(self, *, learner: bool = False, timeout: Duration = TIMEOUT_S) -> NodeHandle:
+    def add(self, *, learner: bool = False, timeout: Duration | None = None) -> NodeHandle:
         """Add a node as a voter, or as a learner with `learner`. Returns once it has caught up."""
-        added = self.client.add(learner=learner, timeout_ms=milliseconds(timeout))
+        added = self.client.add(learner=learner, timeout_ms=maybe_milliseconds(timeout))
         return NodeHandle(self.client, added["node"])
 
     def log_in_supervisor(self, user: str, password: str) -> Self:

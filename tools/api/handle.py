@@ -230,24 +230,24 @@ class Nodes:
         )
         return fault_of(self.client, changed)
 
-    def defrag(self, nodes: str, *, timeout: Duration = 120.0) -> Self:
+    def defrag(self, nodes: str, *, timeout: Duration | None = None) -> Self:
         """Defragment the nodes' databases to free unused space, one node at a time."""
-        self.client.defrag([nodes], timeout_ms=milliseconds(timeout))
+        self.client.defrag([nodes], timeout_ms=maybe_milliseconds(timeout))
         return self
 
-    def promote(self, nodes: str, *, timeout: Duration = TIMEOUT_S) -> Self:
+    def promote(self, nodes: str, *, timeout: Duration | None = None) -> Self:
         """Promote learners to voters once they have caught up."""
-        self.client.promote([nodes], timeout_ms=milliseconds(timeout))
+        self.client.promote([nodes], timeout_ms=maybe_milliseconds(timeout))
         return self
 
-    def remove(self, nodes: str, *, timeout: Duration = TIMEOUT_S) -> Self:
+    def remove(self, nodes: str, *, timeout: Duration | None = None) -> Self:
         """Permanently remove nodes from the cluster."""
-        self.client.remove([nodes], timeout_ms=milliseconds(timeout))
+        self.client.remove([nodes], timeout_ms=maybe_milliseconds(timeout))
         return self
 
-    def replace(self, nodes: str, *, timeout: Duration = TIMEOUT_S) -> Self:
+    def replace(self, nodes: str, *, timeout: Duration | None = None) -> Self:
         """Replace each node with an empty one that has a new member ID."""
-        self.client.replace([nodes], timeout_ms=milliseconds(timeout))
+        self.client.replace([nodes], timeout_ms=maybe_milliseconds(timeout))
         return self
 
 

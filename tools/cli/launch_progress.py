@@ -1,7 +1,6 @@
 """The output of `conclave up`: a line for each phase of the launch, then commands to try next.
 
-There is no animation: each phase is shorter than one turn of a spinner. So a terminal and a CI log
-show the same lines.
+A terminal and a CI log show the same lines. A long launch also has a progress bar on a terminal.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from conclave.cluster.settings.variables import etcdctl_variables
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
-from conclave.tools.terminal.progress_bar import ProgressBar
+from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.reach_view import reach_lines
 from conclave.tools.terminal.view.table import printable
@@ -33,9 +32,6 @@ if TYPE_CHECKING:
 
 
 LABEL_WIDTH = 28
-BAR_AFTER_S = 1.0
-NEXT_PHASE = {"nodes": "waiting for a leader", "leader": "waiting for the first write"}
-"""The text of the progress bar after each phase."""
 NEXT_COMMANDS = ("status", "kill leader", "logs -f", "down")
 
 
@@ -73,6 +69,8 @@ class Launch:
     def label(self, progress: Progress) -> str:
         """The result of a finished phase."""
         match progress["phase"]:
+            case "snapshot":
+                return "snapshot loaded"
             case "zygote":
                 return "supervisor started"
             case "nodes":
@@ -193,7 +191,7 @@ def launch_cluster(
     session: Session,
     config: ClusterConfig,
     *,
-    timeout_s: float,
+    timeout_s: float | None,
     retain: bool = False,
     owner: int | None = None,
     level: int = 0,
@@ -213,11 +211,10 @@ def launch_cluster(
         # Undo an interrupted launch now, not when the generator is collected.
         closing(cast("Generator[Progress]", steps)),
         # A snapshot or a large log can make a launch long enough for a progress bar.
-        ProgressBar("waiting for the nodes", shown=session.draws, after_s=BAR_AFTER_S) as gauge,
+        WorkBar("waiting for the nodes", shown=session.draws),
     ):
-        for done, progress in enumerate(steps, 1):
+        for progress in steps:
             line = launched.take(progress, session.err)
             if line:
                 session.note(line, level)
-                gauge.move(done, text=NEXT_PHASE.get(progress["phase"], ""))
     return launched

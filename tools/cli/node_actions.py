@@ -20,6 +20,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.settings.click_types import whole_duration
 from conclave.tools.settings.quantity import format_duration
+from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
 
@@ -55,9 +56,7 @@ member_timeout_option = click.option(
     "--timeout",
     "timeout_ms",
     type=whole_duration,
-    default="30s",
-    show_default=True,
-    help="Maximum time to wait for the membership change.",
+    help="Maximum time to wait for the membership change.  [default: 30s without progress]",
 )
 
 
@@ -69,7 +68,8 @@ def run_on_nodes(session: Session, command: str, **params: Any) -> None:
     """
     failure = None
     try:
-        affected = cast(Affected, connect(session).call(command, **params))
+        with WorkBar(" ".join([command, *params.get("nodes", ())]), shown=session.draws):
+            affected = cast(Affected, connect(session).call(command, **params))
     except (KeyboardInterrupt, Terminated) as interruption:
         if params.get("rolling") or params.get("gap_ms"):
             report_interruption(session, command, interruption, params.get("restart_after_ms"))

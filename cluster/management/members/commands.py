@@ -7,7 +7,6 @@ and hands it to the controller.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -15,6 +14,8 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.management import params as api
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.members.controller import Controller, progress_of
@@ -22,14 +23,16 @@ from conclave.cluster.management.members.requests import CALL_S, Requests, deadl
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Degraded
 from conclave.cluster.model.state import State
+from conclave.cluster.model.time_limits import IDLE_MS
 from conclave.cluster.operations.change import Change
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.table import Node
+from conclave.progress import report
 
 COMPARE_MS: Final = 30_000
 LOGIN_MS: Final = 10_000
-Action = Callable[[str, float], Awaitable[bool]]
+Action = Callable[[str, Deadline], Awaitable[bool]]
 """Acts on the node of a name until a deadline, and returns whether it has changed something."""
 
 
@@ -85,20 +88,22 @@ class MemberCommands:
     async def _in_turn(
         self,
         name: str,
-        handle: Callable[[Any, float], Awaitable[Result]],
+        handle: Callable[[Any, Deadline], Awaitable[Result]],
         params: api.Add | api.Change | api.Defrag,
     ) -> Result:
-        began_ms, deadline = self._supervisor.events.now_ms(), deadline_after(params.timeout_ms)
+        began_ms = self._supervisor.events.now_ms()
+        deadline = Deadline.of(params.timeout_ms, IDLE_MS[name])
 
         async def work() -> Result:
             self._supervisor.check_not_stopping()
             await self._controller.resume()
             return await handle(params, deadline)
 
-        result = await self._turns.run(name, work, deadline)
+        with deadline.following():
+            result = await self._turns.run(name, work, deadline)
         return {**result, "ms": round(self._supervisor.events.now_ms() - began_ms, 3)}
 
-    async def _on_each(self, act: Action, params: api.Change, deadline: float) -> Result:
+    async def _on_each(self, act: Action, params: api.Change, deadline: Deadline) -> Result:
         """Act on the selected nodes. A name also selects a node that a change has taken out."""
         unfinished, nodes = self._controller.changes.by_node, self._supervisor.nodes
         absent = [name for name in unfinished if name in params.nodes and name not in nodes]
@@ -114,7 +119,7 @@ class MemberCommands:
 
     # Commands.
 
-    async def _add(self, params: api.Add, deadline: float) -> Result:
+    async def _add(self, params: api.Add, deadline: Deadline) -> Result:
         name = self._registry.free_name()
         self._registry.prepare(name)
         actual = await self._controller.observe(name, deadline)
@@ -129,7 +134,7 @@ class MemberCommands:
             "client": node.endpoint,
         }
 
-    async def _promote(self, params: api.Change, deadline: float) -> Result:
+    async def _promote(self, params: api.Change, deadline: Deadline) -> Result:
         """A promotion is one request, so it needs no record."""
 
         async def act(node: Node) -> bool:
@@ -140,7 +145,7 @@ class MemberCommands:
 
         return await self._commands.on_each_node(params, act)
 
-    async def _remove(self, name: str, deadline: float) -> bool:
+    async def _remove(self, name: str, deadline: Deadline) -> bool:
         if node := self._supervisor.nodes.get(name):
             self._check_removable(node)
         actual = await self._controller.observe(name, deadline)
@@ -148,7 +153,7 @@ class MemberCommands:
         await self._controller.perform(change, actual, deadline)
         return True
 
-    async def _replace_all(self, params: api.Change, deadline: float) -> Result:
+    async def _replace_all(self, params: api.Change, deadline: Deadline) -> Result:
         """A real etcd adds no member while a voter is down, so all such nodes leave first."""
         may_block = self._supervisor.config.engine == "etcd" and not self._controller.unfinished()
         nodes = self._commands.select_nodes(params.nodes) if may_block else []
@@ -160,7 +165,7 @@ class MemberCommands:
         result = await self._on_each(self._replace, named, deadline)
         return {**result, "selector": " ".join(params.nodes)}
 
-    async def _replace(self, name: str, deadline: float, *, joins: bool = True) -> bool:
+    async def _replace(self, name: str, deadline: Deadline, *, joins: bool = True) -> bool:
         """Replace a node. If one is joining under that name and can go on, complete that."""
         actual = await self._controller.observe(name, deadline)
         node, earlier = self._supervisor.nodes.get(name), self._controller.changes.by_node.get(name)
@@ -178,7 +183,7 @@ class MemberCommands:
         await self._controller.perform(change, actual, deadline, joins=joins)
         return True
 
-    async def _defrag(self, params: api.Defrag, deadline: float) -> Result:
+    async def _defrag(self, params: api.Defrag, deadline: Deadline) -> Result:
         """etcd's maintenance request. It changes no membership, but needs the same client."""
 
         async def act(node: Node) -> bool:
@@ -186,13 +191,29 @@ class MemberCommands:
                 raise Degraded(f"the node is {node.state.value}", hint="conclave status")
             self._commands.check_hit("defrag", [node.name])
             with self._commands.hitting([node.name]):
-                members = await self._requests.client()
-                left_s = max(0.0, deadline - time.monotonic())
-                await asyncio.to_thread(members.defragment, node.direct_endpoint, left_s)
+                await self._defragment(node, deadline)
             self._supervisor.events.append("node.defragmented", node.name)
             return True
 
         return await self._commands.on_each_node(params, act)
+
+    async def _defragment(self, node: Node, deadline: Deadline) -> None:
+        watch = StoreWatch(node.database, node.pid) if node.database else None
+
+        def time_left() -> float:
+            if watch is not None:
+                watch.look(f"defragmenting {node.name}")
+            return deadline.left_s
+
+        request = (await self._requests.client()).defragment
+        try:
+            await asyncio.to_thread(request, node.direct_endpoint, deadline.left_s, time_left)
+        except ClusterError as error:
+            if not deadline.left_s:
+                late = f"cannot defragment it: {deadline.expiry}"
+                error.message = self._supervisor.with_obstacles(late)
+            raise
+        report(f"{node.name} is defragmented", 0)
 
     async def _authenticate(self, params: api.Authenticate) -> Result:
         login = params.user, params.password

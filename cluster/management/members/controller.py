@@ -7,11 +7,11 @@ supervisor.
 
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.refusal import refusal
 from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.commands import INTERRUPTED
@@ -33,8 +33,10 @@ from conclave.cluster.operations.next_step import Actual, Progress, Step, has_be
 from conclave.cluster.operations.turns import Unfinished
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
+from conclave.progress import report
 
 ATTEMPT_MS: Final = 8_000
 """Limits an attempt without a command. etcd refuses changes for 5 s after a member's start."""
@@ -88,7 +90,7 @@ class Controller:
         if self._inherited:
             await self.attempt()
 
-    async def compare(self, deadline: float) -> None:
+    async def compare(self, deadline: Deadline) -> None:
         """Follow the changes that were made with etcdctl while no supervisor ran."""
         members = await self._requests.ask(
             lambda members, endpoints: members.learners(endpoints, CALL_S), deadline
@@ -98,7 +100,7 @@ class Controller:
             if node.member_id not in members:
                 await self._retirement.retire(node)
 
-    async def observe(self, name: str, deadline: float, call_s: float = CALL_S) -> Actual:
+    async def observe(self, name: str, deadline: Deadline, call_s: float = CALL_S) -> Actual:
         """Ask the leader for the members, and add what the supervisor knows of a node."""
         url = self._registry.peer_url(name)
         members, unstarted_id = await self._requests.ask(
@@ -109,7 +111,7 @@ class Controller:
         return self._with_node(name, Actual(members, unstarted_id=unstarted_id))
 
     async def perform(
-        self, change: Change, actual: Actual, deadline: float, *, joins: bool = True
+        self, change: Change, actual: Actual, deadline: Deadline, *, joins: bool = True
     ) -> None:
         """Record a change, and take its steps. Without `joins`, stop before a member is added.
 
@@ -128,7 +130,7 @@ class Controller:
         except (ClusterError, OSError) as failure:
             error = self._note_obstacle(change, failure)
             with suppress(ClusterError, OSError):
-                await self._cancel_unless_begun(change, time.monotonic(), CHECK_S)
+                await self._cancel_unless_begun(change, deadline_after(0), CHECK_S)
             if self.changes.by_node.get(change.node) is not change:
                 if isinstance(failure, OSError):
                     error = self._disk_error(failure, AGAIN)
@@ -148,7 +150,7 @@ class Controller:
             self._note_obstacle(change, failure)
 
     async def _cancel_unless_begun(
-        self, change: Change, deadline: float, call_s: float
+        self, change: Change, deadline: Deadline, call_s: float
     ) -> Actual | None:
         """Returns the actual state; None = the change is cancelled."""
         # A request without a response may still be committed, but not after a later write.
@@ -193,7 +195,7 @@ class Controller:
     # Steps.
 
     async def _take_steps(
-        self, change: Change, actual: Actual, deadline: float, *, joins: bool = True
+        self, change: Change, actual: Actual, deadline: Deadline, *, joins: bool = True
     ) -> None:
         """The members are not listed again after a step, because the leader may have left."""
         name, members = change.node, dict(actual.members)
@@ -221,6 +223,7 @@ class Controller:
                 case Step.DONE:
                     self.changes.finish(change)
                     self._supervisor.events.append("change.finished", name, command=change.command)
+                    report(f"'{change}' is complete", 0)
                     return
                 case _:
                     raise self._down_error(name)
@@ -238,14 +241,14 @@ class Controller:
             hint = f"free space or repair the disk, then conclave replace {name}"
         return ClusterError(f"the new node is down: {reason}", hint=hint)
 
-    async def _remove(self, member_id: int, node: Node | None, deadline: float) -> None:
+    async def _remove(self, member_id: int, node: Node | None, deadline: Deadline) -> None:
         await self._requests.ask(
             lambda members, endpoints: members.remove(endpoints, member_id, CALL_S),
             deadline,
             avoid=node,
         )
 
-    async def _join(self, name: str, deadline: float) -> int:
+    async def _join(self, name: str, deadline: Deadline) -> int:
         """Add a learner and its node; returns its ID."""
         self._registry.prepare(name)
         peer_url = self._registry.peer_url(name)
@@ -255,23 +258,25 @@ class Controller:
         self._supervisor.admit(self._registry.add(name, member_id))
         return member_id
 
-    async def _catch_up(self, node: Node, deadline: float) -> None:
-        await self._supervisor.until(
+    async def _catch_up(self, node: Node, deadline: Deadline) -> None:
+        await self._supervisor.await_work(
+            [node],
             lambda: progress_of(node) != "catching-up",
-            round(left_ms(deadline)),
+            deadline,
             f"waiting for {node.name} to receive a snapshot",
         )
 
-    async def promote(self, node: Node, deadline: float) -> None:
+    async def promote(self, node: Node, deadline: Deadline) -> None:
         """Make a learner a voter, as soon as it has caught up."""
         down = node.state in DOWN - COMING and not node.timers
         if down:  # waiting does not help it to catch up
-            deadline = min(deadline, deadline_after(DOWN_MS))
+            deadline = deadline_after(min(DOWN_MS, left_ms(deadline)))
         try:
-            await self._requests.ask(
-                lambda members, endpoints: members.promote(endpoints, node.member_id, CALL_S),
-                deadline,
-            )
+            with reporting([node], self._supervisor.nodes):
+                await self._requests.ask(
+                    lambda members, endpoints: members.promote(endpoints, node.member_id, CALL_S),
+                    deadline,
+                )
         except NotReady as error:
             if down:
                 error.hint = f"conclave start {node.name}"
@@ -282,7 +287,7 @@ class Controller:
         with suppress(WaitTimeout):  # the promotion is committed, even if the node is cut off
             await self._supervisor.until(
                 lambda: not _serves_as_learner(node),
-                min(APPLY_MS, left_ms(deadline)),
+                deadline_after(min(APPLY_MS, left_ms(deadline))),
                 f"waiting for {node.name} to apply its promotion",
             )
 

@@ -1,15 +1,12 @@
-"""Sends the supervisor's requests to the voters, and repeats them until a deadline.
-
-Deadlines are seconds of the monotonic clock.
-"""
+"""Sends the supervisor's requests to the voters, and repeats them until a deadline."""
 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.model.errors import Degraded
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.status import recovery_hint
@@ -21,7 +18,9 @@ if TYPE_CHECKING:
 
 CALL_S: Final = 6.0
 """Slightly longer than the members' own request timeout."""
+FIRST_RETRY_S: Final = 0.01
 RETRY_S: Final = 0.1
+"""The pause between two attempts grows to this."""
 COMING: Final = frozenset({State.STARTING, State.STOPPING, State.BACKOFF})
 """States of a node that may serve soon. A stopping one may be restarting."""
 T = TypeVar("T")
@@ -45,7 +44,7 @@ class Requests:
     async def ask(
         self,
         request: Callable[[Members, list[str]], T],
-        deadline: float,
+        deadline: Deadline,
         *,
         avoid: Node | None = None,
     ) -> T:
@@ -55,18 +54,20 @@ class Requests:
             Degraded: there is no quorum, or they could not execute it until the deadline.
             ClusterError: they refused or did not answer.
         """
+        pause_s = FIRST_RETRY_S
         while True:
             self._supervisor.check_not_stopping()
             self._check_quorum()
             try:
                 return await asyncio.to_thread(request, await self.client(), self._endpoints(avoid))
             except Degraded:
-                if time.monotonic() + RETRY_S > deadline:
+                if deadline.left_s < RETRY_S:
                     raise
             except OSError as error:  # no free descriptor for a connection or a module
-                if time.monotonic() + RETRY_S > deadline:
+                if deadline.left_s < RETRY_S:
                     raise Degraded(f"the supervisor cannot send the request: {error}") from error
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(pause_s)
+            pause_s = min(1.5 * pause_s, RETRY_S)
 
     def _check_quorum(self) -> None:
         """Check that a majority serves. Otherwise the members would answer only after seconds,
@@ -95,9 +96,10 @@ class Requests:
         return [node.direct_endpoint for node in ranked]
 
 
-def deadline_after(timeout_ms: int) -> float:
-    return time.monotonic() + timeout_ms / 1e3
+def deadline_after(timeout_ms: float) -> Deadline:
+    """A deadline that progress does not move."""
+    return Deadline(timeout_ms, fixed=True)
 
 
-def left_ms(deadline: float) -> float:
-    return max(1.0, (deadline - time.monotonic()) * 1e3)
+def left_ms(deadline: Deadline) -> float:
+    return max(1.0, deadline.left_s * 1e3)

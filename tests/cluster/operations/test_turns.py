@@ -1,10 +1,10 @@
 """Operations run one at a time, and go on without their client."""
 
 import asyncio
-import time
 
 import pytest
 
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.cluster.operations.turns import Turns
 
@@ -22,7 +22,7 @@ def test_running_operation_outlives_its_client_and_a_waiting_one_does_not():
 
         running, waiting, last = start("replace"), start("remove"), start("add")
         with pytest.raises(WaitTimeout, match="promote has changed nothing, because 'replace'"):
-            await start("promote", time.monotonic())
+            await start("promote", Deadline(0))
         running.cancel()
         waiting.cancel()
         gate.set()

@@ -199,7 +199,10 @@ ENVELOPE = {
     "id": "Echoed in the response. A string is also in the field `request` of the events that the "
     "method causes directly, up to 64 characters.",
     "params": "The parameters.",
-    "deadline_ms": "Timeout for the call. It must be longer than the method's own `timeout_ms`.",
+    "deadline_ms": "Timeout for the call. It must be longer than the method's own `timeout_ms`. "
+    "Default: 60 s without progress. With the header `Progress: report`, each progress arrives as "
+    "an interim response (102) with the header `progress`: JSON with `activity`, `done` and "
+    "`total` (0 = unknown). `Progress: extend` also restarts this timeout at each.",
 }
 
 

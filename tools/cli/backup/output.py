@@ -11,7 +11,7 @@ from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.settings.quantity import format_bytes
-from conclave.tools.terminal.progress_bar import ProgressBar
+from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import columns, printable
 
@@ -72,7 +72,7 @@ def result_lines(cluster: str, result: Replaced) -> list[str]:
 def working(session: Session, driver: Driver, text: str, late: str = "") -> Iterator[None]:
     """Show a progress bar. `late` is the message for an interruption after the work has begun."""
     try:
-        with ProgressBar(text, shown=session.draws, after_s=1.0):
+        with WorkBar(text, shown=session.draws):
             yield
     except NotRunning as error:
         if not driver.has_begun:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import click
 
+from conclave.cluster.model.time_limits import IDLE_MS
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.member_changes import root_login, root_option
 from conclave.tools.settings.click_types import whole_duration
+from conclave.tools.terminal.progress_bar import WorkBar
 
 
 @click.command("compact", cls=Command)
@@ -17,20 +19,22 @@ from conclave.tools.settings.click_types import whole_duration
     "--timeout",
     "timeout_ms",
     type=whole_duration,
-    default="2m",
-    show_default=True,
-    help="Maximum time to wait for the compaction.",
+    help="Maximum time to wait for the compaction.  [default: 2m without progress]",
 )
 @root_option
 @pass_session
 def compact_command(
-    session: Session, revision: int | None, timeout_ms: int, user: str | None
+    session: Session, revision: int | None, timeout_ms: int | None, user: str | None
 ) -> None:
     """Discard the history of all keys before REVISION, by default the latest revision.
 
     Current values are kept. Reads and watches of earlier revisions fail afterwards. To free the
     disk space, run `conclave defrag followers leader` next.
     """
-    done = connect(session).compact_to(revision, timeout_ms=timeout_ms, login=root_login(user))
+    client, login = connect(session), root_login(user)
+    with WorkBar("compacting", shown=session.draws):
+        done = client.compact_to(
+            revision, timeout_ms=timeout_ms, idle_ms=IDLE_MS["compact"], login=login
+        )
     document = {"schema": "conclave/compact.v1", "revision": done}
     session.done(document, [f"compacted revision {done}"])

@@ -134,9 +134,8 @@ defrag_command = _command(
         "--timeout",
         "timeout_ms",
         type=whole_duration,
-        default="2m",
-        show_default=True,
-        help="Maximum time to wait for all nodes to be defragmented.",
+        help="Maximum time to wait for all nodes to be defragmented.  "
+        "[default: 2m without progress]",
     ),
     root_option,
 )

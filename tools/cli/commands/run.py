@@ -163,7 +163,7 @@ def run_command(
     commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
     judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
     config = config_of(ctx, session, options, usual_leader_loss="etcd" if judges else "fast")
-    timeout_s = options["timeout"] / 1_000
+    timeout_s = options["timeout"] and options["timeout"] / 1_000
     launched = launch_cluster(session, config, timeout_s=timeout_s, owner=os.getpid(), level=STEPS)
     client = ClusterClient(config.name)
     with contextlib.ExitStack() as exits:

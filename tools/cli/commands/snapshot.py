@@ -22,6 +22,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.options.connection import connection_options
 from conclave.tools.own_program import conclave_command
 from conclave.tools.settings.click_types import PathType, click_type
+from conclave.tools.terminal.progress_bar import WorkBar
 
 if TYPE_CHECKING:
     from conclave.cluster.operations.prepare import Bump, Source
@@ -88,7 +89,7 @@ def save_command(session: Session, /, **options: Any) -> None:
         if not member.has_quorum:
             warnings.extend([NO_QUORUM, *(() if to_stdout else keep_if_newer(path, new))])
 
-    with newest(session, options) as member:
+    with newest(session, options) as member, WorkBar("saving", shown=session.draws):
         if to_stdout:
             note_quorum(summary := save_to_stdout(member.pieces))
         else:
@@ -113,7 +114,8 @@ def status_command(session: Session, file: str) -> None:
     """
     from conclave.tools.cli.backup.files import NO_CHECKSUM, read
 
-    snapshot, summary = read(file, "conclave snapshot status -")
+    with WorkBar("reading the snapshot", shown=session.draws):
+        snapshot, summary = read(file, "conclave snapshot status -")
     warnings = [] if summary.has_checksum else [NO_CHECKSUM]
     document = {"schema": STATUS_SCHEMA, "path": file, **summary_fields(summary)}
     document |= {"checksum": summary.has_checksum, "warnings": warnings}

@@ -61,7 +61,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     owner = os.getpid() if options["attach"] and not options["retain"] else None
     ended = exit_message.read(paths_of(config).runtime)
     displaced = location_warnings(config.name, Path(config.directory)) if config.directory else []
-    timeout_s, retain = options["timeout"] / 1_000, options["retain"]
+    timeout_s, retain = options["timeout"] and options["timeout"] / 1_000, options["retain"]
     launched = launch_cluster(session, config, timeout_s=timeout_s, retain=retain, owner=owner)
     if ended:
         session.note(f" ! the previous supervisor exited: {ended}")

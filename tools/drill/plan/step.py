@@ -20,6 +20,7 @@ import msgspec
 
 from conclave.cluster.client.client import RESTORE_MS, ROLLING_MS
 from conclave.cluster.management import params as api
+from conclave.cluster.model.time_limits import IDLE_MS
 
 COMMAND_MS = 10_000.0
 """The longest time of one call on a busy machine. Part of the lifetime that faults get."""
@@ -68,7 +69,7 @@ class Command(Step, frozen=True, kw_only=True):
 
     def longest_ms(self) -> float:
         own_ms = ROLLING_MS if getattr(self, "rolling", False) else getattr(self, "timeout_ms", 0)
-        return max(COMMAND_MS, own_ms)
+        return max(COMMAND_MS, IDLE_MS[step_name(self)] if own_ms is None else own_ms)
 
 
 class Start(api.Start, Command, frozen=True):

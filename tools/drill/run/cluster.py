@@ -94,7 +94,7 @@ def open_cluster(
 
 @contextmanager
 def own_cluster(
-    config: ClusterConfig, on_progress: Callable[[str], None], timeout_ms: int = CALL_MS
+    config: ClusterConfig, on_progress: Callable[[str], None], timeout_ms: int | None = None
 ) -> Iterator[ClusterClient]:
     """Start a cluster, and delete it at the end. Its supervisor also ends with this process.
 
@@ -103,7 +103,7 @@ def own_cluster(
     """
     client = ClusterClient(config.name, timeout_ms=timeout_ms)
     try:
-        steps = launch(config, timeout_s=LAUNCH_S, owner=os.getpid(), conclave=conclave_command())
+        steps = launch(config, idle_s=LAUNCH_S, owner=os.getpid(), conclave=conclave_command())
         # Close the generator here, so that an interrupted launch is undone at once.
         with closing(cast("Generator[Progress]", steps)):
             for progress in steps:

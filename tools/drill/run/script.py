@@ -127,7 +127,7 @@ class RecordingClient(ClusterClient):
         name: str,
         performer: Performer,
         random: Random,
-        timeout_ms: int = 30_000,
+        timeout_ms: int | None = None,
         *,
         may_lose_data: bool = True,
     ) -> None:
@@ -170,6 +170,6 @@ def act_out(script: Script, client: ClusterClient, performer: Performer, probe: 
     """Call the function of the drill. Its exceptions reach the caller."""
     cluster, random = Cluster(client.name), Random(script.seed)  # noqa: S311
     cluster.client = RecordingClient(
-        client.name, performer, random, client.timeout_ms, may_lose_data=script.may_lose_data
+        client.name, performer, random, client.given_timeout_ms, may_lose_data=script.may_lose_data
     )
     script.act(cluster, probe)

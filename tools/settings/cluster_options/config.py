@@ -94,9 +94,8 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--timeout"],
             type=duration,
-            default="30s",
-            show_default=True,
-            help="Maximum time to wait for the cluster to become ready.",
+            help="Maximum time to wait for the cluster to become ready.  "
+            "[default: 30s without progress]",
         ),
         click.Option(
             ["--retain"],
