@@ -26,7 +26,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, Self, cast
 
-from conclave.cluster.client.patience import LATE_S, SILENCE_S, Countdown, Patience, Unresponsive
+from conclave.cluster.client.patience import (
+    IDLE_MS,
+    LATE_S,
+    SILENCE_S,
+    Countdown,
+    Patience,
+    Unresponsive,
+)
 from conclave.cluster.client.unix_http import HttpAnswer, checked, connect, request, request_json
 from conclave.cluster.directories.known_clusters import (
     KnownCluster,
@@ -37,7 +44,6 @@ from conclave.cluster.directories.known_clusters import (
 )
 from conclave.cluster.model.errors import BadRequest, Held, Unreachable, WaitTimeout
 from conclave.cluster.model.request_id import current_request_id
-from conclave.cluster.model.time_limits import IDLE_MS
 
 if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess

@@ -19,7 +19,7 @@ from shlex import quote
 from typing import TYPE_CHECKING, Any, cast
 
 from conclave import syscalls
-from conclave.cluster.client.patience import LATE_S, SILENCE_S, Patience, Unresponsive
+from conclave.cluster.client.patience import IDLE_MS, LATE_S, SILENCE_S, Patience, Unresponsive
 from conclave.cluster.client.unix_http import request_json
 from conclave.cluster.directories.foreign import refuse_etcd
 from conclave.cluster.directories.known_clusters import (
@@ -52,7 +52,6 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
     error_from,
 )
-from conclave.cluster.model.time_limits import IDLE_MS
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, refusal
 from conclave.progress import Step, report
 from conclave.transport.readable import readable

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.client.patience import IDLE_MS
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.management import params as api
@@ -23,7 +24,6 @@ from conclave.cluster.management.members.requests import CALL_S, Requests, deadl
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Degraded
 from conclave.cluster.model.state import State
-from conclave.cluster.model.time_limits import IDLE_MS
 from conclave.cluster.operations.change import Change
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.status import recovery_hint

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from conclave.cluster.model.time_limits import IDLE_MS
+from conclave.cluster.client.patience import IDLE_MS
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session

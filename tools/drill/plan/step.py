@@ -19,8 +19,8 @@ from typing import Any, ClassVar
 import msgspec
 
 from conclave.cluster.client.client import RESTORE_MS, ROLLING_MS
+from conclave.cluster.client.patience import IDLE_MS
 from conclave.cluster.management import params as api
-from conclave.cluster.model.time_limits import IDLE_MS
 
 COMMAND_MS = 10_000.0
 """The longest time of one call on a busy machine. Part of the lifetime that faults get."""
