@@ -81,7 +81,8 @@ class Daemon:
         )
         os.close(writer)
         with os.fdopen(reader, "rb") as lines:
-            self.progress = [json.loads(line) for line in lines] if self._wait else []
+            documents = map(json.loads, lines if self._wait else ())
+            self.progress = [each for each in documents if "step" not in each]
         return self
 
     def __exit__(self, *_: object) -> None:
