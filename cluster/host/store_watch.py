@@ -1,7 +1,8 @@
 """Reports progress for a member that works on its store, from what the kernel shows.
 
 Neither a real etcd nor LevelDB reports progress. But a write changes the store's files, and both
-read through memory maps, so a first read adds to the process's resident pages.
+read through memory maps, so a first read adds to the process's resident pages. etcd maps its whole
+file at once, but its peak memory grows while it builds its index.
 """
 
 from __future__ import annotations
@@ -13,8 +14,8 @@ from typing import Final
 
 from conclave.progress import report
 
-STEP_PAGES: Final = 1_024
-"""An idle process also touches a new page of its program now and then."""
+STEPS_KIB: Final = {b"RssFile": 4_096, b"VmHWM": 16_384}
+"""Fields of /proc/PID/status → the unit that counts. An idle process also touches new pages."""
 
 
 class StoreWatch:
@@ -27,7 +28,7 @@ class StoreWatch:
 
     def look(self, activity: str, done: int = 0, total: int = 0) -> None:
         """Report a step if the store was used since the last look, or if `done` has changed."""
-        before, self._seen = self._seen, (self._files(), self._mapped_pages() // STEP_PAGES, done)
+        before, self._seen = self._seen, (self._files(), self._memory(), done)
         if before not in (None, self._seen):
             report(activity, done, total)
 
@@ -40,8 +41,10 @@ class StoreWatch:
                     found.add((facts.st_ino, facts.st_size, facts.st_mtime_ns))
         return found
 
-    def _mapped_pages(self) -> int:
+    def _memory(self) -> list[int]:
+        lines = []
         if self._pid is not None:
-            with suppress(OSError, IndexError):  # it has exited
-                return int(Path(f"/proc/{self._pid}/statm").read_bytes().split()[2])
-        return 0
+            with suppress(OSError):  # it has exited
+                lines = Path(f"/proc/{self._pid}/status").read_bytes().splitlines()
+        fields = (line.partition(b":") for line in lines)
+        return [int(kib.split()[0]) // STEPS_KIB[key] for key, _, kib in fields if key in STEPS_KIB]
