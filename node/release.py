@@ -6,9 +6,6 @@ from typing import Final, NamedTuple
 
 ETCD_VERSION: Final = "3.7.1"
 """Clients parse it as a semantic version."""
-PROGRESS_METADATA: Final = b"conclave-progress"
-"""With this gRPC metadata, a client asks for progress while a node prepares a snapshot. etcd
-ignores it."""
 SNAPSHOT_VERSION: Final = "3.6.0"
 """The version that a saved snapshot names. Later releases of etcd upgrade it, earlier ones refuse a
 newer one."""

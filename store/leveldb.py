@@ -42,7 +42,7 @@ from typing import Any, Final, Self
 from conclave.failpoint import armed, failpoint
 from conclave.store.background import Background, final_time
 from conclave.store.config import StoreConfig
-from conclave.store.engine import Operation, Ranges, Reader
+from conclave.store.engine import Operation, Reader
 
 try:
     import plyvel_next as plyvel
@@ -205,7 +205,7 @@ class LevelDBEngine:
         self._await_flush()
         self._db.compact_range(start=lo, stop=hi or None)
 
-    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = ()) -> None:
+    def rewrite(self, lo: bytes, hi: bytes, clean: Iterable[tuple[bytes, bytes]] = ()) -> None:
         """Merge all tables of the range, including the lowest level.
 
         LevelDB merges tables only downwards, where one overlaps another. It never cleans up

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
+from conclave import progress
 from conclave.node.api.call import Call, Stream, StreamCall
 from conclave.node.api.errors import (
     LEADER_TRANSFER_TIMEOUT,
@@ -27,7 +28,7 @@ from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import NoDowngrade, Refusal, Timeout
 from conclave.node.metrics.status import ALARMS, MemberStatus
 from conclave.node.proto import rpc
-from conclave.node.release import PROGRESS_METADATA, SNAPSHOT_VERSION
+from conclave.node.release import SNAPSHOT_VERSION
 from conclave.node.storage.backup import Backup
 
 BLOB_BYTES = 32 << 10
@@ -277,7 +278,7 @@ class SnapshotStream(Stream):
     def _send_progress(self, converted_bytes: int) -> None:
         now = self._member.now()
         is_due = now >= self._progress_at + PROGRESS_SECONDS and not self._paused
-        if is_due and PROGRESS_METADATA in self._call.metadata:
+        if is_due and progress.GRPC_METADATA in self._call.metadata:
             self._progress_at = now
             self._respond(converted_bytes, b"")
 

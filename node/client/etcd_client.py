@@ -35,7 +35,6 @@ from conclave.node.client.connection import (
 )
 from conclave.node.client.watch import CHECK_S, Health, follow, health_of
 from conclave.node.proto import rpc
-from conclave.node.release import PROGRESS_METADATA
 from conclave.transport.errors import ConnectionLost
 from conclave.transport.grpc import CallEnded, MessageReceived, Status
 from conclave.transport.http2.event import Headers
@@ -317,7 +316,8 @@ class EtcdClient:
         The timeout applies to each part, and to each step of a node that prepares the file.
         """
         request, received = rpc.SnapshotRequest().SerializeToString(), 0
-        for part in self._stream("Maintenance/Snapshot", request, ((PROGRESS_METADATA, b"true"),)):
+        metadata = ((progress.GRPC_METADATA, b"true"),)
+        for part in self._stream("Maintenance/Snapshot", request, metadata):
             response = rpc.SnapshotResponse.FromString(part)
             if blob := response.blob:
                 before, received = received, received + len(blob)
