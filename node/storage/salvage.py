@@ -9,7 +9,9 @@ The database is changed, and no member can start with it afterwards. Use a copy.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from hashlib import sha256
+from itertools import islice
 from pathlib import Path
 
 import msgspec
@@ -31,7 +33,7 @@ from conclave.store.log import DurableLog
 from conclave.store.overlay import StateView
 from conclave.store.record import LogEntry
 
-RECORDS_PER_REPORT = 2_000
+RECORDS_PER_REPORT = 500
 
 
 class Salvaged:
@@ -61,9 +63,7 @@ class Salvaged:
         """Read every record, which checks its block's checksum. Returns a digest of the current
         keys, the leases' IDs and the users."""
         digest = sha256(number(self.machine.revision))
-        for done, (key, value) in enumerate(self._view.scan(b"\0", b"\xff")):
-            if not done % RECORDS_PER_REPORT:
-                progress.report("verifying a store", done)
+        for key, value in _reported("verifying a store", self._view.scan(b"\0", b"\xff")):
             if key.startswith(LEASE):
                 digest.update(key)
             elif key.startswith((CURRENT, AUTH_ENABLED, ROLE, USER)):
@@ -74,7 +74,8 @@ class Salvaged:
         """Write the state as a snapshot file."""
         last, version = self.image.last, f"{ETCD_VERSION.rpartition('.')[0]}.0"
         origin = Origin(last.index, last.term, self.conf.voters, self.conf.learners, version)
-        write_snapshot(path, buckets(self._view, origin))
+        found = buckets(self._view, origin)
+        write_snapshot(path, ((name, _reported("reading a store", items)) for name, items in found))
 
     def _apply(self, entry: LogEntry) -> Applied | None:
         if entry.kind != EntryKind.NORMAL:
@@ -95,3 +96,12 @@ class Salvaged:
         if applied is None or not isinstance(applied.outcome, Refusal):
             self.conf = with_change(self.conf, change)
         return applied
+
+
+def _reported(
+    activity: str, records: Iterator[tuple[bytes, bytes]]
+) -> Iterator[tuple[bytes, bytes]]:
+    for done, first in enumerate(records):
+        progress.report(activity, done)
+        yield first
+        yield from islice(records, RECORDS_PER_REPORT - 1)

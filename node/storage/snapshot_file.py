@@ -34,7 +34,6 @@ DIGEST_BYTES: Final = 32
 GZIP: Final = b"\x1f\x8b"
 OTHER_COMPRESSIONS: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"BZh": "bzip2"}
 PIECE_BYTES: Final = 1 << 20
-ITEMS_PER_REPORT: Final = 1_000
 STREAM_BYTES_MAX: Final = 128 << 30
 """Sixteen times the largest database that etcd recommends."""
 Buckets = Iterable[tuple[bytes, Iterable[tuple[bytes, bytes]]]]
@@ -191,9 +190,7 @@ def write_snapshot(path: Path, buckets: Buckets) -> None:
         writer = BoltWriter(file)
         for name, items in buckets:
             writer.begin(name)
-            rest = iter(items)
-            while writer.take(rest, ITEMS_PER_REPORT):
-                progress.report("writing the snapshot", writer.size)
+            writer.take(iter(items))
         writer.close()
         file.seek(0)
         digest = sha256()

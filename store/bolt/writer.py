@@ -61,10 +61,10 @@ class BoltWriter:
 
     def add(self, key: bytes, value: bytes) -> None:
         """Add an item to the current bucket."""
-        self.take(iter([(key, value)]), 1)
+        self.take(iter([(key, value)]))
 
-    def take(self, items: Iterator[tuple[bytes, bytes]], count: int) -> bool:
-        """Add the next `count` items to the current bucket; False = none was left."""
+    def take(self, items: Iterator[tuple[bytes, bytes]], count: int | None = None) -> bool:
+        """Add the next `count` items, or all, to the current bucket; False = none was left."""
         check(bool(self._name), "an item outside of a bucket")
         before = self._last
         self._fill_leaves(islice(items, count))
