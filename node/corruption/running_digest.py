@@ -186,12 +186,17 @@ def _with_effects(
     crc: int, effects: Iterable[Operation], before: bytes | None
 ) -> tuple[int, bytes | None]:
     """Continue a checksum. `before`, and the second result, is the last value that was written."""
+    small: list[bytes] = []
     for key, value in effects:
-        crc = crc32(key, crc)
         if value is None:
-            crc = crc32(_GONE, crc)
+            part = _GONE
         elif value == before:
-            crc = crc32(_AGAIN, crc)
+            part = _AGAIN
         else:
-            crc, before = crc32(value, crc), value
-    return crc, before
+            part = before = value
+        if len(key) + len(part) < JOINED_BYTES_MAX:
+            small += key, part
+        else:
+            crc = crc32(part, crc32(key, crc32(b"".join(small), crc)))
+            small.clear()
+    return crc32(b"".join(small), crc), before
