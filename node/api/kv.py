@@ -14,6 +14,7 @@ from conclave.node.api.member import Member, Outcome
 from conclave.node.api.reading import answer_in_steps
 from conclave.node.api.request_checks import RequestChecks
 from conclave.node.api.steps import WAIT_SECONDS
+from conclave.node.machine import bulk
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.cost import cost_of_txn
 from conclave.node.machine.decoding import decode
@@ -78,7 +79,11 @@ class Kv:
     def _check_txn(self, call: Call, message: bytes) -> Steps[None]:
         """Validate a txn, then propose it or begin to read."""
         request = yield from decode(rpc.TxnRequest, message)
-        refusal = yield from check_txn_in_steps(request, self._member.limits.max_txn_ops)
+        operations_max = self._member.limits.max_txn_ops
+        if (puts := bulk.puts_of(request, len(message))) and len(puts) <= operations_max:
+            self._member.propose(RequestKind.TXN, message, call.done, call)  # its form is valid
+            return
+        refusal = yield from check_txn_in_steps(request, operations_max)
         if refusal is not None:
             call.refuse(refusal)
             return

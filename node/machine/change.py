@@ -35,16 +35,18 @@ from conclave.node.machine.record import (
     bounds,
     build,
     create_of,
+    first_header_framing,
     lease_moved,
     lease_of,
     main_of,
     number,
     position,
+    positions,
     version_of,
 )
 from conclave.node.machine.steps import STEP_KEYS
 from conclave.node.machine.view import View
-from conclave.node.machine.wire import key_value_field, tombstone_field, varint
+from conclave.node.machine.wire import key_value_field, new_key_framing, tombstone_field, varint
 
 STEP_GAPS = 16
 """Scans between cleared intervals that begin in one step."""
@@ -205,6 +207,33 @@ class Change:
         )
         self.event_count += 1
 
+    def put_all(self, puts: dict[bytes, bytes]) -> None:
+        """Put keys and values without a lease, in order."""
+        names = [CURRENT + key for key in puts]
+        found = {name: self._of_key(name, name) for name in self._key_filter.add_all(names)}
+        large = max(map(len, puts.values())) > INLINE_BYTES_MAX
+        if large or any(found.values()) or self._has_tombstones():
+            for name, (key, value) in zip(names, puts.items(), strict=True):
+                self.put(key, value, 0, found.get(name))
+        else:
+            self._put_first_versions(names, puts)
+        self.end_full_segment()
+
+    def _put_first_versions(self, names: list[bytes], puts: dict[bytes, bytes]) -> None:
+        """Like `put` for small values under keys without a history, but several times faster."""
+        effects, events, revision, mod = self.effects, self.events, self.revision, self._mod
+        before_place, after_place = first_header_framing(revision)
+        subs = range(self.event_count, self.event_count + len(puts))
+        places = positions(revision, subs)
+        for sub, place, name, (key, value) in zip(subs, places, names, puts.items(), strict=True):
+            before_key, before_value = new_key_framing(len(key), len(value), mod)
+            key_value = b"".join((before_key, key, before_value, value))
+            record = b"".join((before_place, place, after_place, key_value))
+            effects[REVISION + place] = effects[name] = record
+            events.append(Event(revision, sub, key, False, key_value, record, b""))
+        self.event_count += len(puts)
+        self.put_bytes += sum(map(len, puts)) + sum(map(len, puts.values()))
+
     def delete(self, key: bytes, old: bytes) -> None:
         """Delete a key. `old` is its current version record."""
         effects, revision = self.effects, self.revision
@@ -273,6 +302,10 @@ class Change:
         self.long.add(segment)
         self.effects, self.events = {}, []
 
+    def _has_tombstones(self) -> bool:
+        """Whether a key was deleted at or after the compact revision."""
+        return self._tombstone_revision > 0 and self._tombstone_revision >= self._compact_revision
+
     def _tombstone_before(self, key: bytes) -> bytes | None:
         """Return the tombstone that precedes a new `key`, if a reader can still ask for it.
 
@@ -280,7 +313,7 @@ class Change:
         members remove them at different times, but must write the same records. Most stores have no
         newer tombstone, and then no search is needed.
         """
-        if self._tombstone_revision < self._compact_revision or not self._tombstone_revision:
+        if not self._has_tombstones():
             return None
         tombstone = self._of_key(CURRENT + key, DEAD + key)
         if tombstone is None or main_of(tombstone) < self._compact_revision:

@@ -44,3 +44,17 @@ class KeyFilter:
             return False
         self._bits[at] = byte | bit
         return self.complete
+
+    def add_all(self, names: list[bytes]) -> list[bytes]:
+        """Add keys. Returns those that may have existed before."""
+        bits, mask = self._bits, PLACES - 1
+        known = []
+        for name in names:
+            place = hash(name) & mask
+            at, bit = place >> 3, 1 << (place & 7)
+            byte = bits[at]
+            if byte & bit:
+                known.append(name)
+            else:
+                bits[at] = byte | bit
+        return known if self.complete else names

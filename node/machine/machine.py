@@ -25,7 +25,7 @@ from typing import TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from conclave.node.errors import InvariantViolated
-from conclave.node.machine import auth_change, history, kv, lease, txn
+from conclave.node.machine import auth_change, bulk, history, kv, lease, txn
 from conclave.node.machine.access import Access
 from conclave.node.machine.alarm import KEY_AND_LEASE_REQUESTS, NO_MEMBER, Alarms
 from conclave.node.machine.answer import (
@@ -479,6 +479,9 @@ class Machine:
         if self.auth.enabled and (refusal := (yield from self.access.txn(by, request))):
             return refusal
         change = Change(self._keyspace)
+        if puts := bulk.puts_of(request, len(encoded)):
+            self.tally.operations(0, len(puts), 0)
+            return change, [bulk.run(change, puts)]
         chosen, pace = txn.Plan(), Pace()
         yield from txn.plan(change, request, chosen, pace)
         self.tally.operations(chosen.initial_reads, 0, 0)

@@ -35,6 +35,8 @@ docs/adr/0005-record-layout.md for the measurements.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import repeat
 from struct import Struct
 
 INLINE_BYTES_MAX = 4096
@@ -70,6 +72,11 @@ _SUB_MAX = 0xFFFF_FFFF
 def position(main: int, sub: int) -> bytes:
     """Encode a position in the history. It sorts like (main, sub)."""
     return _POSITION.pack(main, sub)
+
+
+def positions(main: int, subs: range) -> Iterator[bytes]:
+    """Encode several positions of one revision."""
+    return map(_POSITION.pack, repeat(main), subs)
 
 
 def last_position(main: int) -> bytes:
@@ -182,6 +189,13 @@ def build(
         + ANCHORS.pack(near, far)
         + key_value
     )
+
+
+def first_header_framing(revision: int) -> tuple[bytes, bytes]:
+    """Return the header's bytes before and after the position. They are the same for all keys of a
+    revision that have neither a previous version nor a lease."""
+    header = build(0, NOWHERE, None, revision, 1, 0, b"")
+    return header[:6], header[18:]
 
 
 def as_reference(record: bytes) -> bytes:

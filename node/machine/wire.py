@@ -78,6 +78,18 @@ def key_value_field(
     return b"\x12" + varint(len(body)) + body
 
 
+@lru_cache(maxsize=256)  # the puts of a txn mostly have few different sizes
+def new_key_framing(key_size: int, value_size: int, mod: bytes) -> tuple[bytes, bytes]:
+    """Return the bytes before the key, and those before the value, in the `key_value_field` of a
+    new key without a lease."""
+    before_key = b"\x0a" + varint(key_size)
+    before_value = b"\x10%b\x18%b\x20\x01" % (mod, mod)
+    if value_size:
+        before_value += b"\x2a" + varint(value_size)
+    size = len(before_key) + key_size + len(before_value) + value_size
+    return b"\x12" + varint(size) + before_key, before_value
+
+
 def tombstone_field(key: bytes, mod: bytes) -> bytes:
     """Encode the KeyValue of a delete event as field 2, with key and mod revision only."""
     return field(2, b"\x0a" + varint(len(key)) + key + b"\x18" + mod)

@@ -14,12 +14,23 @@ from google.protobuf.descriptor import FileDescriptor
 from packaging.version import Version
 
 import conclave.node.proto
-from conclave.node.proto import auth, election, health, kv, lock, reflection, reflection_alpha, rpc
+from conclave.node.proto import (
+    auth,
+    bulk_pb2,
+    election,
+    health,
+    kv,
+    lock,
+    reflection,
+    reflection_alpha,
+    rpc,
+)
 from tests.generators import proto
 
 DIRECTORY = Path(conclave.node.proto.__path__[0])
 MODULES = {
     "auth": auth,
+    "bulk": bulk_pb2,
     "election": election,
     "health": health,
     "kv": kv,
@@ -103,6 +114,7 @@ def test_descriptors_name_etcds_packages() -> None:
 
     assert {name: file.package for name, file in files.items()} == {
         "auth": "authpb",
+        "bulk": "conclave",  # not a part of the API
         "election": "v3electionpb",
         "health": "grpc.health.v1",
         "kv": "mvccpb",
