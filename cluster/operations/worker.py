@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Literal, NoReturn, cast
 
 from conclave import progress, syscalls
+from conclave.cluster.directories.missing import unused_name
 from conclave.cluster.host.refusal import usable
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, StartFailed, error_from
@@ -124,7 +125,7 @@ def _seed(order: dict[str, Any]) -> None:
             )
             sync_tree(folder)
     except ConfigError as error:
-        hint = f"conclave rm {config.name}, then start from another backup"
+        hint = f"conclave up -c {unused_name()} --from-snapshot FILE, with another backup"
         raise StartFailed(str(error), hint=hint) from error
     except StoreError as error:
         raise StartFailed(f"cannot create the stores: {error}", hint="conclave doctor") from error

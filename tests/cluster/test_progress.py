@@ -134,6 +134,19 @@ def test_snapshot_is_converted_before_any_node_starts(seeded: ClusterConfig) -> 
 
 
 @pytest.mark.e2e
+def test_interrupted_first_start_is_completed_by_the_next(seeded: ClusterConfig) -> None:
+    def interrupt(step: Step) -> None:
+        if step.activity == "copying the data for n2":
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt), listening(interrupt):
+        list(launch(seeded, timeout_s=PATIENCE_S, owner=os.getpid()))
+    list(launch(seeded, timeout_s=PATIENCE_S, owner=os.getpid()))
+
+    assert Cluster("seeded").kv.get("key") == b"value"
+
+
+@pytest.mark.e2e
 def test_lost_stores_are_not_created_from_the_snapshot_again(seeded: ClusterConfig) -> None:
     list(launch(seeded, timeout_s=PATIENCE_S, owner=os.getpid()))
     Cluster("seeded").client.down()
