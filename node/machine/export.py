@@ -45,8 +45,8 @@ from conclave.node.machine.record import (
     unpack_number,
 )
 from conclave.node.machine.view import View
-from conclave.node.machine.wire import varint
-from conclave.node.proto import rpc
+from conclave.node.machine.wire import field, varint
+from conclave.node.proto import kv, rpc
 
 Bucket = tuple[bytes, Iterator[tuple[bytes, bytes]]]
 
@@ -116,7 +116,10 @@ def _keys(view: View) -> Iterator[tuple[bytes, bytes]]:
         start = record[0] + 1
         while record[start] > 0x7F:
             start += 1
-        yield sort + b"t" if record[1] & TOMBSTONE else sort, record[start + 1 :]
+        if record[1] & TOMBSTONE:  # etcd stores only its key, and `hashkv` covers these bytes
+            yield sort + b"t", field(1, kv.KeyValue.FromString(record[start + 1 :]).key)
+        else:
+            yield sort, record[start + 1 :]
 
 
 def _leases(view: View) -> Iterator[tuple[bytes, bytes]]:

@@ -198,6 +198,12 @@ def test_state_does_not_depend_on_the_length_of_a_run(history, run_bytes, slots)
         assert everything(restored(found)) == in_one_run
 
 
+def test_exported_tombstone_has_only_its_key_as_in_etcd() -> None:
+    *_, tombstone = exported(lived([("put", b"a", b"v", 0), ("delete", b"a")]))[b"key"].values()
+
+    assert kv.KeyValue.FromString(tombstone) == kv.KeyValue(key=b"a")
+
+
 def test_new_keys_are_restored_without_reads() -> None:
     found = exported(lived([("put", b"%d" % number, b"v", 0) for number in range(100)]))
     reads = []
