@@ -10,7 +10,10 @@ Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Snapshot).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from hashlib import sha256
+from itertools import islice
+from threading import Thread
 from typing import BinaryIO
 
 from conclave.failpoint import armed, failpoint
@@ -19,6 +22,11 @@ from conclave.node.machine.view import View
 from conclave.node.storage.disk import decode_conf
 from conclave.store.bolt import BoltWriter
 from conclave.store.overlay import StateSnapshot
+
+SLICE_BYTES = 1 << 20
+"""Limits one call of `work`, because large values may follow small ones."""
+LARGE_FILE_BYTES = 8 << 20
+"""The kernel takes long to free a larger file, so another thread closes it."""
 
 
 class Backup:
@@ -46,7 +54,7 @@ class Backup:
             failpoint("backup.before-slice")
         if self._items is None:
             return True
-        if not self._writer.take(self._items, records_max):
+        if not self._writer.take(islice(self._items, records_max), SLICE_BYTES):
             self._next_bucket()
         return self._items is None
 
@@ -81,9 +89,19 @@ class Backup:
 
     def close(self) -> None:
         """Release the state and the file. Idempotent."""
+        if self.closed:
+            return
         self.closed = True
         self._release()
-        self._file.close()
+        if self._writer.size > LARGE_FILE_BYTES:
+            with suppress(RuntimeError):  # no thread is available
+                Thread(target=self._close_file, name="backup-closer", daemon=True).start()
+                return
+        self._close_file()
+
+    def _close_file(self) -> None:
+        with suppress(OSError):  # its last bytes may not fit on the disk, and are not needed
+            self._file.close()
 
 
 def backup_of(state: StateSnapshot, file: BinaryIO, version: str) -> Backup:

@@ -190,7 +190,7 @@ def write_snapshot(path: Path, buckets: Buckets) -> None:
         writer = BoltWriter(file)
         for name, items in buckets:
             writer.begin(name)
-            writer.take(iter(items))
+            writer.take(items)
         writer.close()
         file.seek(0)
         digest = sha256()

@@ -36,8 +36,6 @@ BUCKET: Final = Struct("<QQ")
 _META: Final = Struct("<IIIIQQQQQ")
 _CHECKSUM: Final = Struct("<Q")
 
-ELEMENTS_MAX: Final = 0xFFFF
-"""Limit of the count field of a page."""
 PAGE_BYTES_MIN, PAGE_BYTES_MAX = 1 << 9, 1 << 16
 META_BYTES: Final = HEADER.size + _META.size + _CHECKSUM.size
 

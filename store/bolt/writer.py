@@ -1,8 +1,8 @@
 """Writes a bbolt file in one pass over sorted items.
 
-Leaves are written as they fill up. At the end of a bucket, its branches are built level by level
-from the first keys of the leaves. Only one page and one key per leaf stay in memory. `close` writes
-the meta pages at the start of the file; until then the file is not valid.
+Leaves and branches are written as they fill up, so only one page of each level stays in memory,
+and no call takes long. `close` writes the meta pages at the start of the file; until then the file
+is not valid.
 
 Pages are filled completely. bbolt itself leaves half of each free, and splits pages when it needs
 to.
@@ -10,15 +10,14 @@ to.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from itertools import islice
+from collections.abc import Iterable
+from math import inf
 from typing import BinaryIO, Final
 
 from conclave.store.bolt.page import (
     BRANCH,
     BRANCH_ELEMENT,
     BUCKET,
-    ELEMENTS_MAX,
     FREELIST,
     HEADER,
     IS_BUCKET,
@@ -36,6 +35,12 @@ Child = tuple[bytes, int]
 """The first key below a page, and the ID of the page."""
 
 
+class _Branch:
+    def __init__(self) -> None:
+        self.children: list[Child] = []
+        self.size = HEADER.size
+
+
 class BoltWriter:
     """Writes one file: `begin`, then `add` or `take`, for each bucket; then `close`. Buckets
     and their items come in ascending order."""
@@ -49,7 +54,8 @@ class BoltWriter:
         self._leaf: list[tuple[bytes, bytes]] = []
         self._leaf_bytes = HEADER.size
         self._flags = 0
-        self._children: list[Child] = []
+        self._branches: list[_Branch] = []
+        """The unwritten branch of each level, from the lowest."""
         self._last: bytes | None = None
         file.seek(_META_PAGES * PAGE_BYTES)
 
@@ -61,13 +67,14 @@ class BoltWriter:
 
     def add(self, key: bytes, value: bytes) -> None:
         """Add an item to the current bucket."""
-        self.take(iter([(key, value)]))
+        self.take([(key, value)])
 
-    def take(self, items: Iterator[tuple[bytes, bytes]], count: int | None = None) -> bool:
-        """Add the next `count` items, or all, to the current bucket; False = none was left."""
+    def take(self, items: Iterable[tuple[bytes, bytes]], bytes_max: float = inf) -> bool:
+        """Add items to the current bucket, until the file has grown by `bytes_max`. Returns False
+        if there was none."""
         check(bool(self._name), "an item outside of a bucket")
         before = self._last
-        self._fill_leaves(islice(items, count))
+        self._fill_leaves(items, self._next_page + bytes_max / PAGE_BYTES)
         return self._last != before
 
     @property
@@ -94,7 +101,7 @@ class BoltWriter:
             self._buckets.append((self._name, self._end_tree()))
             self._name = b""
 
-    def _fill_leaves(self, items: Iterable[tuple[bytes, bytes]]) -> None:
+    def _fill_leaves(self, items: Iterable[tuple[bytes, bytes]], page_max: float = inf) -> None:
         leaf, used, last = self._leaf, self._leaf_bytes, self._last
         element_bytes = LEAF_ELEMENT.size
         for item in items:
@@ -108,16 +115,21 @@ class BoltWriter:
                 used = HEADER.size + size
             leaf.append(item)
             last = key
+            if self._next_page > page_max:
+                break
         self._leaf_bytes, self._last = used, last
 
     def _end_tree(self) -> int:
         """Write the rest of a bucket and return the ID of its root page."""
-        if self._leaf or not self._children:
+        if self._leaf or not self._branches:
             self._write_leaf()
-        level, self._children, self._last = self._children, [], None
-        while len(level) > 1:
-            level = self._write_branches(level)
-        return level[0][1]
+        level = 0
+        while level + 1 < len(self._branches) or len(self._branches[level].children) > 1:
+            self._end_branch(level)
+            level += 1
+        ((_, root),) = self._branches[level].children
+        self._branches, self._last = [], None
+        return root
 
     def _write_leaf(self) -> None:
         items, flags = self._leaf, self._flags
@@ -131,24 +143,24 @@ class BoltWriter:
             data += item
             position += key_bytes + value_bytes - element_bytes
         page = self._write_page(LEAF, len(items), b"".join(elements + data))
-        self._children.append((items[0][0] if items else b"", page))
+        self._add_child(0, (items[0][0] if items else b"", page))
         items.clear()
         self._leaf_bytes = HEADER.size
 
-    def _write_branches(self, children: list[Child]) -> list[Child]:
-        level: list[Child] = []
-        group: list[Child] = []
-        size = HEADER.size
-        for child in children:
-            more = BRANCH_ELEMENT.size + len(child[0])
-            # A branch with one child would never reduce the level.
-            if len(group) > 1 and (size + more > PAGE_BYTES or len(group) == ELEMENTS_MAX):
-                level.append(self._write_branch(group))
-                group, size = [], HEADER.size
-            group.append(child)
-            size += more
-        level.append(self._write_branch(group))
-        return level
+    def _add_child(self, level: int, child: Child) -> None:
+        if level == len(self._branches):
+            self._branches.append(_Branch())
+        branch, more = self._branches[level], BRANCH_ELEMENT.size + len(child[0])
+        # A branch with one child would never reduce the level.
+        if len(branch.children) > 1 and branch.size + more > PAGE_BYTES:
+            self._end_branch(level)
+            branch = self._branches[level]
+        branch.children.append(child)
+        branch.size += more
+
+    def _end_branch(self, level: int) -> None:
+        full, self._branches[level] = self._branches[level], _Branch()
+        self._add_child(level + 1, self._write_branch(full.children))
 
     def _write_branch(self, children: list[Child]) -> Child:
         elements: list[bytes] = []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from io import BytesIO
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -84,6 +85,19 @@ def test_tree_is_as_high_as_it_needs_to_be(count: int, levels: int) -> None:
 
     assert height(content) == levels
     assert list(BoltReader(content).items(b"key")) == list(buckets[b"key"].items())
+
+
+def test_large_values_end_a_step_early_and_lose_no_item() -> None:
+    buckets, file = many(30, bytes(10 * PAGE)), BytesIO()
+    writer, items, sizes = BoltWriter(file), iter(buckets[b"key"].items()), [0]
+    writer.begin(b"key")
+
+    while writer.take(items, bytes_max=20 * PAGE):
+        sizes.append(writer.size)
+    writer.close()
+
+    assert max(after - before for before, after in pairwise(sizes)) < 32 * PAGE
+    assert read(file.getvalue()) == buckets
 
 
 def test_items_come_in_the_order_of_their_keys() -> None:

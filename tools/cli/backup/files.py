@@ -21,6 +21,7 @@ from conclave.tools.cli.framework.session import write_bytes
 from conclave.transport.readable import readable
 
 UNFINISHED: Final = ".conclave-part"
+WRITE_BACK_BYTES: Final = 4 << 20
 WRITER_S: Final = 3.0
 """Time for another program to open a named pipe."""
 NO_CHECKSUM: Final = (
@@ -90,7 +91,7 @@ def save(
         with open(descriptor, "w+b") as file:
             with suppress(OSError):  # some network file systems have no locks
                 fcntl.flock(file, fcntl.LOCK_EX)
-            _, summary = _receive(pieces, file)
+            _, summary = _receive(_written_back(pieces, descriptor), file)
             os.fsync(descriptor)
             before_rename(summary)
             os.replace(unfinished, path)
@@ -130,6 +131,19 @@ def save_to_stdout(pieces: Iterable[bytes]) -> Summary:
     for piece in snapshot.pieces():
         write_bytes(piece)
     return summary
+
+
+def _written_back(pieces: Iterable[bytes], descriptor: int) -> Iterator[bytes]:
+    """Let Linux write each part of the file to the disk as it arrives. One large sync at the end
+    would stall the members that share the disk."""
+    start = end = 0
+    for piece in pieces:
+        yield piece
+        end += len(piece)
+        if end - start >= WRITE_BACK_BYTES:
+            with suppress(OSError):  # it is only advice
+                os.posix_fadvise(descriptor, start, end - start, os.POSIX_FADV_DONTNEED)
+            start = end
 
 
 def _receive(pieces: Iterable[bytes], file: IO[bytes]) -> tuple[SnapshotFile, Summary]:
