@@ -25,6 +25,7 @@ class StoreWatch:
         self._directory = directory
         self._pid = pid
         self._seen: object = None
+        self._peaks = dict.fromkeys(STEPS_KIB, 0)
 
     def look(self, activity: str, done: int = 0, total: int = 0) -> None:
         """Report a step if the store was used since the last look, or if `done` has changed."""
@@ -42,9 +43,12 @@ class StoreWatch:
         return found
 
     def _memory(self) -> list[int]:
+        """The peaks, because the kernel also takes pages from a process that is stuck."""
         lines = []
         if self._pid is not None:
             with suppress(OSError):  # it has exited
                 lines = Path(f"/proc/{self._pid}/status").read_bytes().splitlines()
-        fields = (line.partition(b":") for line in lines)
-        return [int(kib.split()[0]) // STEPS_KIB[key] for key, _, kib in fields if key in STEPS_KIB]
+        for key, _, kib in (line.partition(b":") for line in lines):
+            if key in STEPS_KIB:
+                self._peaks[key] = max(self._peaks[key], int(kib.split()[0]) // STEPS_KIB[key])
+        return list(self._peaks.values())

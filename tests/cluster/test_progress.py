@@ -124,6 +124,18 @@ def test_stuck_command_fails_and_names_the_node(cluster: Cluster) -> None:
 
 
 @pytest.mark.e2e
+def test_refused_replace_names_the_paused_node(cluster: Cluster) -> None:
+    cluster.pause("n2")
+    try:
+        with pytest.raises(ClusterError, match="quorum would be lost") as refused:
+            cluster.replace("n3")
+    finally:
+        cluster.resume("n2")
+
+    assert "conclave resume n2" in refused.value.hint
+
+
+@pytest.mark.e2e
 def test_snapshot_is_converted_before_any_node_starts(seeded: ClusterConfig) -> None:
     for line in launch(seeded, timeout_s=PATIENCE_S, owner=os.getpid()):
         if line["phase"] == "zygote":

@@ -252,8 +252,12 @@ class MemberCommands:
         nodes = self._supervisor.nodes
         voters, serving = nodes.voters - 1, nodes.voters_up - (node.state is State.RUNNING)
         if serving <= voters // 2:
+            paused = [
+                each.name for each in nodes if each.state is State.PAUSED and each is not node
+            ]
+            revive = f"conclave resume {' '.join(paused)}" if paused else "conclave start down"
             raise Degraded(
                 f"quorum would be lost: without {node.name} only {serving} of {voters} voters "
                 "would be serving",
-                hint=recovery_hint(self._supervisor) or "conclave start down",
+                hint=recovery_hint(self._supervisor) or revive,
             )
