@@ -151,9 +151,12 @@ class BoltWriter:
         if level == len(self._branches):
             self._branches.append(_Branch())
         branch, more = self._branches[level], BRANCH_ELEMENT.size + len(child[0])
-        # A branch with one child would never reduce the level.
-        if len(branch.children) > 1 and branch.size + more > PAGE_BYTES:
+        # bbolt panics at a deletion below a branch with one child (node.go, rebalance). So the full
+        # branch keeps at least two, and the next one begins with two.
+        if len(branch.children) > 2 and branch.size + more > PAGE_BYTES:
+            moved = branch.children.pop()
             self._end_branch(level)
+            self._add_child(level, moved)
             branch = self._branches[level]
         branch.children.append(child)
         branch.size += more

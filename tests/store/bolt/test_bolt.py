@@ -87,6 +87,20 @@ def test_tree_is_as_high_as_it_needs_to_be(count: int, levels: int) -> None:
     assert list(BoltReader(content).items(b"key")) == list(buckets[b"key"].items())
 
 
+@pytest.mark.parametrize(
+    "buckets",
+    [many(2_041, b"x" * 300), {b"key": {b"%03000d" % number: b"" for number in range(17)}}],
+    ids=["one leaf after a full branch", "long keys"],
+)
+def test_each_branch_has_at_least_two_children(buckets: Contents) -> None:
+    content = written(buckets)
+
+    headers = [HEADER.unpack_from(content, start) for start in range(0, len(content), PAGE)]
+
+    assert min(count for _, flags, count, _ in headers if flags == BRANCH) >= 2
+    assert read(content) == buckets
+
+
 def test_large_values_end_a_step_early_and_lose_no_item() -> None:
     buckets, file = many(30, bytes(10 * PAGE)), BytesIO()
     writer, items, sizes = BoltWriter(file), iter(buckets[b"key"].items()), [0]
