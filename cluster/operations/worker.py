@@ -107,18 +107,14 @@ def _seed(order: dict[str, Any]) -> None:
     from conclave.cluster.engine.stores.own import OwnStores
     from conclave.cluster.operations.aside import sync_tree
     from conclave.node.errors import ConfigError
-    from conclave.node.storage.snapshot_file import SnapshotFile
+    from conclave.node.storage.restore import open_seed
     from conclave.store.errors import StoreError
 
     stored, folder = load(Path(order["config"])), Path(order["folder"])
     assert stored is not None
     config, identity = stored
     try:
-        snapshot = SnapshotFile.at(Path(config.seed_path))
-        if snapshot.digest != config.seed_digest:
-            raise ConfigError(
-                f"{config.seed_path} is not the snapshot file that this cluster was created from"
-            )
+        snapshot = open_seed(Path(config.seed_path), config.seed_digest)
         with usable(Path(order["config"]).parent):
             OwnStores().create(
                 snapshot, folder, identity, learners=(), bump_to=0, may_keep_ids=True

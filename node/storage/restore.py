@@ -32,10 +32,15 @@ def seed(path: Path, digest: str, state: Reader) -> Iterable[list[Operation]]:
     Raises:
         ConfigError: the file has another digest or cannot be used.
     """
+    yield from first_state(open_seed(path, digest), state)
+
+
+def open_seed(path: Path, digest: str) -> SnapshotFile:
+    """Open the file that a cluster was created from. Raises like `seed`."""
     snapshot = SnapshotFile.at(path)
     if snapshot.digest != digest:
         raise ConfigError(f"{path} is not the snapshot file that this cluster was created from")
-    yield from first_state(snapshot, state)
+    return snapshot
 
 
 def first_state(

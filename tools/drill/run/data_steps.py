@@ -68,9 +68,8 @@ class DataSteps:
                 ):
                     # After a linearizable read, the member has every acknowledged write.
                     client.range(COUNT_NOTHING)
-                    file.writelines(client.snapshot())
-                    file.flush()
-                    snapshot = SnapshotFile(file, "the snapshot")  # mapped, so it outlasts the file
+                    # The snapshot is mapped, so it outlasts the file.
+                    snapshot = SnapshotFile.receive(client.snapshot(), file, "the snapshot")
                 source = Source("the drill's snapshot", snapshot, snapshot.summary())
             except (ClientError, ConfigError, OSError) as error:
                 why = str(error)
