@@ -179,6 +179,9 @@ _PACKAGES = {
     ("tools.explore.run", "tools.explore.objects"): "store",
     ("tools.explore.run", "tools.explore.run"): "fault=injector panics=services wait=activity",
     ("tools.explore.run", "tools.explore.run.rules"): "limits patience=limits retries=step",
+    ("tools.explore.run.cases", "tools.explore.properties"): (
+        "changes=updates deletions=cleanup restarts=quiet"
+    ),
     ("tools.explore.run.inject", "tools.explore.faults"): "choose=table conflict late race stale",
     ("tools.explore.run.inject", "tools.explore.run"): "injector",
     ("tools.explore.view", "tools.explore.report.view"): (

@@ -36,6 +36,11 @@ KLOG_LEVELS: Final = {"I": "INFO", "W": "WARNING", "E": "ERROR", "F": "FATAL"}
 ROUTINE_LEVELS: Final = frozenset({"TRACE", "DEBUG", "INFO"})
 ERROR_LEVELS: Final = frozenset({"ERROR", "SEVERE", "CRITICAL", "FATAL", "PANIC", "DPANIC"})
 ERROR_WORD: Final = re.compile(r"(?i)(?:error|exception)\b|\b(?:fatal|failed|cannot|unable to)\b")
+DENIED: Final = re.compile(
+    r"""(?i)\b\w+["']?\s?[=:]\s?(?:0|false|null|none|<?nil>?|""|\[\])(?![\w./:])"""
+    r"|(?<![\w.:/-])(?:0|no|without) \w+"
+)
+"""A field without a value, such as `failed=0`, and a count of none, such as `no error`."""
 QUOTED: Final = r'"((?:[^"\\]|\\.)*)"'
 MESSAGE_FIELD: Final = re.compile(rf'(?:"(?:msg|message)": ?|\bmsg=){QUOTED}')
 ERROR_FIELD: Final = re.compile(rf'(?:"err(?:or)?": ?|\berr(?:or)?=){QUOTED}')
@@ -109,8 +114,12 @@ def _errors_backwards(lines: Sequence[str]) -> Iterator[int]:
         if level := _level_of(lines[at]):
             if level in ERROR_LEVELS:
                 yield at
-        elif at not in of_traces and _is_message(lines, at) and ERROR_WORD.search(lines[at]):
+        elif at not in of_traces and _is_message(lines, at) and _reports_error(lines[at]):
             yield at
+
+
+def _reports_error(line: str) -> bool:
+    return bool(ERROR_WORD.search(line) and ERROR_WORD.search(DENIED.sub("", line)))
 
 
 def _is_message(lines: Sequence[str], at: int) -> bool:

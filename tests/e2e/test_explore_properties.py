@@ -139,10 +139,15 @@ def test_endless_writes_are_a_finding_and_a_leak_is_a_note_without_its_property(
 
 
 def test_stuck_controller_is_not_accused(kube):
-    report = search(kube, "stuck", only=SIZE)
+    report = search(kube, "stuck", only=SIZE, recovery=SHORT)
 
-    assert (report.outcome, remarks_of(report)) == ("inconclusive", {"spec.size": "stuck"})
-    assert report.detail == ("Queue default/mine stays Ready=False",)
+    (row,) = report.runs
+    assert (report.exit_code, row.outcome, len(row.accept)) == (12, "unclear", 1)
+    assert row.output[1:4] == (
+        "ConfigMap default/mine: data.size",
+        '  is "1", but "2" if the Queue is created that way',
+        "It may not be a bug: Queue default/mine stays Ready=False",
+    )
 
 
 def test_slow_update_passes_and_a_repair_by_a_restart_is_a_note(kube):

@@ -28,7 +28,7 @@ from conclave.tools.cli.framework.session import STEPS, Session, write, write_er
 from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import Workspace, open_workspace
-from conclave.tools.explore.model.properties import ALL, NONE, PROPERTIES
+from conclave.tools.explore.model.properties import NONE
 from conclave.tools.explore.model.scenario import Scenario, Source
 from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.plan.choice import Choice, read_choice, with_properties
@@ -148,9 +148,10 @@ def explore(
             for test, each in written.items()
         }
         first, scenario = next(iter(scenarios.items()))
-        if scenario.properties != written[first].properties:  # a printed command needs them too
-            names = ALL if scenario.properties == PROPERTIES else ",".join(scenario.properties)
-            options = {**options, "properties": [names or NONE]}
+        selection = scenario.selection
+        # A printed command needs them too. Its `--only` would make a choice a finding.
+        if selection != written[first].selection or selection.with_choices:
+            options = {**options, "properties": [",".join(selection.words) or NONE]}
         require_report_files(file, options)
         terminal = Terminal(session, bar, options["report"])
 

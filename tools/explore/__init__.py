@@ -13,7 +13,7 @@ the API server of Kubernetes.
     plan/      the points of the clean runs, and the runs that follow from them. Pure
     faults/    one module for each fault: its points, what it does in a run, and its words
     backend/   the server of a run, etcd or Kubernetes, and all I/O with it
-    properties/  what a controller must do without any fault, and the cases that test it. Pure
+    properties/  one module for each property of a controller: its cases, action, check and words
     model/     the scenario, the clock, all time limits, and the result of a run
     objects/   compares the objects of Kubernetes with those of clean runs. Pure
     output/    tells the injected error from a wrong result in a test's output. Pure

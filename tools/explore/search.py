@@ -35,8 +35,9 @@ from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import Points, find_points
-from conclave.tools.explore.plan.property_runs import alive_run, property_runs
+from conclave.tools.explore.plan.property_runs import property_runs
 from conclave.tools.explore.plan.selector import selection_text
+from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.report.document import EXIT_CODES, SearchOutcome, SearchReport
 from conclave.tools.explore.report.hints import clean_run_hint
@@ -119,7 +120,7 @@ class Search:
         """None until the clean runs have passed."""
         extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
         self._rules = Rules(
-            backend.count_masked, extra_wait_s, self._accept_reason, scenario.properties
+            backend.count_masked, extra_wait_s, self._accept_reason, scenario.selection
         )
         self._pool = Pool(backend, self._perform_hidden, machine or Machine())
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
@@ -251,7 +252,9 @@ class Search:
         )
         if not points.seen:
             raise self._unseen(" in all clean runs")
-        catalog = Catalog(self._scenario, runs, points, self._choice, self._property_runs())
+        catalog = Catalog(
+            self._scenario, runs, points, self._choice, self._property_runs(self._choice)
+        )
         unmatched = catalog.unmatched() if self._choice.is_shared else []
         if 0 < len(unmatched) < len(self._choice.selections):
             self.unmatched = frozenset(map(selection_text, unmatched))
@@ -271,11 +274,10 @@ class Search:
             )
         return tally
 
-    def _property_runs(self) -> dict[PlannedRun, Case]:
-        names = self._choice.properties
-        if not names or (cases := self._backend.cases()) is None:
+    def _property_runs(self, choice: Choice) -> dict[PlannedRun, Case]:
+        if not choice.properties or (objects := self._backend.clean_objects()) is None:
             return {}
-        return property_runs(self._scenario, self._clean, cases, names, self._secrets.hide)
+        return property_runs(self._clean, objects, choice.properties, self._secrets.hide)
 
     def _begin_tally(self, catalog: Catalog) -> Tally:
         self._tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
@@ -283,8 +285,8 @@ class Search:
 
     def _confirms_panic(self, clean: RunResult) -> bool:
         """A clean run has failed with a panic. Return whether that is a finding of `alive`."""
-        self._clean, choice = clean, Choice(has_faults=False, properties=["alive"])
-        catalog = Catalog(self._scenario, [clean], Points(), choice, alive_run(self._scenario))
+        self._clean, choice = clean, Choice(has_faults=False, properties=[Alive.name])
+        catalog = Catalog(self._scenario, [clean], Points(), choice, self._property_runs(choice))
         verdicts = self._try_all(self._begin_tally(catalog), inf)
         self._notes.add("no other run was planned, because a clean run has failed")
         return any(each.finding for each in verdicts.values())
@@ -301,7 +303,7 @@ class Search:
             hint = clean_run_hint(self._backend, symptom, run)
             reason = f"clean run {number}: {symptom.text}"
             # An exit before the first step is rather a mistake in the scenario.
-            if run.panics and run.steps and "alive" in self._choice.properties:
+            if run.panics and run.steps and Alive.name in self._choice.properties:
                 raise _Panicked(reason, hint, detail, run)
             raise Inconclusive(reason, hint, detail)
         self._head = replace(self._head, clean_runs=number)

@@ -80,7 +80,8 @@ class PytestKube(KubeControlPlane[Some]):
             accept: known findings, as a finding prints them. They only produce a warning.
             only: the names of runs, or selectors, as a finding prints them.
             faults: the names of faults, or "all" or "none". Default: as for `conclave explore`.
-            properties: those to check without a fault, or "all". Default: all if there is no fault.
+            properties: those to check without a fault, "standard" or "all". Default: all if there
+                is no fault.
             timeout: of each step, and of a program that exits.
             recovery: the time for the objects to become right after the fault. Default: 10 s, and
                 70 s before a failure counts.

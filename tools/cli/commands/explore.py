@@ -97,9 +97,9 @@ def complete_properties(
     ctx: click.Context, param: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
     """Complete the names of properties, also after a comma."""
-    from conclave.tools.explore.model.properties import PROPERTIES
+    from conclave.tools.explore.model.properties import PROPERTIES, STANDARD
 
-    return _completed(incomplete, PROPERTIES)
+    return _completed(incomplete, (*PROPERTIES, STANDARD))
 
 
 def _completed(incomplete: str, names: Iterable[str]) -> list[CompletionItem]:
@@ -133,8 +133,9 @@ def _completed(incomplete: str, names: Iterable[str]) -> list[CompletionItem]:
     metavar="NAME,…",
     multiple=True,
     shell_complete=complete_properties,
-    help="Properties of a controller to check before the first fault, or 'all' or 'none': alive, "
-    "quiet, updates, cleanup and repair. Default: 'properties' in FILE, or all with --faults none.",
+    help="Properties of a controller to check before the first fault: 'standard', 'all', 'none', "
+    "or some of alive, quiet, updates, cleanup and repair. 'standard' is 'all', but a choice of "
+    "design is not a finding. Default: 'properties' in FILE, or all with --faults none.",
 )
 @click.option(
     "--only",

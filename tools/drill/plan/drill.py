@@ -201,8 +201,8 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The faults of a search, or `all` or `none`. Default: crash, lost, reject, delay, gap, pause
     and down. In a file, only `conclave explore` uses this key."""
     properties: tuple[str, ...] = ()
-    """The properties of a controller that a search checks without a fault, or `all`: alive, quiet,
-    updates, cleanup and repair. Only `conclave explore` uses this key."""
+    """The properties of a controller that a search checks without a fault: `standard`, `all`, or
+    some of alive, quiet, updates, cleanup and repair. Only `conclave explore` uses this key."""
     fail_on: tuple[str, ...] = ()
     """Texts that show a wrong result. A step that fails with one of them in its output fails the
     run, and is not retried. Only `conclave explore` uses this key."""

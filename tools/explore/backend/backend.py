@@ -24,7 +24,7 @@ from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.result import Mismatch, RunResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.objects.expected import Mask
-from conclave.tools.explore.properties.cases import Cases
+from conclave.tools.explore.properties.cases import CleanObjects
 
 NUMBERS: Final = count(1)
 
@@ -98,8 +98,8 @@ class Backend(ABC):
         """Return how many differences of a run these masks cover."""
         return 0
 
-    def cases(self) -> Cases | None:
-        """Return the cases of the properties; None = the server has no controllers."""
+    def clean_objects(self) -> CleanObjects | None:
+        """Return the objects for the properties; None = the server has no controllers."""
         return None
 
     def notes(self, clean: RunResult) -> Iterable[str]:

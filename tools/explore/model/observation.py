@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.model.panic import Panic
@@ -13,6 +13,39 @@ from conclave.tools.explore.objects.children import Children
 from conclave.tools.explore.objects.compare import Difference
 
 UNDO: Final = -1
+
+
+class Trouble(NamedTuple):
+    """What may have kept a controller from its work. Each text is a clause, or is empty.
+
+    All but `usual` have come with the action. `complaints` and `usual` may be guesses.
+    """
+
+    pods: str = ""
+    """A pod does not become ready, or the objects do not come to rest."""
+    condition: str = ""
+    """`Ready` or `Available` of a custom resource is not true."""
+    connection: str = ""
+    refusal: str = ""
+    """The API server has refused a write of the controller as invalid or forbidden."""
+    is_silent: bool = False
+    """The controller has not reacted to a new sample either. Only a repetition tries that."""
+    complaints: tuple[str, ...] = ()
+    """Errors in the log, and other conditions and phases that may report trouble."""
+    usual: str = ""
+    """The controller is stuck without the action too."""
+
+    @property
+    def has_stopped(self) -> bool:
+        """Whether the result of a further action would say nothing."""
+        return bool(self.pods or self.condition or self.refusal)
+
+    def after(self, earlier: Trouble) -> Trouble:
+        """Return it with the failures of an earlier wait. A backoff may delay their repetition."""
+        return self._replace(
+            connection=self.connection or earlier.connection,
+            complaints=(*earlier.complaints, *self.complaints),
+        )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,11 +71,6 @@ class Observation:
     """The last write, if the writes did not end."""
 
     remark: Remark | None = None
-    sign: str = ""
-    """Shows that the action has got the controller stuck."""
-    usual_sign: str = ""
-    """Shows that it is stuck in the clean runs too."""
-    complaint: str = ""
-    """A weaker sign: a new error in its log, or a condition that has changed."""
-    refusal: str = ""
-    """The API server has refused one of its writes as invalid or forbidden."""
+    trouble: Trouble = field(default_factory=Trouble)
+    reached: Collection[str] = ()
+    """The titles of the objects that the controller has got to since the action, or got past."""

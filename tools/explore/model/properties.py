@@ -1,9 +1,9 @@
-"""The names of the properties that a controller must have without any fault."""
+"""The names of the properties that a controller must have without any fault, and their results."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Final, Literal, TypeAlias, get_args
+from collections.abc import Iterable
+from typing import Final, Literal, NamedTuple, TypeAlias, get_args
 
 import msgspec
 
@@ -15,14 +15,29 @@ PROPERTIES: Final[tuple[PropertyName, ...]] = get_args(PropertyName)
 ALL: Final = "all"
 NONE: Final = "none"
 """Both also stand for faults."""
-CAUSES: Final[Mapping[PropertyName, str]] = {
-    "alive": "A controller must not panic or exit; the usual fix is to return an error.",
-    "quiet": "A controller must write only if the actual state differs from the desired one.",
-    "updates": "The children must follow from the desired state alone, whatever it was before.",
-    "cleanup": "A deletion must complete, and leave no child; the usual fix is an owner reference.",
-    "repair": "A controller must restore its children; the usual fix is to watch and compare them.",
-}
-RemarkKind: TypeAlias = Literal["no-effect", "restart", "remains", "rejected", "immutable", "stuck"]
+STANDARD: Final = "standard"
+RemarkKind: TypeAlias = Literal[
+    "no-effect", "restart", "remains", "rejected", "immutable", "stuck", "choice", "not-performed"
+]
+
+
+class Selection(NamedTuple):
+    """The properties of a search."""
+
+    names: tuple[PropertyName, ...] = ()
+    with_choices: tuple[PropertyName, ...] = ()
+    """The names that only `standard` selects. A choice of design is not a finding of these."""
+
+    @property
+    def words(self) -> tuple[str, ...]:
+        """The shortest way to write it."""
+        named = tuple(each for each in self.names if each not in self.with_choices)
+        if self.with_choices:
+            return STANDARD, *named
+        return (ALL,) if named == PROPERTIES else named
+
+
+NO_PROPERTIES: Final = Selection()
 
 
 class Remark(msgspec.Struct, frozen=True):
@@ -30,15 +45,16 @@ class Remark(msgspec.Struct, frozen=True):
 
     kind: RemarkKind
     """With a pass: `no-effect`, no child depends on the field; `restart`, the repair took one;
-    `remains`, claims or shared objects outlive the deletion. Otherwise the run is skipped:
+    `remains`, objects are kept on purpose. With a run that is skipped:
     `rejected`, the action is not valid; `immutable`, Kubernetes does not let the controller update
-    the child; `stuck`, the controller could not finish its work."""
+    the child; `stuck`, the controller could not finish its work. `choice` has that outcome, and
+    the text `KIND OF CHOICE: CHILD`. `not-performed` is unclear: conclave's own request failed."""
     text: str = ""
 
     @property
     def skips(self) -> bool:
         """Whether the run cannot show that the property holds."""
-        return self.kind in ("rejected", "immutable", "stuck")
+        return self.kind in ("rejected", "immutable", "stuck", "not-performed")
 
 
 def names_in(texts: Iterable[str]) -> list[str]:
@@ -46,18 +62,21 @@ def names_in(texts: Iterable[str]) -> list[str]:
     return [word.strip() for each in texts for word in each.split(",")]
 
 
-def read_properties(texts: Iterable[str]) -> tuple[PropertyName, ...]:
-    """Return the properties in texts such as `alive,updates`, `all` or `none`.
+def read_properties(texts: Iterable[str]) -> Selection:
+    """Return the properties in texts such as `alive,updates`, `standard`, `all` or `none`.
 
     Raises:
         BadRequest: a name is unknown.
     """
     words = set(names_in(texts))
-    for word in sorted(words - {*PROPERTIES, ALL, NONE}):
-        similar = meant(word, PROPERTIES)
+    for word in sorted(words - {*PROPERTIES, STANDARD, ALL, NONE}):
+        similar = meant(word, (*PROPERTIES, STANDARD))
         question = f"; did you mean {similar!r}?" if similar else ""
         raise BadRequest(
             f"unknown property {word!r}{question}",
-            hint=f"choose from {', '.join(PROPERTIES)}, or write {ALL} or {NONE}",
+            hint=f"choose from {', '.join(PROPERTIES)}, or write {STANDARD}, {ALL} or {NONE}",
         )
-    return tuple(name for name in PROPERTIES if name in words or ALL in words)
+    named = tuple(name for name in PROPERTIES if name in words or ALL in words)
+    if STANDARD not in words:
+        return Selection(named)
+    return Selection(PROPERTIES, tuple(name for name in PROPERTIES if name not in named))

@@ -15,6 +15,7 @@ from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Sign, StepProgress
+from conclave.tools.explore.model.properties import PropertyName
 from conclave.tools.explore.model.records import count_requests, without_numbers, without_ordinals
 from conclave.tools.explore.model.start import Start
 from conclave.tools.explore.objects.compare import Difference
@@ -36,23 +37,19 @@ SymptomKind: TypeAlias = Literal[
     "unknown",
     "injected-error",
     "unclear",
-    "alive",
-    "quiet",
-    "updates",
-    "cleanup",
-    "repair",
+    PropertyName,
 ]
 """`no-watch`: a controller has stopped watching. `objects`: those of Kubernetes differ from the
 clean runs. `deletes`: a controller with a stale list has deleted an object that they keep.
 `finalizer`: it has removed another client's finalizer.
 `unknown`: conclave could not perform or check the run. `injected-error`: a test shows only that.
-`unclear`: a test may show either that or a bug. These three are never findings. The last five are
-the properties that do not hold."""
+`unclear`: a test may show either that or a bug. These three are never findings. The name of a
+property says that it does not hold."""
 
 
 RunOutcome: TypeAlias = Literal[
     "passed", "failed", "flaky", "not-reached", "left", "suspect", "accepted", "skipped",
-    "injected-error", "unclear",
+    "injected-error", "unclear", "choice",
 ]  # fmt: skip
 Identity: TypeAlias = tuple[str | None, str, str]
 
@@ -112,12 +109,6 @@ class Symptom(NamedTuple):
         # A scenario may have the same check twice, and a race decides which one fails.
         is_same_check = self.kind == other.kind == "fails" and self.detail[:1] == other.detail[:1]
         return self.text == other.text or (is_same_check and bool(self.detail))
-
-
-def panic_symptom(panic: Panic) -> Symptom:
-    """Return a panic or an exit as a failure of the property `alive`."""
-    text = f"{panic.replica} {panic.text}"
-    return Symptom("alive", text, facts=panic.message, group=panic.identity)
 
 
 class Failed(Exception):

@@ -32,7 +32,7 @@ from conclave.tools.drill.plan.step import (
     step_name,
 )
 from conclave.tools.drill.plan.variable import as_written
-from conclave.tools.explore.model.properties import PropertyName, read_properties
+from conclave.tools.explore.model.properties import PropertyName, Selection, read_properties
 from conclave.tools.explore.model.server import API_SERVER, ETCD, Server
 from conclave.tools.explore.model.waits import EXPECT_MS, STEP_MS
 
@@ -137,6 +137,11 @@ class Scenario:
     @property
     def properties(self) -> tuple[PropertyName, ...]:
         """The properties that its searches check."""
+        return self.selection.names
+
+    @property
+    def selection(self) -> Selection:
+        """The same, and how they treat a choice of design."""
         return read_properties(self.drill.properties)
 
     @property

@@ -46,6 +46,16 @@ def flat(objects: Objects) -> dict[Place, str]:
     return {place: " or ".join(sorted(each)) for place, each in values.items()}
 
 
+def titles_in(children: Children) -> set[str]:
+    """Return the titles of the objects."""
+    return {title for title, field in children if not field}
+
+
+def kind_in(title: str) -> str:
+    """Return the kind in a title, without its group."""
+    return title.partition(" ")[0].partition(".")[0]
+
+
 def changed_places(first: Children, second: Children) -> set[Place]:
     """Return the places that differ."""
     return {place for place, _ in first.items() ^ second.items()}

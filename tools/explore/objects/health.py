@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from functools import cached_property, lru_cache
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from conclave.tools.explore.guesses.status import BUSY_PHASE, FAILED_PHASE, reports_success
 from conclave.tools.explore.objects.kinds import POD, STATEFUL_SET, GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
@@ -21,8 +21,6 @@ HEALTHY: Final = ("Ready", "Available")
 BUSY: Final = ("Progressing", "Reconciling")
 """Types of conditions, by the conventions of Kubernetes and of kstatus."""
 WORKLOADS: Final = (GroupKind("apps", "Deployment"), STATEFUL_SET)
-FAILED_PHASE: Final = re.compile(r"(?i)fail|error|invalid|degraded|unhealthy")
-BUSY_PHASE: Final = re.compile(r"(?i)pending|waiting|(creat|provision|initiali[sz]|reconcil)ing")
 
 
 class Definition(NamedTuple):
@@ -91,7 +89,7 @@ class Resource(NamedTuple):
         """Return the condition or the phase which says that its controller is at work."""
         for condition in filter(_is_true, self.conditions(BUSY)):
             # As in a Deployment, the condition may stay true after the work.
-            if not re.search("Available|Complete|Succe", str(condition.get("reason"))):
+            if not reports_success(str(condition.get("reason"))):
                 return str(condition["type"])
         return self.phase if BUSY_PHASE.match(self.phase) else None
 

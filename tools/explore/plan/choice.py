@@ -161,12 +161,16 @@ def read_choice(
 def with_properties(scenario: Scenario, given: Collection[str], choice: Choice) -> Scenario:
     """Return a scenario with the properties of an option. Without faults, the default is all.
 
+    `--only` selects a property by name. So a choice is then a finding, unless the option says
+    `standard`.
+
     Raises:
         BadRequest: a name is unknown.
     """
-    texts = given or scenario.drill.properties
     usual = () if choice.wants_faults(scenario) else (ALL,)
-    return scenario.with_keys(properties=read_properties(texts or usual))
+    named = [fault for fault, _ in choice.only if fault in scenario.selection.with_choices]
+    texts = given or (*scenario.drill.properties, *map(str, named)) or usual
+    return scenario.with_keys(properties=read_properties(texts).words)
 
 
 def choose_runs(

@@ -23,6 +23,7 @@ from conclave.tools.explore.model.properties import PROPERTIES, PropertyName
 from conclave.tools.explore.model.records import CHANGES, STEP
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.properties.table import BY_NAME
 
 NAME: Final = re.compile(
     r"(?:(?P<fault>\S+) (?P<place>at|before) )?(?P<service>\S+) (?!at\b|before\b)(?P<verb>\S+)"
@@ -31,7 +32,7 @@ NAME: Final = re.compile(
     r"(?: after step (?P<after>[0-9]{1,4}) as of step (?P<as_of>[0-9]{1,4}))?"
 )
 OF_PROPERTY: Final = re.compile(
-    r"alive in all steps|quiet after step [0-9]{1,4}|(?:updates|cleanup|repair) of \S+ \S.*"
+    "|".join(f"{name} {each.point_pattern}" for name, each in BY_NAME.items())
 )
 RunType: TypeAlias = FaultName | PropertyName
 NUMBER: Final = re.compile("[1-9][0-9]{0,3}")

@@ -1,16 +1,19 @@
-"""The properties that a controller must have without any fault. Pure.
+"""The properties that a controller must have without any fault.
 
-A *case* is one planned run of a property: the user's action, and the objects that must follow.
+Each property has one module with its cases, its action, its check and its words: `alive`, `quiet`,
+`updates`, `cleanup` and `repair`. A *case* is one planned run of a property.
 
-    cases        the cases of a search, from the objects of its first clean run
-    schema       the fields of a custom resource, each with the values to try
-    values       makes values up that fit a schema; `known_types` has those of Kubernetes' types
+    table        all properties by name
+    property     their base class, and the means that a run gives an action
+    cases        the samples and children of the first clean run, from which the cases follow
+    evaluate     turns the observations of a case into a symptom or a remark, by evidence alone
+    kept         the objects that a controller keeps on purpose
+    schema/      the fields of a custom resource, each with the values to try
     desired      what the user wants of a custom resource, and the patches that change it
-    updates      compares a changed object's children with those of one that was created that way
+    differences  compares a changed object's children with those of one that was created that way
     masked       the part of a masked value that is still compared
     edits        the edit of a child that its controller must undo
     commands     the actions as commands of kubectl
-    evaluate     turns the observations of a case into a symptom or a remark
 
-`run.cases` performs the actions, and `verdict.cases` decides which runs a case needs.
+`run.cases` does all I/O, and `verdict.cases` decides which runs a case needs.
 """

@@ -1,4 +1,4 @@
-"""Derives the cases of all properties from the objects of the first clean run.
+"""The samples and children of the first clean run, from which each property derives its cases.
 
 A *sample* is a custom resource that a step creates. A case performs the steps up to that one, and
 those after it that only create more objects, because the sample may need them.
@@ -13,14 +13,13 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from conclave.tools.explore.model.properties import PropertyName
-from conclave.tools.explore.objects.children import OF_HISTORY
 from conclave.tools.explore.objects.history import HOLDS_DATA
 from conclave.tools.explore.objects.kinds import GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot, whole_names
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.explore.properties.desired import MAPS, desired_of
-from conclave.tools.explore.properties.edits import ChildEdit, edits_of
-from conclave.tools.explore.properties.schema import Field, fields_in
+from conclave.tools.explore.properties.edits import ChildEdit
+from conclave.tools.explore.properties.schema import Field
 from conclave.tools.kube.client import Document
 
 
@@ -34,6 +33,10 @@ class StepObjects(NamedTuple):
     of_user: Sequence[Stored]
     of_services: Sequence[Stored]
     """The first version of each object that the step itself, or a service, has created."""
+
+    def current(self, first: Stored) -> Stored | None:
+        """Return an object as it is after the step; None = it is gone."""
+        return next((each for each in self.snapshot.present if each.uid == first.uid), None)
 
 
 class Sample(NamedTuple):
@@ -53,6 +56,8 @@ class Case:
     name: PropertyName
     after: int
     """Its actions follow this step."""
+    is_late: bool = False
+    """It seldom shows news, so it follows the cases of all properties."""
     title: str = ""
     """Of the object that they concern."""
     sample: Sample | None = None
@@ -62,9 +67,9 @@ class Case:
     """Of `repair`; None = the child is deleted."""
     own: Sequence[str] = ()
     others: Sequence[str] = ()
-    """Of `cleanup`: the titles of the children that must go, and of those that may stay."""
+    """The titles of the sample's own children, and of its claims and shared objects."""
     peers: Sequence[str] = ()
-    """Of `cleanup`: the titles of the other samples, which may still use this one."""
+    """The titles of the other samples, which may still use this one."""
 
     @property
     def subject(self) -> str:
@@ -73,10 +78,11 @@ class Case:
         return f"{self.title} {field}".strip()
 
 
-class Cases:
-    """The cases of one search.
+class CleanObjects:
+    """The objects of the first clean run.
 
     Args:
+        last_step: the number of the scenario's steps.
         steps: without the start of the services.
         titles: returns the function that names the objects of a snapshot.
         is_masked: whether a search does not compare a field of an object; "" = the whole object.
@@ -84,96 +90,64 @@ class Cases:
 
     def __init__(
         self,
+        last_step: int,
         steps: Sequence[StepObjects],
         titles: Callable[[Snapshot], Callable[[Stored], str]],
         is_masked: Callable[[str, str], bool],
     ) -> None:
-        self._steps = steps
-        self._titles = titles
-        self._is_masked = is_masked
+        self.last_step = last_step
+        self.steps = steps
+        self.titles = titles
+        self.is_masked = is_masked
         samples = dict[str, Sample]()
         for step in steps:
             for first in step.of_user:
                 title = titles(step.snapshot)(first)
-                if _schema_of(first, step.snapshot) is not None and _current(first, step):
+                if schema_of(first, step.snapshot) is not None and step.current(first):
                     samples.setdefault(title, Sample(title, first, step))
         self.samples = list(samples.values())
 
-    def of_quiet(self) -> Iterator[Case]:
-        """Yield a case for each step."""
-        return (Case(name="quiet", after=each.end) for each in self._steps)
-
-    def of_cleanup(self) -> Iterator[Case]:
-        """Yield a case for each sample."""
-        for sample in self.samples:
-            state = self._state_of(sample.origin)
-            own, others = self._children_of(sample, state)
-            yield Case(
-                name="cleanup",
-                after=state.end,
-                title=sample.title,
-                sample=sample,
-                own=own,
-                others=others,
-                peers=[it.title for it in self._living(state) if it is not sample],
-            )
-
-    def of_repair(self) -> Iterator[Case]:
-        """Yield a deletion and an edit for each child. A deleted claim has lost its data anyway."""
-        seen = set[str]()
-        for step in self._steps:
-            state = self._state_of(step)
-            for child in filter(None, (_current(each, state) for each in step.of_services)):
-                title = self._titles(state.snapshot)(child)
-                is_lasting = child.kind not in HOLDS_DATA | OF_HISTORY and not _has_ended(child)
-                if title in seen or not is_lasting or self._is_masked(title, ""):
-                    continue
-                if not (step.of_user or _owners(child)):  # such as the record of a deletion
-                    continue
-                seen.add(title)
-                yield Case(name="repair", after=state.end, title=title)
-                edits = edits_of(child, self._updated(child, state))
-                if edit := next((it for it in edits if not self._is_masked(title, it.field)), None):
-                    yield Case(name="repair", after=state.end, title=title, edit=edit)
-
-    def of_updates(self) -> Iterator[Case]:
-        """Yield a case for each field of each sample, also if it has no edit."""
-        for sample in self.samples:
-            state = self._state_of(sample.origin)
-            current = _current(sample.first, state) or sample.first
-            schema = _schema_of(current, state.snapshot) or {}
-            for field in fields_in(schema, desired_of(current.document)):
-                yield Case(
-                    name="updates", after=state.end, title=sample.title, sample=sample, field=field
-                )
+    def case_of(self, name: PropertyName, sample: Sample) -> Case:
+        """Return a case that acts on a sample."""
+        state = self.state_of(sample.origin)
+        own, others = self._children_of(sample, state)
+        return Case(
+            name=name,
+            after=state.end,
+            title=sample.title,
+            sample=sample,
+            own=own,
+            others=others,
+            peers=[each.title for each in self._living(state) if each is not sample],
+        )
 
     def leftovers(self) -> Iterator[tuple[int, str, str]]:
         """Yield each step that deletes a sample, with its title and that of a child that stays."""
         for sample in self.samples:
-            own, _ = self._children_of(sample, self._state_of(sample.origin))
-            later = self._steps[self._steps.index(sample.origin) :]
+            own, _ = self._children_of(sample, self.state_of(sample.origin))
+            later = self.steps[self.steps.index(sample.origin) :]
             for step in later:
-                titles = set(map(self._titles(step.snapshot), step.snapshot.present))
+                titles = set(map(self.titles(step.snapshot), step.snapshot.present))
                 if sample.title not in titles:
                     yield from ((step.action, sample.title, each) for each in own if each in titles)
                     break
 
     def _living(self, state: StepObjects) -> list[Sample]:
-        return [each for each in self.samples if _current(each.first, state)]
+        return [each for each in self.samples if state.current(each.first)]
 
-    def _updated(self, child: Stored, state: StepObjects) -> Iterator[Stored]:
+    def updated(self, child: Stored, state: StepObjects) -> Iterator[Stored]:
         """Yield a child after each later step that changes a sample."""
-        for before, step in pairwise(self._steps[self._steps.index(state) :]):
+        for before, step in pairwise(self.steps[self.steps.index(state) :]):
             changes = (
                 _desired(it.first, before) != _desired(it.first, step) for it in self.samples
             )
-            if (current := _current(child, step)) and any(changes):
+            if (current := step.current(child)) and any(changes):
                 yield current
 
-    def _state_of(self, origin: StepObjects) -> StepObjects:
+    def state_of(self, origin: StepObjects) -> StepObjects:
         """Return the last of the steps from this one on that only add objects."""
         state = origin
-        for step in self._steps[self._steps.index(origin) + 1 :]:
+        for step in self.steps[self.steps.index(origin) + 1 :]:
             changes = (_desired(it, step) != _desired(it, state) for it in origin.of_user)
             if not step.of_user or any(changes):
                 break
@@ -182,14 +156,14 @@ class Cases:
 
     def _children_of(self, sample: Sample, state: StepObjects) -> tuple[list[str], list[str]]:
         """Return the titles of a sample's own children, and of the claims and shared objects."""
-        steps = self._steps[self._steps.index(sample.origin) : self._steps.index(state) + 1]
-        created = (_current(each, state) for step in steps for each in step.of_services)
-        title_of = self._titles(state.snapshot)
-        children = [it for it in created if it and not self._is_masked(title_of(it), "")]
+        steps = self.steps[self.steps.index(sample.origin) : self.steps.index(state) + 1]
+        created = (state.current(each) for step in steps for each in step.of_services)
+        title_of = self.titles(state.snapshot)
+        children = [it for it in created if it and not self.is_masked(title_of(it), "")]
         living = [each.first for each in self._living(state)]
         own, others = {sample.first.uid: ""}, dict[str, None]()
         for child in children:  # an owner is older than its children
-            owners = _owners(child)
+            owners = owners_of(child)
             named = _named_by(child, living)
             is_own = owners <= own.keys() if owners else named == [sample.first]
             if is_own and child.kind not in HOLDS_DATA:
@@ -199,23 +173,14 @@ class Cases:
         return list(dict.fromkeys(filter(None, own.values()))), list(others)
 
 
-def _current(first: Stored, step: StepObjects) -> Stored | None:
-    """Return an object as it is after a step; None = it is gone."""
-    return next((each for each in step.snapshot.present if each.uid == first.uid), None)
-
-
 def _desired(first: Stored, step: StepObjects) -> Document | None:
-    current = _current(first, step)
+    current = step.current(first)
     return desired_of(current.document) if current else None
 
 
-def _owners(child: Stored) -> set[str]:
+def owners_of(child: Stored) -> set[str]:
+    """Return the UIDs in an object's owner references."""
     return {each["uid"] for each in child.document["metadata"].get("ownerReferences") or ()}
-
-
-def _has_ended(child: Stored) -> bool:
-    status = child.document.get("status")
-    return isinstance(status, dict) and status.get("phase") in ("Succeeded", "Completed")
 
 
 def is_named_in(sample: Stored, other: Stored) -> bool:
@@ -232,7 +197,7 @@ def _named_by(child: Stored, samples: Sequence[Stored]) -> list[Stored]:
     return [each for each in samples if each.name in names]
 
 
-def _schema_of(stored: Stored, snapshot: Snapshot) -> Document | None:
+def schema_of(stored: Stored, snapshot: Snapshot) -> Document | None:
     """Return the schema of a custom resource; None = its kind is built in."""
     version = stored.document["apiVersion"].rpartition("/")[2]
     of_group = (each for each in snapshot.present if each.name.endswith(f".{stored.kind.group}"))

@@ -47,6 +47,11 @@ def to_create(first: Document, desired: Document | None = None) -> Document:
     return merged(head, {"metadata": desired["metadata"]}) | _content(desired)
 
 
+def copy_of(first: Document, suffix: str) -> Document:
+    """Return the request that creates an object again, with a made-up name."""
+    return merged(to_create(first), {"metadata": {"name": f"{MARK}{suffix}"}})
+
+
 def with_value(document: Document, path: FieldPath, value: Any) -> Document:
     """Return a copy with another value, whose parent exists. None removes a field."""
     copy = deepcopy(document)

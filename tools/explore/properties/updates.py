@@ -1,160 +1,166 @@
-"""Compares the children after a change with those of an object that was created that way.
-
-    found     the sample ──set──► ──change──► ──undo──► the sample again
-    wanted    created as it is, created with the first value, with the second, and as it is
-
-Children may keep a record of their history, such as the time of a restart or a count of updates.
-That is not a difference.
-"""
+"""`updates`: a changed sample has the same children as one that was created that way, and undoing
+the change restores them."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import pairwise
+from functools import partial
+from itertools import chain
 from typing import Final
 
-from conclave.tools.explore.model.observation import Observation
-from conclave.tools.explore.objects.children import (
-    Children,
-    Place,
-    changed_places,
-    difference_at,
-    outermost,
-)
+from conclave.tools.explore.model.observation import UNDO, Observation
+from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.objects.children import kind_in
 from conclave.tools.explore.objects.compare import Difference
-from conclave.tools.explore.objects.snapshot import A_TIME
-
-METADATA: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels|finalizers)\b")
-DIGEST: Final = re.compile(rf"[{{]|{A_TIME}|(?=[A-Za-z]*[0-9])[A-Za-z0-9]{{6}}|[A-Za-z0-9+/]{{32}}")
-"""In a label or an annotation that may depend on the history: a copy, a time, or a hash."""
-AUTOSCALER: Final = re.compile(r"(?i)autoscal|\bhpa|keda|^ScaledObject")
-IMMUTABLE: Final = re.compile(
-    r"StatefulSet\S* \S+ spec\.(?:selector|serviceName|podManagementPolicy|volumeClaimTemplates"
-    r"|revisionHistoryLimit)\b"
-    r"|(?:Deployment|DaemonSet|ReplicaSet)\S* \S+ spec\.selector\b"
-    r"|Service\S* \S+ spec\.(?:clusterIPs?|loadBalancerClass)\b"
-    r"|PersistentVolumeClaim\S* \S+ spec\."
-    r"|Pod(?:\.core)? \S+ spec\.(?!containers\[[^]]*\]\.image$)"
-    r"|(?:Cluster)?RoleBinding\S* \S+ roleRef\."
-    r"|Secret\S* \S+ type$"
+from conclave.tools.explore.objects.kinds import POD
+from conclave.tools.explore.properties.cases import (
+    Case,
+    CleanObjects,
+    schema_of,
 )
-"""Titles and fields that the API server does not let an update change. A claim can only grow, and
-only in some storage classes."""
+from conclave.tools.explore.properties.commands import patch_command
+from conclave.tools.explore.properties.desired import (
+    desired_of,
+    patch_between,
+    value_at,
+    with_value,
+)
+from conclave.tools.explore.properties.differences import is_digest, is_immutable
+from conclave.tools.explore.properties.kept import is_kept_after_change, without_kept
+from conclave.tools.explore.properties.property import (
+    Actions,
+    NotApplied,
+    Property,
+    Wanted,
+    Words,
+    value_lines,
+)
+from conclave.tools.explore.properties.schema import fields_in
+from conclave.tools.kube.client import Document
+
+IMMUTABLE: Final = re.compile(r"is immutable|Forbidden: (?:pod )?updates|may not (?:be )?change")
+"""In the API server's response to an update."""
+LABEL: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels)\b")
 
 
-def is_metadata(place: Place) -> bool:
-    """Whether a place is where controllers keep hashes, revisions and times."""
-    return bool(METADATA.search(place[1]))
+class Updates(Property):
+    """Has a case for each field of each sample, also if the field has no edit."""
+
+    name = "updates"
+    cause = "The children must follow the desired state, except where that would delete data."
+    noun = "field"
+    lacks = "no step creates a custom resource"
+    may_be_declined = True
+    shares_runs = True
+    needs_creations = True
+
+    def cases(self, clean: CleanObjects) -> Iterator[Case]:
+        for sample in clean.samples:
+            case, state = clean.case_of(self.name, sample), clean.state_of(sample.origin)
+            current = state.current(sample.first) or sample.first
+            schema = schema_of(current, state.snapshot) or {}
+            for field in fields_in(schema, desired_of(current.document)):
+                yield replace(case, field=field)
+
+    def act(self, run: Actions, case: Case) -> Iterator[Observation]:
+        """Yield the state before the first edit, after each valid one, and after the undo."""
+        assert case.field is not None
+        first = last = Observation(children=run.children(), desired=_desired(run, case))
+        yield first
+        rejection = Remark("rejected", "the API server does not store it")
+        for number, edit in enumerate(case.field.edits):
+            is_needless = edit.is_variant and last is not first and last.children == first.children
+            if number not in run.differences if run.differences else is_needless:
+                continue
+            is_set = value_at(last.desired, edit.path) is None
+            verb = "removed" if edit.value is None else "set" if is_set else "changed"
+            desired = with_value(first.desired, edit.path, edit.value)
+            wanted = {each.place: each.clean for each in run.differences.get(number, ())}
+            seen = _change(run, case, desired, wanted, last.commands)
+            if seen is None or _is_rejected(seen):
+                rejection = (seen.remark if seen else None) or rejection
+                continue
+            yield (last := replace(seen, edit=number, when=f"after {case.field.name} is {verb}"))
+            if last.panic or last.wrong or last.remark:
+                return
+            if last.trouble.has_stopped or last.endless:
+                break
+        if last is first:
+            raise NotApplied(rejection)
+        yield from _undo(run, case, first, last.commands)
+
+    def check(self, case: Case, seen: Observation) -> Observation:
+        if seen.wrong and IMMUTABLE.search(seen.trouble.refusal):
+            field = next(map(_place_of, filter(is_immutable, seen.wrong)), None)
+            remark = Remark("immutable", field or f"a field: {seen.trouble.refusal}")
+            return replace(seen, wrong=(), remark=remark)
+        if immutable := list(filter(is_immutable, seen.wrong)):
+            blocked = {each.object for each in immutable}
+            wrong = [each for each in seen.wrong if each.object not in blocked]
+            seen = replace(seen, wrong=wrong, remark=Remark("immutable", _place_of(immutable[0])))
+        return without_kept(seen, partial(is_kept_after_change, case.title, seen.children))
+
+    def choice(self, case: Case, seen: Observation, difference: Difference) -> str:
+        if LABEL.search(difference.field):
+            # A hash or a copy of the child's labels stays with them.
+            own = (each for each in seen.wrong if each.object == difference.object)
+            has_kept = any(LABEL.search(each.field) and each.clean is None for each in own)
+            if difference.clean is None or (has_kept and is_digest(difference.found)):
+                return "a removed label or annotation stays"
+        if kind_in(difference.object) == POD.kind and difference.field:
+            return "only new pods get a change"  # as in a ReplicaSet
+        return ""
+
+    def words(self, case: Case, seen: Observation, first: Difference) -> Words:
+        state, other = "is not restored", "before"
+        if seen.edit != UNDO:
+            state = "is not updated"
+            other = f"if the {case.title.partition(' ')[0]} is created that way"
+        state = {"extra": "is not removed", "missing": "is missing"}.get(first.kind, state)
+        return Words(state, value_lines(first, other))
 
 
-def is_immutable(difference: Difference) -> bool:
-    """Whether Kubernetes does not let a controller update the field of a difference."""
-    return bool(IMMUTABLE.match(f"{difference.object} {difference.field}"))
-
-
-def wrong_after(found: Sequence[Children], wanted: Sequence[Children]) -> list[list[Difference]]:
-    """Return the differences after each change. Both lists begin with the unchanged state."""
-    return [
-        [
-            difference_at(place, found[index], wanted[index])
-            for place in sorted(outermost(changed_places(found[index], wanted[index])))
-            if _counts(place, index, found, wanted)
-        ]
-        for index in range(1, len(found))
-    ]
-
-
-def is_left_to_autoscaler(difference: Difference, field: str, children: Children) -> bool:
-    """Whether a controller rightly keeps a number of replicas after a change of this field."""
-    names = field, *(title.partition(" ")[0] for title, _ in children)
-    return difference.field == "spec.replicas" and any(map(AUTOSCALER.search, names))
-
-
-def rebased(base: Children, before: Children, after: Children, places: Iterable[Place]) -> Children:
-    """Return `base` with the values of `after` at some places. Those at which it differs from
-    `before` stay, because the two runs differ there without any change."""
-    result = dict(base)
-    for place in places:
-        if base.get(place) != before.get(place):
-            continue
-        if place in after:
-            result[place] = after[place]
-        else:
-            result.pop(place, None)
-    return result
-
-
-def unexplained(base: Children, created: Children, changed: Sequence[Children]) -> set[Place]:
-    """Return the places at which a creation with several changes is not the sum of their effects.
-
-    Args:
-        changed: the children after each change alone.
-    """
-    effects = [changed_places(base, each) for each in changed]
-    of_creation, found = changed_places(base, created), set[Place]()
-    for place in of_creation.union(*effects):
-        values = [it.get(place) for it, own in zip(changed, effects, strict=True) if place in own]
-        if not values:
-            found.add(place)
-        elif not (is_metadata(place) and _is_digest(*values, created.get(place))):
-            # Several changes may reach one place, such as the text of a configuration file.
-            is_right = place in of_creation if values[1:] else values[0] == created.get(place)
-            found.update(() if is_right else [place])
-    return found
-
-
-def has_other_objects(base: Children, changed: Children) -> bool:
-    """Whether a change adds or removes a child. Other changes then reach more places, or fewer."""
-    return any(not field for _, field in changed_places(base, changed))
-
-
-def following_children(seen: Sequence[Observation]) -> set[str]:
-    """Return the titles of the children that have followed two changes in a row."""
-    effects = (changed_places(a.children, b.children) for a, b in pairwise(seen))
-    titles = ({title for title, _ in each} for each in effects)
-    return {title for first, second in pairwise(titles) for title in first & second}
-
-
-def past_the_usual_sign(
-    seen: Sequence[Observation], following: Collection[str]
+def _undo(
+    run: Actions, case: Case, first: Observation, commands: Sequence[str]
 ) -> Iterator[Observation]:
-    """Yield a field's observations, without the usual sign where that cannot be the cause.
-
-    Many operators update all children first, and get stuck only at their application. That is shown
-    for a place that has followed an earlier change of this field, in a child that keeps following.
-    """
-    followed = set[Place]()
-    for each in seen:
-        wrong = [it for it in each.wrong if it.place in followed]
-        if each.usual_sign and (wrong := [it for it in wrong if it.object in following]):
-            yield replace(each, usual_sign="", wrong=wrong)
-        else:
-            yield each
-        followed |= changed_places(seen[0].children, each.children)
+    """A repetition waits until each place that was ever wrong has its first value again."""
+    assert case.field is not None
+    places = (each.place for each in chain(*run.differences.values()))
+    wanted = {place: first.children.get(place) for place in places}
+    seen = _change(run, case, first.desired, wanted, commands)
+    if seen is None:  # the last edit has had the first value
+        seen = replace(run.observe(wanted), commands=commands, desired=_desired(run, case))
+    if not _is_rejected(seen):  # some changes are final
+        yield replace(seen, edit=UNDO, when=f"after a change of {case.field.name} is undone")
 
 
-def _is_digest(*values: str | None) -> bool:
-    return any(DIGEST.search(each) for each in values if each)
+def _change(
+    run: Actions, case: Case, desired: Document, wanted: Wanted, commands: Sequence[str]
+) -> Observation | None:
+    """Patch the sample, and return the reaction; None = the stored sample is the same."""
+    sample = run.find(case.title)
+    old = desired_of(sample.document)
+    patch = patch_between(old, desired)
+    commands = [*commands, patch_command(sample, patch)]
+    try:
+        if desired_of(run.patch(sample, patch)) == old:
+            return None
+    except NotApplied as error:  # a webhook may have panicked
+        return replace(run.glance(), commands=commands, desired=old, remark=error.remark)
+    # A change of labels or annotations is not a new generation, so no status can confirm it.
+    seen = run.observe(wanted, changed="" if "metadata" in patch else case.title)
+    return replace(seen, commands=commands, desired=_desired(run, case))
 
 
-def _counts(
-    place: Place, index: int, found: Sequence[Children], wanted: Sequence[Children]
-) -> bool:
-    values = [each.get(place) for each in found]
-    is_asked = wanted[index].get(place) != wanted[index - 1].get(place)
-    is_kept = values[index] == values[index - 1]
-    if is_metadata(place):
-        if is_asked and not _is_digest(values[index], wanted[index].get(place)):
-            return True
-        is_lost = "metadata.labels" in place[1] and values[index] is None and not is_kept
-        return is_lost or (is_asked and is_kept)
-    if is_asked:
-        return True
-    if is_kept:  # an earlier change has caused it
-        return False
-    if not place[1]:  # an extra object may be the record of a change, as a backup is
-        return values[index] is None
-    is_counter = values[-1] != values[0] and len(set(values)) > 2
-    return not (is_counter or A_TIME in (values[index] or ""))
+def _is_rejected(seen: Observation) -> bool:
+    return seen.remark is not None and seen.remark.kind == "rejected" and not seen.panic
+
+
+def _desired(run: Actions, case: Case) -> Document:
+    return desired_of(run.find(case.title).document)
+
+
+def _place_of(difference: Difference) -> str:
+    return " ".join(difference.place)

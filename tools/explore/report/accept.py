@@ -25,6 +25,7 @@ from conclave.tools.explore.report.document import AcceptResult, AcceptState, Ru
 from conclave.tools.explore.report.symptom_pattern import fits, pattern_like, pattern_of
 
 REASON: Final = "known bug, not fixed yet"
+UNCLEAR_REASON: Final = "checked by hand"
 LINES_MAX: Final = 40
 FRAME: Final = re.compile(r'\s+(at |File "|/\S+:\d)|[\s^~]*$')
 """A line of a stack trace that depends on the machine, or is empty."""
@@ -58,13 +59,15 @@ def without_hashes(text: str) -> str:
     return OF_SECRET.sub(lambda difference: HASH.sub("*", difference[0]), text)
 
 
-def proposed_entries(rows: Iterable[RunRow], learned: str) -> tuple[AcceptEntry, ...]:
+def proposed_entries(
+    rows: Iterable[RunRow], learned: str, reason: str = REASON
+) -> tuple[AcceptEntry, ...]:
     """Return the entries for a finding's runs. `learned` is the confirmed run's pattern."""
     names = defaultdict[str, list[str]](list)
     for row in rows:
         names[pattern_like(row.symptom, learned)].append(row.name)
     return tuple(
-        AcceptEntry(symptom=symptom, runs=tuple(runs), reason=REASON)
+        AcceptEntry(symptom=symptom, runs=tuple(runs), reason=reason)
         for symptom, runs in names.items()
     )
 

@@ -50,12 +50,14 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     `accepted`: it has failed as an entry of `accept` says.
     `skipped`: its `remark` says why it could not check its property.
     `injected-error`: a test has failed, and shows only the injected error.
-    `unclear`: a test has failed, and may show either that or a bug."""
+    `unclear`: a test has failed, and may show either that or a bug. Or objects are wrong, and
+    something other than a bug may explain that.
+    `choice`: with `properties: standard`, it shows a choice of design."""
     note: str = ""
     """Why it has this outcome; may be empty if it has passed. If it is flaky, unclear or a
     suspect, a second line has the command that repeats it."""
     output: tuple[str, ...] = ()
-    """If it is `injected-error` or `unclear`: the test's own lines."""
+    """If it is `injected-error` or `unclear`: the test's own lines, or the wrong object."""
     test: str = ""
     """Its test, if the search has several. A name is unique only within one test."""
     finding: int = 0
@@ -67,7 +69,9 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     panics: tuple[Panic, ...] = ()
     """The controllers that have panicked or exited after a fault other than `crash`."""
     symptom: str = ""
-    """If it is failed, a suspect or accepted: the text with which `accept` is compared."""
+    """If it has failed in any way: the text with which `accept` is compared."""
+    accept: tuple[AcceptEntry, ...] = ()
+    """If it is unclear and has a symptom: the entry that would accept it."""
     short_symptom: str = ""
     """The same with shortened values, for entries of version 0.6.0; "" = none is shortened."""
     subject: str = ""
@@ -104,7 +108,7 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_decided(self) -> bool:
         """Whether it shows what the fault does to the program, or settles its property."""
-        is_final = self.remark is not None and self.remark.kind != "stuck"
+        is_final = self.remark is not None and self.remark.kind not in ("stuck", "not-performed")
         return is_final or self.outcome in ("passed", "failed", "accepted", "injected-error")
 
 

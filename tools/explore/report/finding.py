@@ -10,12 +10,12 @@ from conclave.cluster.model.point import escaped, pastable
 from conclave.cluster.model.trace import CUT, EVENT, Record
 from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.drill.run.service_trace import hidden
-from conclave.tools.explore.model.properties import CAUSES
 from conclave.tools.explore.model.records import CHANGES, is_routine, missing_rules, without_numbers
 from conclave.tools.explore.model.result import Injection, RunResult, Symptom
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import occurrences
+from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.report.document import ExcerptLine, Finding, Trace, TraceMark
 from conclave.tools.explore.report.unsent import unsent_writes
 from conclave.tools.explore.run.kinds import Target
@@ -210,7 +210,7 @@ def property_finding(planned: PlannedRun, number: int, evidence: Evidence, comma
         kind=symptom.kind,
         property=planned.fault,
         title=symptom.text,
-        cause=next(text for name, text in CAUSES.items() if name == symptom.kind),
+        cause=BY_NAME[symptom.kind].cause,
         run=str(planned),
         detail=symptom.detail,
         excerpt=(),

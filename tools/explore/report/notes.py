@@ -28,6 +28,7 @@ from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.selector import selection_text
+from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.report.document import RunRow
 from conclave.tools.explore.report.view.properties import remark_notes
 from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind, Sweep, Target
@@ -35,11 +36,6 @@ from conclave.tools.explore.verdict.task import Task, open_leads
 from conclave.tools.kube.errors import NOT_READY
 from conclave.tools.settings.quantity import format_measured
 
-LACKS: Final = {
-    "updates": ", because no step creates a custom resource",
-    "cleanup": ", because no step creates a custom resource",
-    "repair": ", because no step makes the controller create an object",
-}
 AS_TEST: Final = "if the command is a test, run it with --test (test in a file or in pytest)"
 RETRIES_MAX: Final = 20
 OUTPUT_LINES: Final = 8
@@ -128,7 +124,8 @@ class Notes:
                 self.add(f"no fault is injected at {count} ({each.text}): {writes}")
         used = {each.fault for each in chosen}
         for unused in (it for it in choice.properties if it not in used and not choice.selections):
-            reason = LACKS.get(unused, "") if choice.shard[1] == 1 else " in this shard"
+            lacks = BY_NAME[unused].lacks
+            reason = (lacks and f", because {lacks}") if choice.shard[1] == 1 else " in this shard"
             self.add(f"the property '{unused}' has no run{reason}")
         for name in dict.fromkeys(choice.faults):
             if name not in used:

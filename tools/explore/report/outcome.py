@@ -24,6 +24,9 @@ DECIDE: Final = (
     "decide by a part of the test's output: --fail-on TEXT for a bug, or else --allow-error TEXT"
     " (fail_on and allow_error in a file or in pytest)"
 )
+SETTLE: Final = (
+    "follow the lines under UNCLEAR; if a result is intended, add the 'accept' entry from -v"
+)
 INDEPENDENT: Final = "make the runs independent: keep files in $TMPDIR, or reset them in 'always'"
 
 
@@ -88,7 +91,9 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
     if suspects and not any(each.finding for each in verdicts.values()):
         command = suspects[0].note.rpartition("\n")[2]
         raise Inconclusive("the time was up before a suspect was confirmed", command)
-    outcome = search_outcome({**kept_verdicts, **verdicts}, selections)
+    outcome = search_outcome(
+        {**kept_verdicts, **verdicts}, selections, has_test=catalog.scenario.has_test
+    )
     for row in earlier.vanished:
         if outcome == "passed" and not row.program_changed:
             raise Inconclusive(
@@ -103,7 +108,10 @@ def _gone(row: RunRow, now: str) -> str:
 
 
 def search_outcome(
-    verdicts: Mapping[str, RunVerdict], selections: Iterable[Iterable[str]]
+    verdicts: Mapping[str, RunVerdict],
+    selections: Iterable[Iterable[str]],
+    *,
+    has_test: bool = False,
 ) -> SearchOutcome:
     """Return the outcome of a search from those of its performed runs, by name.
 
@@ -116,8 +124,10 @@ def search_outcome(
     if any(each.finding for each in verdicts.values()):
         return "found"
     if unclear := [each for each in verdicts.values() if each.outcome == "unclear"]:
-        reason = f"a test fails in {counted(len(unclear), 'run')}, and that may or may not be a bug"
-        raise Inconclusive(reason, DECIDE)
+        runs = counted(len(unclear), "run")
+        if has_test:
+            raise Inconclusive(f"a test fails in {runs}, and that may or may not be a bug", DECIDE)
+        raise Inconclusive(f"the result of {runs} is unclear", SETTLE)
     for names in (verdicts, *selections):
         performed = [each for each in names if each in verdicts]
         if performed and not any(verdicts[each].is_tested for each in performed):

@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.report.accept import Acceptance, without_hashes
 from conclave.tools.explore.report.document import RunRow
 
@@ -56,7 +57,8 @@ class EarlierResults:
     def __init__(self, origin: Origin, catalog: Catalog, acceptance: Acceptance) -> None:
         self._program_digest = origin.program_digest
         self._acceptance = acceptance
-        self._must_be_alive = "alive" in catalog.scenario.properties
+        self._must_be_alive = Alive.name in catalog.scenario.properties
+        self._with_choices = catalog.scenario.selection.with_choices
         self._hide = catalog.clean.secrets.hide
         by_age = sorted(origin.rows, key=lambda row: row.performed)
         earlier = {catalog.identity(row.planned): self._taken_over(row) for row in by_age}
@@ -100,7 +102,8 @@ class EarlierResults:
     def _taken_over(self, row: RunRow) -> RunRow:
         if row.outcome == "left":
             return row
-        if self._must_be_alive and row.outcome == "passed" and row.panics:
+        is_strict_now = row.outcome == "choice" and row.fault not in self._with_choices
+        if is_strict_now or (self._must_be_alive and row.outcome == "passed" and row.panics):
             return RunRow(name=row.name, fault=row.fault, point=row.point)
         changed = row.program_digest != self._program_digest
         row = replace(

@@ -15,7 +15,12 @@ from conclave.tools.explore.faults.table import RARE_FAULTS
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.report.accept import Acceptance, proposed_entries, symptom_text
+from conclave.tools.explore.report.accept import (
+    UNCLEAR_REASON,
+    Acceptance,
+    proposed_entries,
+    symptom_text,
+)
 from conclave.tools.explore.report.document import CoveredRuns, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.finding import Explanation, property_finding
 from conclave.tools.explore.report.notes import Notes
@@ -165,6 +170,9 @@ class Tally:
         planned = task.planned
         retries = {each.identity: each for run in verdict.passed for each in run.retries}
         self._set_row(task, verdict, retries=tuple(retries.values()))
+        if verdict.outcome == "unclear" and (row := self.rows[planned]).symptom:
+            entries = proposed_entries([row], pattern_of([row.symptom]), UNCLEAR_REASON)
+            self.rows[planned] = replace(row, accept=entries)
         for run in verdict.passed:
             self._notes.take_passed(planned, run)
         if verdict.passed and task.discarded and task.discarded.outcome == "flaky":
@@ -223,7 +231,9 @@ def _why_not(verdict: RunVerdict) -> str:
     """Return why a suspect is not a finding."""
     if verdict.outcome == "accepted":
         return f"the scenario accepts it: {verdict.note}"
-    if verdict.remark and verdict.remark.skips:
+    if verdict.outcome == "unclear" and verdict.symptom:
+        return "it is unclear, and the summary says why"
+    if verdict.outcome == "choice" or (verdict.remark and verdict.remark.skips):
         return verdict.note
     if verdict.outcome in ("injected-error", "unclear"):
         return verdict.note or "with more time, the test shows only the injected error"

@@ -15,12 +15,15 @@ from typing import Any, NamedTuple
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Fault
+from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.result import FailedRetry, RunResult
 from conclave.tools.explore.model.start import Start, SuspectedPause
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.writes import WriteMatch
 from conclave.tools.explore.properties.cases import Case
+from conclave.tools.explore.properties.property import Property
+from conclave.tools.explore.properties.table import BY_NAME
 
 
 class Wait(Enum):
@@ -154,9 +157,16 @@ class PropertyTest(RunKind):
     """That of its first case."""
     cases: Sequence[Case]
     wait: Wait = Wait.SHORTEST
-    doubts: Mapping[int, Sequence[Difference]] = field(default_factory=dict)
+    differences: Mapping[int, Sequence[Difference]] = field(default_factory=dict)
     """Of `updates`: the edits of an earlier run, each with what was wrong after it. The run repeats
     these edits, and waits for those places."""
+    remark: Remark | None = None
+    """Of that run. It is the result if none of the differences recurs."""
+
+    @property
+    def rules(self) -> Property:
+        """Its property."""
+        return BY_NAME[self.planned.fault]
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -29,7 +29,6 @@ from conclave.tools.explore.model.result import (
     RunResult,
     StepBegin,
     Symptom,
-    panic_symptom,
 )
 from conclave.tools.explore.model.scenario import (
     ExpectFunction,
@@ -41,6 +40,7 @@ from conclave.tools.explore.model.scenario import (
 )
 from conclave.tools.explore.model.timeline import Timeline
 from conclave.tools.explore.model.waits import LINGER_S, NOTICE_S
+from conclave.tools.explore.properties.alive import Alive, panic_symptom
 from conclave.tools.explore.run.cases.reactions import Reactions
 from conclave.tools.explore.run.cases.tester import Tester
 from conclave.tools.explore.run.comparison import Comparison
@@ -384,7 +384,7 @@ class Run:
             injection.lasted_s += self._starts.starting_s(self._timeline.waited_s(0.0))
         exits = self._services.exits()
         panics = self._panics(exits)
-        if injection and panics and not symptom and "alive" in self._scenario.properties:
+        if injection and panics and not symptom and Alive.name in self._scenario.properties:
             symptom = panic_symptom(panics[0])
         result = replace(
             self._own,
@@ -437,10 +437,10 @@ class Run:
     def _panics(self, exits: Sequence[OwnExit]) -> list[Panic]:
         """Return at most one for each controller, and none that the first clean run has too."""
         is_listed = self._injector is None or self._injector.fault.lists_panics
-        is_wanted = is_listed or "alive" in self._scenario.properties
+        is_wanted = is_listed or Alive.name in self._scenario.properties
         if not (self._scenario.has_controller and is_wanted):
             return []
-        is_of_alive = isinstance(self._kind, PropertyTest) and self._kind.planned.fault == "alive"
+        is_of_alive = isinstance(self._kind, PropertyTest) and self._kind.rules.observes_steps
         return self._services.panics(exits, () if is_of_alive else self._kind.clean.panics)
 
     def _with_logs(self, result: RunResult) -> RunResult:
@@ -453,7 +453,7 @@ class Run:
         replica = (
             result.injection.replica if result.injection else next(iter(self._scenario.owners))
         )
-        if symptom.kind == "alive" and result.panics[0].replica == replica:
+        if symptom.kind == Alive.name and result.panics[0].replica == replica:
             return replace(result, log=result.panics[0].log)
         others = [each.replica for each in result.exits if each.replica != replica]
         if others and symptom.kind not in ("exits", "not-ready"):  # those have its log

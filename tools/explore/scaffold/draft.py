@@ -145,7 +145,7 @@ class Draft:
     def text(self) -> str:
         """Return the scenario's file."""
         keys: dict[str, Any] = {"kubernetes": self._plane}
-        keys |= {"properties": "all", "faults": "all", "jobs": "auto"}
+        keys |= {"properties": "standard", "faults": "all", "jobs": "auto"}
         if self._setup:
             keys["setup"] = self._setup
         keys["services"] = {SERVICE: self._service}

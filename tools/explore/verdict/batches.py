@@ -1,4 +1,4 @@
-"""Puts the cases of `updates` and `repair` together into *batches*, which share their runs.
+"""Puts the cases of a property together into *batches*, which share their runs.
 
 Unlike a sweep, a batch decides its tasks: each case has its own actions, and its own observations.
 """
@@ -34,7 +34,9 @@ class Batches:
 
     def __init__(self, rules: CaseRules, tasks: Sequence[Task]) -> None:
         self._rules = rules
-        self._waiting = {each for each in tasks if each.planned.fault in ("updates", "repair")}
+        self._waiting = {
+            it for it in tasks if it.planned.is_of_property and _test_of(it).rules.shares_runs
+        }
         self._under_way: dict[Order, _Batch] = {}
         self._next: tuple[Order, _Batch] | None = None
 

@@ -9,22 +9,25 @@ becomes a finding if it fails twice more, each time as the only case of its run.
 3. It fails a third time.
 
 A suspect with the symptom of a finding needs only the first two, and has the short wait.
+A repetition that fails with a doubt (`doubts`) is unclear. A choice is not repeated.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from conclave.tools.drill.plan.hiding import hidden_texts
+from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.explore.model.observation import Observation
-from conclave.tools.explore.model.properties import PropertyName, Remark
-from conclave.tools.explore.model.result import Injection, Mismatch, RunResult, Symptom
+from conclave.tools.explore.model.properties import Remark, Selection
+from conclave.tools.explore.model.result import Identity, Injection, Mismatch, RunResult, Symptom
 from conclave.tools.explore.model.waits import SHORT_WAIT_S
 from conclave.tools.explore.properties.cases import Case
-from conclave.tools.explore.properties.evaluate import evaluate
-from conclave.tools.explore.run.kinds import PropertyTest, Wait
+from conclave.tools.explore.properties.evaluate import checked, evaluate
+from conclave.tools.explore.properties.table import BY_NAME
+from conclave.tools.explore.run.kinds import PropertyTest, Wait, confirms
+from conclave.tools.explore.verdict.doubts import doubt_about, with_certain_differences
 from conclave.tools.explore.verdict.findings import Findings
 from conclave.tools.explore.verdict.rule import (
     ATTEMPTS,
@@ -36,7 +39,7 @@ from conclave.tools.explore.verdict.rule import (
     Suspect,
     untested,
 )
-from conclave.tools.explore.verdict.updates import Updates
+from conclave.tools.explore.verdict.updates import Comparisons
 
 Decision = RunVerdict | Suspect[PropertyTest]
 RUNS: Final = 3
@@ -47,17 +50,16 @@ class CaseRules:
     """The rules of one search. Several may be under way at the same time.
 
     Args:
-        chosen: its properties.
         long_wait_s: for an estimate.
     """
 
-    def __init__(
-        self, findings: Findings, chosen: Collection[PropertyName], long_wait_s: float
-    ) -> None:
+    def __init__(self, findings: Findings, selection: Selection, long_wait_s: float) -> None:
         self._findings = findings
-        self._chosen = chosen
+        self._selection = selection
         self._long_wait_s = long_wait_s
-        self._updates = Updates()
+        self._comparisons = Comparisons()
+        self._unclear = set[Identity]()
+        """The symptoms that have stayed unclear after the long wait."""
 
     def survey(self, test: PropertyTest) -> Rule[Decision]:
         """Perform one case, and decide its outcome unless it fails."""
@@ -80,8 +82,8 @@ class CaseRules:
 
         if not (found := _observations(first, run)):
             decided[first.cases[0]] = untested(run, "the check")
-        elif first.planned.fault == "updates":
-            yield from self._updates.compare(tests, found, take)
+        elif first.rules.needs_creations:
+            yield from self._comparisons.compare(tests, found, take)
         else:
             for test, seen in zip(tests, found, strict=False):
                 take(test, seen)
@@ -89,24 +91,25 @@ class CaseRules:
     def confirm(self, suspect: Suspect[PropertyTest]) -> Rule[Decision]:
         """Decide the outcome of a suspect."""
         test, first = suspect.kind, suspect.evidence.symptom
-        if first.kind == "updates":
-            checked = yield from self._updates.create_again(test)
-            if isinstance(checked, Remark):
-                hide = self._updates.secrets_of(test.cases[0]).hide
-                return _verdict_of(hidden_texts(checked, hide))
-            if not any(checked.doubts.values()):
-                return RunVerdict("passed")
-            test = checked
-        wait = Wait.SHORT if self._findings.known(first) else Wait.LONG
+        if BY_NAME[first.kind].needs_creations:
+            again = yield from self._comparisons.create_again(test)
+            if isinstance(again, Remark):
+                hide = self._comparisons.secrets_of(test.cases[0]).hide
+                return _verdict_of(hidden_texts(again, hide))
+            if not any(again.differences.values()):
+                return _verdict_of(test.remark)
+            test = again
+        is_known = self._findings.known(first) or first.identity in self._unclear
+        wait = Wait.SHORT if is_known else Wait.LONG
         second = yield from self._repeat(replace(test, wait=wait))
         if wait is Wait.SHORT and not self._is_known(second):
             second = yield from self._repeat(replace(test, wait=Wait.LONG))
         if isinstance(second, Suspect):
             return (yield from self._third_run(test, first, second.evidence))
         # Only wrong objects can be the result of a short wait.
-        if second.outcome == "passed" and first.kind in ("alive", "quiet"):
+        if second.outcome == "passed" and not BY_NAME[first.kind].needs_reaction:
             return RunVerdict("flaky", f"{first.text} in 1 of 2 runs")
-        return second
+        return _verdict_of(test.remark) if second.outcome == "passed" and test.remark else second
 
     def confirmation_s(self, suspect: Suspect[PropertyTest]) -> float:
         """Estimate the time that one job needs to confirm a suspect."""
@@ -123,9 +126,11 @@ class CaseRules:
         if known := self._findings.known(symptom):
             return known
         # If the second run has got further than the survey, this one needs its waits.
-        other_wait = Wait.LONG if symptom.kind == "updates" else Wait.SHORT
+        other_wait = Wait.LONG if BY_NAME[symptom.kind].needs_creations else Wait.SHORT
         wait = test.wait if symptom.text == first.text else other_wait
         third = yield from self._repeat(replace(test, wait=wait))
+        if isinstance(third, RunVerdict) and third.outcome == "unclear":
+            return third
         if not (isinstance(third, Suspect) and third.evidence.symptom.repeats(symptom)):
             return RunVerdict("flaky", f"{symptom.text} in {RUNS - 1} of {RUNS} runs")
         repetitions = [symptom, third.evidence.symptom]
@@ -142,18 +147,16 @@ class CaseRules:
 
     def _decide(self, test: PropertyTest, run: RunResult, seen: Sequence[Observation]) -> Decision:
         (case,) = test.cases
-        secrets = run.secrets | test.clean.secrets | self._updates.secrets_of(case)
-        if case.name == "updates":
-            seen = self._updates.without_excuses(seen)
-        result, last = evaluate(case, seen, self._chosen, secrets.hide)
+        secrets = run.secrets | test.clean.secrets | self._comparisons.secrets_of(case)
+        if test.rules.needs_creations:
+            seen = list(self._comparisons.completed(case, seen))
+        seen = [with_certain_differences(checked(case, each, self._selection)) for each in seen]
+        result, last = evaluate(case, seen, self._selection, secrets.hide)
         if isinstance(result, Symptom):
-            mismatch = Mismatch(case.after, tuple(last.wrong), last.waited_s)
-            log = tuple(map(secrets.hide, last.panic.log if last.panic else ()))
-            run = replace(run, mismatch=mismatch, secrets=secrets, log=log)
-            action = Injection("", last.time_ms)
-            evidence = Evidence(run, action, result, RunCounts(1, 1, 0, 0))
-            return self._findings.accepted(test.planned, result) or Suspect(test, evidence)
-        if case.name == "alive" and test.clean.panics:
+            if test.rules.needs_creations and not confirms(test):
+                test = _to_repeat(test, seen, secrets.hide)
+            return self._failure(test, replace(run, secrets=secrets), result, last)
+        if test.rules.observes_steps and test.clean.panics:
             panic = test.clean.panics[0]
             return RunVerdict(
                 "flaky", f"{panic.replica} {panic.text} in a clean run: {panic.message}"
@@ -163,16 +166,46 @@ class CaseRules:
             return RunVerdict("passed", f"the controller took {waited_s:.0f} s")
         return _verdict_of(result)
 
+    def _failure(
+        self, test: PropertyTest, run: RunResult, symptom: Symptom, seen: Observation
+    ) -> Decision:
+        case, hide = test.cases[0], run.secrets.hide
+        if accepted := self._findings.accepted(test.planned, symptom):
+            return accepted
+        # The first failure with a doubt is repeated too: the trouble may pass with more time.
+        if confirms(test) and (doubt := doubt_about(case, seen)):
+            self._unclear.add(symptom.identity)
+            reason = hide(doubt.reason)
+            lines = [each for each in symptom.detail if each != reason]
+            lines += f"It may not be a bug: {reason}", f"To decide it, {doubt.next_step}."
+            return RunVerdict("unclear", symptom.text, symptom=symptom, output=tuple(lines))
+        mismatch = Mismatch(case.after, tuple(seen.wrong), seen.waited_s)
+        log = tuple(map(hide, seen.panic.log if seen.panic else ()))
+        run, action = replace(run, mismatch=mismatch, log=log), Injection("", seen.time_ms)
+        return Suspect(test, Evidence(run, action, symptom, RunCounts(1, 1, 0, 0)))
+
+
+def _to_repeat(test: PropertyTest, seen: Sequence[Observation], hide: Hide) -> PropertyTest:
+    """Return a test with what its first run has shown."""
+    remarks = (each.remark for each in seen if each.remark and each.remark.kind != "no-effect")
+    remark = next((hidden_texts(each, hide) for each in remarks), None)
+    return replace(test, differences={it.edit: it.wrong for it in seen[1:]}, remark=remark)
+
 
 def _observations(test: PropertyTest, run: RunResult) -> Sequence[Sequence[Observation]]:
     """A panic counts for `alive` even if it has made a step fail."""
-    if test.planned.fault == "alive" and run.panics:
+    if test.rules.observes_steps and run.panics:
         time_ms = run.records[-1].time_ms if run.records else 0.0
         return [[Observation(when="without a fault", panic=run.panics[0], time_ms=time_ms)]]
     return run.observations
 
 
 def _verdict_of(remark: Remark | None) -> RunVerdict:
+    if remark and remark.kind == "choice":
+        return RunVerdict("choice", remark.text, remark=remark)
+    if remark and remark.kind == "not-performed":
+        text = "conclave's own request has failed, so nothing was checked"
+        return RunVerdict("unclear", text, is_tested=False, remark=remark, output=(remark.text,))
     if remark and remark.skips:
         return RunVerdict("skipped", remark.text, is_tested=remark.kind != "stuck", remark=remark)
     return RunVerdict("passed", remark=remark)

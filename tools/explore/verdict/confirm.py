@@ -19,10 +19,10 @@ If the retries of a step fail, a clean run first shows whether that step can be 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
-from conclave.tools.explore.model.properties import PropertyName
+from conclave.tools.explore.model.properties import NO_PROPERTIES, Selection
 from conclave.tools.explore.model.result import (
     FailedRetry,
     Identity,
@@ -82,7 +82,7 @@ class Rules:
         count_masked: Callable[[Mismatch], int],
         extra_wait_s: float = 0.0,
         accept_reason: AcceptReason = lambda *_: None,
-        properties: Collection[PropertyName] = (),
+        properties: Selection = NO_PROPERTIES,
     ) -> None:
         self._count_masked = count_masked
         self._extra_wait_s = extra_wait_s

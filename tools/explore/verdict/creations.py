@@ -16,9 +16,10 @@ from typing import Any
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
-from conclave.tools.explore.objects.children import Children, Place, changed_places
-from conclave.tools.explore.properties.desired import merged, patch_between
-from conclave.tools.explore.properties.updates import has_other_objects, rebased, unexplained
+from conclave.tools.explore.model.records import without_numbers
+from conclave.tools.explore.objects.children import Children, Place, changed_places, titles_in
+from conclave.tools.explore.properties.desired import MARKED, merged, patch_between
+from conclave.tools.explore.properties.differences import has_other_objects, rebased, unexplained
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
 from conclave.tools.explore.verdict.rule import ATTEMPTS, Needed, Rule
 
@@ -36,6 +37,8 @@ class Change:
     """The children that it should have had; None = they are unknown."""
     remark: Remark | None = None
     """Why no creation could show them."""
+    complaints: tuple[str, ...] = ()
+    """Of a creation that lacks children. The controller may have stopped before them."""
 
     @property
     def patch(self) -> dict[str, Any]:
@@ -50,7 +53,7 @@ class Change:
     @property
     def is_special(self) -> bool:
         """Whether it would spoil the creation of others."""
-        is_troubled = self.after.refusal or self.after.complaint
+        is_troubled = self.after.trouble.has_stopped or self.after.trouble.complaints
         return bool(is_troubled) or has_other_objects(self.before.children, self.after.children)
 
 
@@ -68,9 +71,13 @@ class Creations:
     def explain(self, changes: Sequence[Change]) -> Rule[None]:
         """Give each change its wanted children, or a remark. Their fields are different."""
         plain = self._plain or (yield from self.create([]))
-        if remark := remark_of(plain):
+        if remark := _remark_of(plain):
+            if plain.remark:  # the user's own step has created the same sample
+                remark = Remark("not-performed", remark.text)
+            elif remark.kind == "rejected":
+                remark = Remark("stuck", remark.text)
             for change in changes:
-                change.remark = Remark("stuck", remark.text)
+                change.remark = remark
             return
         self._plain = plain
         usual = [each for each in changes if not each.is_special]
@@ -95,15 +102,41 @@ class Creations:
             self.secrets |= run.secrets
             if run.observations:
                 return run.observations[0][0]
-        return Observation(sign=run.symptom.text if run.symptom else "the run has ended early")
+        if run.panics:
+            return Observation(panic=run.panics[0])
+        text = run.symptom.text if run.symptom else "the run has ended early"
+        is_of_value = changes and run.symptom and run.symptom.kind != "unknown"
+        return Observation(remark=Remark("stuck" if is_of_value else "not-performed", text))
+
+    def assess(self, change: Change, created: Observation) -> None:
+        """Give a change the remark and the complaints of the creation that has only this change."""
+        assert self._plain is not None
+        titles, usual = titles_in(created.children), titles_in(self._plain.children)
+        lacking = (usual & titles_in(change.after.children)) - titles
+        known = set(map(without_numbers, _complaints_of(self._plain)))
+        new = (each for each in _complaints_of(created) if without_numbers(each) not in known)
+        change.complaints = tuple(new) if lacking else ()
+        change.remark = _remark_of(created)
+        if lacking and titles < usual and not change.remark and self._has_stopped(change, created):
+            text = f"a creation with this value stops before {min(lacking)}"
+            change.remark = Remark("stuck", "; ".join([text, *change.complaints[:1]]))
+
+    def _has_stopped(self, change: Change, created: Observation) -> bool:
+        """A value that turns a child off leaves the others. A made-up text turns none off, unless
+        another child gets the text instead. It rather names something that does not exist."""
+        own = self._test.cases[0].own
+        if len(own) > 1 and titles_in(created.children).isdisjoint(own):
+            return True
+        made_up = set(MARKED.findall(str(change.patch)))
+        return bool(made_up) and made_up.isdisjoint(MARKED.findall(str(created.children)))
 
     def _narrow(self, changes: Sequence[Change], plain: Children) -> Rule[None]:
         created = yield from self.create(changes)
-        remark, of_creation = remark_of(created), changed_places(plain, created.children)
+        remark, of_creation = _remark_of(created), changed_places(plain, created.children)
         if len(changes) == 1:
             (only,) = changes
-            only.remark = remark
-            if remark is None:
+            self.assess(only, created)
+            if only.remark is None:
                 only.wanted = rebased(only.before.children, plain, created.children, of_creation)
             return
         alone = [rebased(plain, it.before.children, it.after.children, it.effect) for it in changes]
@@ -117,15 +150,21 @@ class Creations:
             yield from self._narrow(part, plain)
 
 
-def remark_of(created: Observation) -> Remark | None:
+def _complaints_of(created: Observation) -> list[str]:
+    texts = created.trouble.connection, *created.trouble.complaints
+    return [f"after a creation, {each}" for each in texts if each]
+
+
+def _remark_of(created: Observation) -> Remark | None:
     """Return why the children of a creation are no measure."""
     if created.remark:
         return created.remark
-    if created.refusal:
-        return Remark("rejected", f"also after a creation, {created.refusal}")
+    if created.trouble.refusal:
+        return Remark("rejected", f"also after a creation, {created.trouble.refusal}")
     if created.panic:
         return Remark("stuck", f"{created.panic.replica} {created.panic.text} after a creation")
-    return Remark("stuck", f"after a creation, {created.sign}") if created.sign else None
+    sign = created.trouble.pods or created.trouble.condition
+    return Remark("stuck", f"after a creation, {sign}") if sign else None
 
 
 def _parts(

@@ -22,6 +22,7 @@ from statistics import fmean, median
 from typing import Any, Final, NamedTuple, cast
 
 from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.run.kinds import FaultRun, Idle, Reference, RunKind, Sweep, is_long
 from conclave.tools.explore.verdict.batches import Batches
 from conclave.tools.explore.verdict.confirm import Rules
@@ -239,7 +240,7 @@ class Schedule:
     def _take_batch(self, order: Order, run: RunResult) -> None:
         for task, decision in self._batches.take(order, run):
             task.turn = next(self._turns)
-            if isinstance(decision, Suspect) and decision.evidence.symptom.kind == "alive":
+            if isinstance(decision, Suspect) and decision.evidence.symptom.kind == Alive.name:
                 task.panics = decision.evidence.run.panics
             self._end(task, decision)
         self._go_on_with_suspects()
@@ -291,7 +292,8 @@ class Schedule:
         self._suspects.take(task, decision)
         task.suspect = None
         is_unclear = decision.outcome in ("flaky", "not-reached", "unclear")
-        if self._is_parallel and is_unclear and task.discarded is None:
+        is_repeated = task.planned.is_of_property and decision.symptom is not None
+        if self._is_parallel and is_unclear and not is_repeated and task.discarded is None:
             task.discarded = decision
             self._on_change([task])
             self._begin_survey(task)

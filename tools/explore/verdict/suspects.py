@@ -42,16 +42,13 @@ class Suspects:
         self._tried_subjects = set[tuple[str, bool]]()
         """Each with whether that suspect was weak."""
         self._confirming = set[Task]()
-        self._found_subjects = set[str]()
+        self._reported_subjects = set[str]()
+        """Of the findings, and of the properties that are unclear."""
+        self.has_finding = False
         self.confirms_rare = False
 
     def __iter__(self) -> Iterator[tuple[Task, Suspect[Any]]]:
         return ((each, each.suspect) for each in self._tasks if each.suspect)
-
-    @property
-    def has_finding(self) -> bool:
-        """Whether a suspect was confirmed."""
-        return bool(self._found_subjects)
 
     def are_all_rare(self) -> bool:
         """Whether there are suspects, but none of a common fault."""
@@ -68,8 +65,9 @@ class Suspects:
         self._confirming.remove(task)
         self._tried_groups.add(suspect.group)
         self._tried_subjects.add((suspect.subject, suspect.is_weak))
-        if verdict.finding:
-            self._found_subjects.add(suspect.subject)
+        self.has_finding |= bool(verdict.finding)
+        if verdict.finding or (verdict.outcome == "unclear" and task.planned.is_of_property):
+            self._reported_subjects.add(suspect.subject)
 
     def confirmations_s(self) -> float:
         """Estimate the time for all of them. Each may need a confirmation of its own."""
@@ -81,11 +79,13 @@ class Suspects:
         is_early |= any(task.rule and task.outlasts_limit for task, _ in self)
         repeated = {suspect.subject for _, suspect in self if suspect.is_repeated}
         for task, suspect in self._waiting():
-            waits = is_early and (suspect.is_weak or suspect.subject in self._found_subjects)
+            waits = is_early and (suspect.is_weak or suspect.subject in self._reported_subjects)
             joins = not task.planned.is_of_property and self._rules.joined(suspect)
             if task.is_urgent or not waits or joins:
                 self._confirming.add(task)
-                task.outlasts_limit = self._is_new(suspect)
+                # The exit code must not depend on the case at which the time is up.
+                decides = task.planned.is_of_property and not self._reported_subjects
+                task.outlasts_limit = decides or self._is_new(suspect)
                 return task, suspect, Next.CONFIRMATION
             if suspect.is_weak and suspect.subject not in repeated:
                 return task, suspect, Next.REPETITION

@@ -58,7 +58,7 @@ class Task:
     discarded: RunVerdict | None = None
     """Its verdict beside other runs. It now runs alone."""
     outlasts_limit: bool = False
-    """It is the first strong suspect of its subject, and is confirmed even if the time is up."""
+    """It is a suspect that may bring news, and is confirmed even if the time is up."""
     spent_s: float = 0.0
     panics: Sequence[Panic] = ()
     """Those of the first of its runs that has any."""

@@ -4,26 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import takewhile
 
 from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.explore.model.observation import UNDO, Observation
+from conclave.tools.explore.model.observation import UNDO, Observation, Trouble
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.properties.cases import Case
-from conclave.tools.explore.properties.updates import (
+from conclave.tools.explore.properties.differences import (
     following_children,
     is_left_to_autoscaler,
     is_metadata,
-    past_the_usual_sign,
+    with_followed_children,
     wrong_after,
 )
+from conclave.tools.explore.properties.kept import is_earlier_version, without_kept
 from conclave.tools.explore.run.kinds import PropertyTest, Wait
-from conclave.tools.explore.verdict.creations import Change, Creations, remark_of
+from conclave.tools.explore.verdict.creations import Change, Creations
 from conclave.tools.explore.verdict.rule import Rule
 
 
-class Updates:
+class Comparisons:
     """What the runs of one search have shown about its samples."""
 
     def __init__(self) -> None:
@@ -32,15 +34,22 @@ class Updates:
         self._changes: dict[Case, list[Change]] = {}
         """Of each field that has had a difference."""
         self._following = set[str]()
-        """As in `past_the_usual_sign`."""
+        """The titles of `following_children`."""
 
     def secrets_of(self, case: Case) -> Secrets:
         """Return those that the wanted values of a case may contain."""
         return self._creations[case.title].secrets if case.title in self._creations else Secrets()
 
-    def without_excuses(self, seen: Sequence[Observation]) -> list[Observation]:
-        """As `past_the_usual_sign`."""
-        return list(past_the_usual_sign(seen, self._following))
+    def completed(self, case: Case, seen: Sequence[Observation]) -> Iterator[Observation]:
+        """Yield a field's observations with all that the other runs have shown about them."""
+        changes = self._changes.get(case, ())
+        created = [seen[0].children, *(each.wanted for each in changes if each.wanted)]
+        complaints = {each.after.edit: each.complaints for each in changes}
+        for each in with_followed_children(seen, self._following):
+            wrong = [it for it in each.wrong if not is_left_to_autoscaler(it, created)]
+            trouble = each.trouble.after(Trouble(complaints=complaints.get(each.edit, ())))
+            is_version = partial(is_earlier_version, created, each.children)
+            yield without_kept(replace(each, wrong=wrong, trouble=trouble), is_version)
 
     def compare(
         self,
@@ -51,7 +60,7 @@ class Updates:
         """Ask for the creations that the fields of one run need.
 
         Args:
-            take: is called for each field once it is complete. Its test then has the `doubts`.
+            take: is called for each field once it is complete.
         """
         own = Creations(tests[0], observations[0][0])
         creations = self._creations.setdefault(tests[0].cases[0].title, own)
@@ -62,32 +71,33 @@ class Updates:
         ]
         for number in range(max(len(changes) for *_, changes in fields) + 1):
             for test, seen, changes in (each for each in fields if len(each[2]) == number):
-                compared = _compared(test.cases[0], seen, changes)
+                compared = _compared(seen, changes)
                 if any(each.wrong for each in compared):
                     self._changes[test.cases[0]] = changes
-                take(replace(test, doubts={it.edit: it.wrong for it in compared[1:]}), compared)
+                take(test, compared)
             if due := [changes[number] for *_, changes in fields if changes[number:]]:
                 yield from creations.explain(due)
 
     def create_again(self, test: PropertyTest) -> Rule[PropertyTest | Remark]:
-        """Return a test with only those doubts that a second creation supports."""
-        case, doubts = test.cases[0], dict(test.doubts)
+        """Return a test with only the differences that a second creation supports."""
+        case, wrong = test.cases[0], dict(test.differences)
         changes = self._changes[case]
         for change in changes:
-            edit, undone = change.after.edit, doubts.get(UNDO, ()) if change is changes[-1] else ()
-            if not (doubts[edit] or undone):
+            edit, undone = change.after.edit, wrong.get(UNDO, ()) if change is changes[-1] else ()
+            if not (wrong[edit] or undone):
                 continue
             created = yield from self._creations[case.title].create([change], Wait.SHORT)
-            if remark := remark_of(created):
-                return remark
-            doubts[edit] = [each for each in doubts[edit] if _has_wanted_value(created, each)]
+            self._creations[case.title].assess(change, created)
+            if change.remark:
+                return change.remark
+            wrong[edit] = [each for each in wrong[edit] if _has_wanted_value(created, each)]
             if undone:  # an annotation that the change does not ask for is a record of it
-                doubts[UNDO] = [
+                wrong[UNDO] = [
                     it
                     for it in undone
                     if not (is_metadata(it.place) and _has_wanted_value(created, it))
                 ]
-        return replace(test, doubts=doubts)
+        return replace(test, differences=wrong)
 
 
 def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:
@@ -95,15 +105,13 @@ def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:
     assert case.field is not None
 
     def is_comparable(each: Observation) -> bool:
-        is_stuck = each.sign and not each.refusal
+        is_stuck = each.trouble.pods and not each.trouble.refusal
         return not (each.edit == UNDO or each.remark or each.panic or each.endless or is_stuck)
 
     return (Change(seen[0], each, case.field.mark) for each in takewhile(is_comparable, seen[1:]))
 
 
-def _compared(
-    case: Case, seen: Sequence[Observation], changes: Sequence[Change]
-) -> list[Observation]:
+def _compared(seen: Sequence[Observation], changes: Sequence[Change]) -> list[Observation]:
     """Return a field's observations with their differences. The first that has no measure gets the
     reason, and a field without any effect gets that remark."""
     first, known = seen[0], list(takewhile(lambda it: it.wanted is not None, changes))
@@ -114,13 +122,10 @@ def _compared(
         del rest[0]
     elif changes[len(known) :]:
         rest[0] = replace(rest[0], remark=changes[len(known)].remark)
-    elif rest and rest[0].sign and not rest[0].remark:
-        rest[0] = replace(rest[0], remark=Remark("stuck", rest[0].sign))
+    elif rest and rest[0].trouble.pods and not rest[0].remark:
+        rest[0] = replace(rest[0], remark=Remark("stuck", rest[0].trouble.pods))
     wrong = wrong_after([each.children for each in seen[: len(wanted)]], wanted)
-    compared, name = [first], case.field.name if case.field else ""
-    for each, own in zip(seen[1:], wrong, strict=False):
-        counted = [it for it in own if not is_left_to_autoscaler(it, name, each.children)]
-        compared.append(replace(each, wrong=counted))
+    compared = [first, *(replace(it, wrong=own) for it, own in zip(seen[1:], wrong, strict=False))]
     compared += rest
     if not (compared[-1].remark or any(each.effect for each in changes)):
         compared[-1] = replace(compared[-1], remark=Remark("no-effect"))

@@ -7,6 +7,7 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.plan.choice import read_choice, with_properties
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
+from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.report.origin import scenario_digest
 from tests.tools.explore.recorded import scenario_of
 
@@ -37,6 +38,28 @@ def chosen(keys="", faults=(), properties=(), only=(), text=CONTROLLER):
 )
 def test_options_replace_the_keys_of_the_file(given, expected):
     assert chosen(**given) == expected
+
+
+@pytest.mark.parametrize(
+    ("key", "option", "only", "is_choice"),
+    [
+        ("standard", [], [], True),
+        ("all", [], [], False),
+        ("standard", ["updates"], [], False),
+        ("standard", [], [FIELD], False),
+        ("all", ["standard"], [FIELD], True),
+    ],
+)
+def test_choice_is_a_finding_if_its_property_is_named(key, option, only, is_choice):
+    written = scenario_of(f"{CONTROLLER}properties: {key}")
+
+    scenario = with_properties(written, option, read_choice(only, []))
+
+    assert ("updates" in scenario.selection.with_choices) == is_choice
+
+
+def test_each_name_has_a_row_in_the_table():
+    assert BY_NAME.keys() == set(PROPERTIES)
 
 
 def test_unknown_property_is_refused_with_the_one_that_was_meant():

@@ -5,7 +5,10 @@ import json
 from conclave.tools.explore.objects.expected import Expected
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import read_stored
-from conclave.tools.explore.properties.cases import Cases, StepObjects
+from conclave.tools.explore.properties.cases import CleanObjects, StepObjects
+from conclave.tools.explore.properties.cleanup import Cleanup
+from conclave.tools.explore.properties.repair import Repair
+from conclave.tools.explore.properties.updates import Updates
 
 
 def stored(kind, name, owner=None, version="v1", labels=None, **content):
@@ -33,24 +36,24 @@ DEFINITION = stored(
 )
 
 
-def cases_of(*steps, masked=()):
+def objects_of(*steps, masked=()):
     """A step has the user's new objects, those of the services, and all that are present."""
     found = [
         StepObjects(number, number, Snapshot(present=[DEFINITION, *present]), of_user, of_services)
         for number, (of_user, of_services, present) in enumerate(steps, 1)
     ]
-    return Cases(found, Expected().titles, lambda *place: place in masked)
+    return CleanObjects(len(steps), found, Expected().titles, lambda *place: place in masked)
 
 
 def test_sample_is_changed_after_the_steps_that_only_create_objects():
     mine, password = queue("mine"), stored("Secret", "password")
-    cases = cases_of(
+    clean = objects_of(
         ([mine], [], [mine]),
         ([password], [], [mine, password]),
         ([], [], [queue("mine", 2), password]),
     )
 
-    assert {(each.subject, each.after) for each in cases.of_updates()} == {
+    assert {(each.subject, each.after) for each in Updates().cases(clean)} == {
         ("Queue default/mine metadata.labels", 2),
         ("Queue default/mine metadata.annotations", 2),
         ("Queue default/mine spec.size", 2),
@@ -71,7 +74,7 @@ def test_claims_and_shared_objects_may_outlive_a_sample():
         stored("ConfigMap", "db-notes", other),
     ]
 
-    case, _ = cases_of(([mine, other], children, [mine, other, *children])).of_cleanup()
+    case, _ = Cleanup().cases(objects_of(([mine, other], children, [mine, other, *children])))
 
     assert [each.partition("/")[2] for each in case.own] == [
         "front",
@@ -92,9 +95,9 @@ def test_repair_leaves_out_claims_jobs_secret_values_and_masked_fields():
     ]
     masked = [("ConfigMap default/mine", "data.random")]
 
-    cases = cases_of(([mine], children, [mine, *children]), masked=masked)
+    clean = objects_of(([mine], children, [mine, *children]), masked=masked)
 
-    assert [each.subject for each in cases.of_repair()] == [
+    assert [each.subject for each in Repair().cases(clean)] == [
         "ConfigMap default/mine",
         "ConfigMap default/mine data.size",
         "Secret default/mine",
@@ -110,8 +113,8 @@ def test_repair_edits_a_field_that_the_controller_has_updated():
     created = [queue("mine")], [deployment(1)], [queue("mine"), deployment(1)]
     scaled = [], [], [queue("mine", 2), deployment(2)]
 
-    _, without_change = cases_of(created).of_repair()
-    _, with_change = cases_of(created, scaled).of_repair()
+    _, without_change = Repair().cases(objects_of(created))
+    _, with_change = Repair().cases(objects_of(created, scaled))
 
     assert without_change.edit.value == "a:1-edited"
     assert (with_change.edit.field, with_change.edit.value) == ("spec.replicas", 2)
@@ -120,6 +123,6 @@ def test_repair_edits_a_field_that_the_controller_has_updated():
 def test_child_that_outlives_a_deletion_in_the_steps_is_a_leftover():
     mine, leaked = queue("mine"), stored("ConfigMap", "mine")
 
-    cases = cases_of(([mine], [leaked], [mine, leaked]), ([], [], [leaked]))
+    clean = objects_of(([mine], [leaked], [mine, leaked]), ([], [], [leaked]))
 
-    assert list(cases.leftovers()) == [(2, "Queue default/mine", "ConfigMap default/mine")]
+    assert list(clean.leftovers()) == [(2, "Queue default/mine", "ConfigMap default/mine")]

@@ -1,7 +1,7 @@
 """The schedule and the rules of `updates`, with controllers that are functions.
 
 A controller returns the fields of one ConfigMap from a spec, and from the old fields; None = the
-sample is new.
+sample is new. A pair as a key is a place in another child, and the key `TROUBLE` has its trouble.
 """
 
 from dataclasses import replace
@@ -10,7 +10,8 @@ from math import inf
 import pytest
 
 from conclave.cluster.model.point import Point
-from conclave.tools.explore.model.observation import UNDO, Observation
+from conclave.tools.explore.model.observation import UNDO, Observation, Trouble
+from conclave.tools.explore.model.properties import Remark, read_properties
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.objects.children import unmet
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -22,6 +23,7 @@ from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Task
 
 CHILD = "ConfigMap default/mine"
+TROUBLE = ("", "")
 NAMES = "abcdefgh"
 
 
@@ -30,8 +32,10 @@ def correct(spec, old):
 
 
 class World:
-    def __init__(self, controller, usual_sign=""):
-        self.controller, self.usual_sign = controller, usual_sign
+    def __init__(self, controller, properties="all", reached=(), accepts=False):
+        self.controller, self.reached = controller, reached
+        reason = "intended" if accepts else None
+        self.rules = Rules(lambda _: 0, 0, lambda *_: reason, read_properties([properties]))
         self.runs = []
 
     def perform(self, kind):
@@ -41,11 +45,14 @@ class World:
         return RunResult(observations=[list(self.change(kind, case)) for case in kind.cases])
 
     def seen(self, spec, old, **fields):
-        old = old and {field: value for (_, field), value in old.children.items() if field}
+        if old:
+            items = old.children.items()
+            old = {it[1] if it[0] == CHILD else it: value for it, value in items if it[1]}
         found = {"": "1", **self.controller(spec, old)}
-        children = {(CHILD, field): value for field, value in found.items()}
-        desired = {"spec": spec}
-        return Observation(children=children, desired=desired, usual_sign=self.usual_sign, **fields)
+        fields |= {"trouble": found.pop(TROUBLE, Trouble()), "reached": self.reached}
+        children = {(CHILD, it) if isinstance(it, str) else it: found[it] for it in found}
+        children |= {(title, ""): "1" for title, _ in children}
+        return Observation(children=children, desired={"spec": spec}, **fields)
 
     def change(self, kind, case):
         yield (last := self.seen({}, None))
@@ -54,13 +61,13 @@ class World:
         ]
         for number, spec in [*edits, (UNDO, {})]:
             last = self.seen(spec, last, edit=number, when=f"after {case.field.name} {number}")
-            wanted = {(it.object, it.field): it.clean for it in kind.doubts.get(number, ())}
+            wanted = {(it.object, it.field): it.clean for it in kind.differences.get(number, ())}
             yield replace(last, wrong=unmet(wanted, last.children))
 
     def search(self, names=NAMES):
         """Return the verdicts by field."""
         tasks = [Task(place, case_of(name)) for place, name in enumerate(names)]
-        schedule = Schedule(Rules(lambda _: 0), tasks, lambda _: None, is_parallel=False)
+        schedule = Schedule(self.rules, tasks, lambda _: None, is_parallel=False)
         while wanted := schedule.wanted(inf):
             schedule.take(wanted[0], self.perform(schedule.start(wanted[0])))
         return {name: task.verdict for name, task in zip(names, tasks, strict=True)}
@@ -161,12 +168,17 @@ def test_annotation_that_an_update_gets_wrong_is_found_unless_it_is_a_hash(value
     assert list(failed(World(controller).search())) == ["c"] * fails
 
 
-@pytest.mark.parametrize(("name", "fails"), [("autoscale", False), ("scale", True)])
-def test_replicas_may_stay_for_an_autoscaler(name, fails):
+@pytest.mark.parametrize(
+    ("name", "target", "outcome"),
+    [("scale", "mine", "passed"), ("autoscale", "other", "unclear"), ("scale", "other", "failed")],
+)
+def test_replicas_may_stay_for_an_autoscaler(name, target, outcome):
     def controller(spec, old):
-        return {"spec.replicas": "2" if name not in spec else (old or {}).get("spec.replicas", "1")}
+        replicas = "2" if name not in spec else (old or {}).get("spec.replicas", "1")
+        scaler = ("Scaler default/mine", "spec.scaleTargetRef.name")
+        return {"spec.replicas": replicas, scaler: f'"{target}"'}
 
-    assert list(failed(World(controller).search([name]))) == [name] * fails
+    assert World(controller).search([name])[name].outcome == outcome
 
 
 def test_random_value_that_a_field_causes_is_not_a_difference():
@@ -179,11 +191,143 @@ def test_random_value_that_a_field_causes_is_not_a_difference():
     assert failed(World(controller).search()) == {}
 
 
-def test_stuck_controller_is_accused_only_where_it_has_shown_that_it_gets_that_far():
+# Doubts.
+
+USUAL = Trouble(usual="it cannot connect")
+COMPLAINT = Trouble(complaints=("op logs ERROR not allowed",))
+
+
+def troubled(controller, trouble):
+    """Only its updates have the trouble."""
+    return lambda spec, old: controller(spec, old) | ({} if old is None else {TROUBLE: trouble})
+
+
+@pytest.mark.parametrize(
+    ("trouble", "reached", "outcome"),
+    [
+        (USUAL, [], "unclear"),
+        (USUAL, [CHILD], "failed"),
+        (COMPLAINT, [], "unclear"),
+        (COMPLAINT, [CHILD], "unclear"),
+        (Trouble(condition="Ready=False"), [], "unclear"),
+        (Trouble(connection="it cannot connect"), [], "unclear"),
+        (Trouble(is_silent=True), [], "unclear"),
+        (COMPLAINT._replace(refusal="403"), [], "failed"),
+        (Trouble(refusal="422 field is immutable"), [], "skipped"),
+    ],
+)
+def test_trouble_never_makes_a_wrong_child_pass_or_a_right_one_fail(trouble, reached, outcome):
+    verdicts = World(troubled(ignoring("a"), trouble), reached=reached).search("ab")
+
+    assert [each.outcome for each in verdicts.values()] == [outcome, "passed"]
+
+
+def test_unclear_result_has_the_child_both_values_and_the_next_step_and_can_be_accepted():
+    controller = troubled(ignoring("a"), USUAL)
+
+    assert World(controller).search("a")["a"].output == (
+        f"{CHILD}: data.a",
+        "  is absent, but test-a-1 if the Queue is created that way",
+        "It may not be a bug: it cannot connect",
+        "To decide it, give the controller what it lacks, with 'images' or in 'setup'.",
+    )
+    assert World(controller, accepts=True).search("a")["a"].outcome == "accepted"
+
+
+def test_stuck_controller_is_accused_where_the_child_has_followed_before():
+    assert World(troubled(keeping, USUAL)).search()["d"].outcome == "failed"
+
+
+def test_scale_down_may_need_the_application_although_later_children_are_written():
     def controller(spec, old):
-        return ignoring("e")(spec, old) if "e" in spec else keeping(spec, old)
+        return {"spec.replicas": "3" if spec else (old or {}).get("spec.replicas", "1")}
 
-    verdicts = World(controller, usual_sign="it cannot connect").search()
+    assert World(troubled(controller, USUAL), reached=[CHILD]).search("a")["a"].outcome == "unclear"
 
-    assert (verdicts["e"].outcome, verdicts["e"].note) == ("skipped", "it cannot connect")
-    assert verdicts["d"].outcome == "failed"
+
+def test_made_up_name_that_stops_a_creation_is_skipped_without_any_log():
+    def controller(spec, old):
+        return (old or {}) if spec else {("Service default/mine", "spec.port"): "80"}
+
+    assert World(controller).search("a")["a"].remark.kind == "stuck"
+
+
+def test_failed_request_of_conclave_is_not_a_pass():
+    class Refusing(World):
+        def perform(self, kind):
+            refused = RunResult(observations=[[Observation(remark=Remark("rejected", "no"))]])
+            return refused if isinstance(kind, Creation) else super().perform(kind)
+
+    verdict = Refusing(correct).search("a")["a"]
+
+    assert (verdict.outcome, verdict.remark.kind) == ("unclear", "not-performed")
+
+
+# Choices, and objects that are kept on purpose.
+
+
+def merging(places_of):
+    """It never removes anything. The function gets the number 0, 1 or 2 of the field's value."""
+
+    def controller(spec, old):
+        earlier = {key: value for key, value in (old or {}).items() if key != "data.a"}
+        return earlier | correct(spec, old) | places_of(int(spec.get("a", "0")[-1]))
+
+    return controller
+
+
+@pytest.mark.parametrize(
+    ("field", "properties", "outcome"),
+    [
+        ("metadata.labels.tier", "standard", "choice"),
+        ("spec.template.metadata.annotations.tier", "standard", "choice"),
+        ("spec.selector.tier", "standard", "failed"),
+        ("metadata.labels.tier", "standard,updates", "failed"),
+        ("metadata.labels.tier", "all", "failed"),
+    ],
+)
+def test_removed_label_that_stays_is_a_choice_without_a_long_wait(field, properties, outcome):
+    world = World(merging(lambda number: {field: "gold"} if number else {}), properties)
+
+    assert world.search("a")["a"].outcome == outcome
+    assert any(each.wait is Wait.LONG for each in world.runs) == (outcome == "failed")
+
+
+def test_choice_does_not_hide_a_bug_of_the_same_field():
+    places = {"metadata.labels.tier": "gold", "data.tier": "gold"}
+
+    verdict = World(merging(lambda number: places if number else {}), "standard").search("a")["a"]
+
+    assert (verdict.outcome, verdict.symptom.detail[0]) == ("failed", f"{CHILD}: data.tier")
+
+
+@pytest.mark.parametrize(
+    ("titles_of", "outcome"),
+    [
+        (lambda n: [f"PersistentVolumeClaim default/mine-{it}" for it in range(n + 1)], "passed"),
+        (lambda n: [f"Secret default/mine-{it}" for it in range(n + 1)], "failed"),
+        (lambda n: [f"Secret default/mine-7f{n}a"], "passed"),
+        (lambda n: [f"Pod default/mine-7f{n}a"], "failed"),
+        (lambda n: [f"Secret default/mine-test-a-{n}"], "failed"),
+        (lambda n: ["ClusterRole metrics"] * n, "passed"),
+        (lambda n: ["ClusterRole mine-metrics"] * n, "failed"),
+    ],
+    ids=["claim", "member", "version", "running version", "renamed", "shared", "own"],
+)
+def test_object_that_is_kept_on_purpose_is_a_note(titles_of, outcome):
+    controller = merging(lambda number: {(it, "spec.x"): "x" for it in titles_of(number)})
+
+    verdict = World(controller).search("a")["a"]
+
+    assert verdict.outcome == outcome
+    assert (verdict.remark and verdict.remark.kind) == ("remains" if outcome == "passed" else None)
+
+
+@pytest.mark.parametrize(("kind", "outcome"), [("Pod", "passed"), ("Deployment", "failed")])
+def test_only_a_pod_may_record_the_spec_that_it_was_made_from(kind, outcome):
+    place = f"{kind} default/mine", "metadata.annotations.hash"
+
+    def controller(spec, old):
+        return old or {place: f"5d8f7c9{spec.get('a', '0')[-1]}"}
+
+    assert World(controller).search("a")["a"].outcome == outcome

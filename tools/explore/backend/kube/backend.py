@@ -27,7 +27,7 @@ from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.result import Mismatch, RunResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Function, Scenario
 from conclave.tools.explore.objects.expected import Mask, OwnValues
-from conclave.tools.explore.properties.cases import Cases
+from conclave.tools.explore.properties.cases import CleanObjects
 from conclave.tools.kube.manifests.prepare import Manifests
 from conclave.tools.kube.stand_in.namespaces import refusal
 
@@ -153,8 +153,8 @@ class KubeBackend(Backend):
     def count_masked(self, mismatch: Mismatch) -> int:
         return self._clean_runs.count_masked(mismatch.step, mismatch.differences)
 
-    def cases(self) -> Cases:
-        return self._clean_runs.cases()
+    def clean_objects(self) -> CleanObjects:
+        return self._clean_runs.clean_objects()
 
     def notes(self, clean: RunResult) -> Iterator[str]:
         yield from self._install_notes

@@ -19,8 +19,11 @@ from conclave.tools.explore.objects.compare import ABSENT, Difference
 from conclave.tools.explore.objects.expected import Expected
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.kinds import GroupKind
+from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
-from conclave.tools.explore.properties.cases import Cases, StepObjects
+from conclave.tools.explore.properties.cases import CleanObjects, StepObjects
+from conclave.tools.explore.properties.cleanup import Cleanup
+from conclave.tools.explore.properties.quiet import Quiet
 
 INTO_CONTAINER: Final = re.compile(r"/pods/[^/]+/(exec|attach|portforward)$")
 
@@ -72,14 +75,14 @@ class CleanRuns:
         varies = objects.varies(title, field) or objects.varies(title, "")
         return is_of_job or varies or objects.is_ignored(title, field)
 
-    def cases(self) -> Cases:
-        """Return the cases of the properties. No run may be active."""
-        return Cases(self.steps, self.objects.titles, self.is_masked)
+    def clean_objects(self) -> CleanObjects:
+        """Return the objects for the properties. No run may be active."""
+        last_step = len(self._scenario.drill.steps)
+        return CleanObjects(last_step, self.steps, self.objects.titles, self.is_masked)
 
-    def reports_progress(self, step: int) -> bool:
-        """Whether a custom resource says after a step that its controller has seen it."""
-        snapshots = (each.snapshot for each in self.steps if each.end == step)
-        return any(it.is_observed for each in snapshots for it in Health(each).resources)
+    def health_after(self, step: int) -> Health:
+        """Return the state of the first run after a step."""
+        return Health(next((it.snapshot for it in self.steps if it.end == step), Snapshot()))
 
     def count_masked(self, step: int, differences: Sequence[Difference]) -> int:
         """Return how many differences the learned masks cover."""
@@ -110,11 +113,11 @@ class CleanRuns:
         for step in sorted(self.restless):
             when = scenario.comparison_title(step)
             yield f"in a clean run, objects still change {CLEAN_S:g} s after {when}"
-        if "quiet" not in scenario.properties:
+        if Quiet.name not in scenario.properties:
             for text in list(loops_in(scenario, first).values())[:LISTED_MAX]:
                 yield f"in a clean run, {text}; to make that a finding, select the property 'quiet'"
-        if "cleanup" not in scenario.properties:
-            for step, sample, child in list(self.cases().leftovers())[:LISTED_MAX]:
+        if Cleanup.name not in scenario.properties:
+            for step, sample, child in list(self.clean_objects().leftovers())[:LISTED_MAX]:
                 yield (
                     f"in a clean run, {child} remains after {scenario.title_of(step)} deletes"
                     f" {sample}; to make that a finding, select the property 'cleanup'"

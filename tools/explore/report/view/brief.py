@@ -21,7 +21,11 @@ from conclave.tools.explore.report.view.extent import first_pass_text, suite_lin
 from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted, labelled
 from conclave.tools.explore.report.view.masks import grouped_mask_lines
 from conclave.tools.explore.report.view.progress import stuck_lines
-from conclave.tools.explore.report.view.properties import property_lines, same_symptom_lines
+from conclave.tools.explore.report.view.properties import (
+    choice_texts,
+    property_lines,
+    same_symptom_lines,
+)
 from conclave.tools.explore.report.view.text import (
     WORDS,
     advice_notes,
@@ -63,11 +67,7 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     lines = _labelled("FOUND", finding.title, paint)
     name = f"{printable(replica_of(finding))} | "
     if finding.property:
-        for line in finding.detail:
-            is_copied = line.startswith("kubectl ")
-            lines += (
-                [f"  {printable(line)}"] if is_copied else fitted(line, columns_of(paint), "  ")
-            )
+        lines += _case_lines(finding.detail, paint)
         lines += _log_lines(error_excerpt(finding.log, 1), name, paint)
     else:
         lines += _excerpt_lines(finding.excerpt, paint)
@@ -84,6 +84,8 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     # The last line counts flaky runs and the like. Beside a finding, only a failure is news.
     for outcome in ("suspect", "unclear") if report.findings else WORDS:
         lines += _run_lines(report, outcome, paint)
+    for choice in choice_texts(report):
+        lines += _labelled("CHOICE", choice, paint)
     lines += remark_lines(report, paint)
     for line in (*same_symptom_lines(report), *property_lines(report), *suite_lines(report)):
         lines += fitted(line, columns)
@@ -128,7 +130,7 @@ def _omitted(report: SearchReport, mask_lines: int, notes: int) -> Iterator[str]
         yield counted(len(slow), "slow run")
     if len(report.notes) > notes:
         yield counted(len(report.notes) - notes, "note")
-    if any(each.accept for each in report.findings):
+    if any(each.accept for each in report.findings) or any(row.accept for row in report.runs):
         yield "the 'accept' entry"
 
 
@@ -146,7 +148,10 @@ def _run_lines(report: SearchReport, outcome: str, paint: Paint) -> Iterator[str
         reason, _, command = row.note.partition("\n")
         also = f" and {counted(len(others), 'similar run')}" if others else ""
         yield from _labelled(WORDS[outcome], f"{row.title}{also}: {reason}", paint)
-        yield from _failure_lines(row.output, (), "", paint)
+        if row.planned.is_of_property:
+            yield from _case_lines(row.output, paint)
+        else:
+            yield from _failure_lines(row.output, (), "", paint)
         if command:
             yield f"  {printable(command)}"
     if more := sum(map(len, list(groups.values())[LISTED_MAX:])):
@@ -177,6 +182,12 @@ def _accepted_lines(report: SearchReport, paint: Paint) -> Iterator[str]:
 
 
 # The evidence of a failure.
+
+
+def _case_lines(detail: Iterable[str], paint: Paint) -> Iterator[str]:
+    for line in detail:
+        is_copied = line.startswith("kubectl ")
+        yield from [f"  {printable(line)}"] if is_copied else fitted(line, columns_of(paint), "  ")
 
 
 def _failure_lines(detail: Sequence[str], log: Sequence[str], name: str, paint: Paint) -> list[str]:

@@ -43,7 +43,7 @@ from conclave.tools.explore.report.view.progress import (
     step_texts,
     stuck_clause,
 )
-from conclave.tools.explore.report.view.properties import property_lines
+from conclave.tools.explore.report.view.properties import choice_texts, property_lines
 from conclave.tools.explore.report.view.text import (
     REGRESSION,
     accept_lines,
@@ -66,7 +66,8 @@ SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
 RUN_TONES: Final[Mapping[RunOutcome, tuple[Tone, str]]] = {
     "failed": (Tone("failed", "✗", "red"), "show a finding"),
     "suspect": (Tone("suspect", "?", "yellow"), "not repeated yet"),
-    "unclear": (Tone("unclear", "?", "yellow"), "a test fails, perhaps by a bug"),
+    "unclear": (Tone("unclear", "?", "yellow"), "may or may not be a bug"),
+    "choice": (Tone("choice", "-", ""), "show a choice of design"),
     "accepted": (Tone("accepted", "-", "yellow"), "show a known finding"),
     "flaky": (Tone("flaky", "?", "yellow"), "failure not confirmed"),
     "not-reached": (Tone("not reached", "?", "yellow"), "the fault was not injected"),
@@ -100,6 +101,7 @@ def html_page(report: SearchReport) -> str:
     parts = [
         ("cause", "Cause", [_failure(report.detail, report.log), hint, _log(report.log)]),
         *((_anchor(it.number), f"Finding {it.number}", _finding(it)) for it in report.findings),
+        ("choices", "Choices", [_list(list(choice_texts(report)))]),
         ("tests", "Tests", [_list(list(suite_lines(report)))]),
         ("properties", "Properties", [_list(list(property_lines(report)))]),
         ("stuck", "Where the operator stops", [_list(sign_texts(report.stuck), "reasons yellow")]),

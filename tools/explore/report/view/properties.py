@@ -9,13 +9,18 @@ from typing import Final
 
 from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.model.words import counted, first_few
+from conclave.tools.explore.properties.alive import Alive
+from conclave.tools.explore.properties.table import BY_NAME
+from conclave.tools.explore.properties.updates import Updates
 from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.view.extent import about
 
-NOUNS: Final = {"updates": "field", "repair": "run", "cleanup": "deletion", "quiet": "step"}
 WORDS: Final[Mapping[str, str]] = {
     "failed": "failed",
     "suspect": "not confirmed",
+    "unclear": "unclear",
+    "not-performed": "not performed",
+    "choice": "by choice",
     "accepted": "accepted",
     "passed": "passed",
     "remains": "passed with a note",
@@ -35,10 +40,23 @@ def property_lines(report: SearchReport) -> Iterator[str]:
         if rows := [
             row for row in report.runs if row.fault == name and row.outcome != "not-reached"
         ]:
-            text = _of_alive(report, rows[0]) if name == "alive" else _counts(name, rows)
-            if name == "updates" and report.untried_fields:
+            text = (
+                _of_alive(report, rows[0]) if BY_NAME[name].observes_steps else _counts(name, rows)
+            )
+            if name == Updates.name and report.untried_fields:
                 text += f"; no valid value is known for {len(report.untried_fields)} more"
             yield f"{name}: {text}{_rest(report, rows)}"
+
+
+def choice_texts(report: SearchReport) -> Iterator[str]:
+    """Yield a line for each kind of choice."""
+    children = defaultdict[str, dict[str, None]](dict)
+    for row in report.runs:
+        if row.outcome == "choice":
+            kind, _, child = row.note.partition(": ")
+            children[kind][child] = None
+    for kind, (first, *others) in children.items():
+        yield f"{kind}: {first}" + (f" and {len(others)} more" if others else "")
 
 
 def same_symptom_lines(report: SearchReport) -> Iterator[str]:
@@ -51,7 +69,7 @@ def same_symptom_lines(report: SearchReport) -> Iterator[str]:
 
 def _of_alive(report: SearchReport, own: RunRow) -> str:
     """It can fail in any run."""
-    numbers = {each.number for each in report.findings if each.kind == "alive"}
+    numbers = {each.number for each in report.findings if each.kind == Alive.name}
     if failed := sum(row.finding in numbers for row in report.runs):
         return f"failed in {counted(failed, 'run')}"
     if others := sum(bool(row.panics) for row in report.runs):
@@ -62,7 +80,7 @@ def _of_alive(report: SearchReport, own: RunRow) -> str:
 def _counts(name: str, rows: Sequence[RunRow]) -> str:
     results = Counter[str](row.remark.kind if row.remark else row.outcome for row in rows)
     tried = len(rows) - results["left"]
-    extent = counted(len(rows), NOUNS[name])
+    extent = counted(len(rows), BY_NAME[name].noun)
     parts = [f"{results[key]} {word}" for key, word in WORDS.items() if results[key]]
     head = f"{extent} tried" if tried == len(rows) else f"{tried} of {extent} tried"
     return f"{head} ({', '.join(parts)})" if parts else head
@@ -88,7 +106,7 @@ def remark_notes(rows: Sequence[RunRow]) -> Iterator[tuple[str, bool]]:
     """Yield a note for the runs with the same remark, and whether it is minor."""
     names = defaultdict[tuple[str, str], list[str]](list)
     for row in rows:
-        if row.remark and row.remark.kind != "no-effect":
+        if row.remark and row.remark.kind != "no-effect" and row.outcome in ("passed", "skipped"):
             names[row.remark.kind, row.remark.text].append(row.name)
     for (kind, text), (first, *others) in names.items():
         runs = f"'{first}'" + (f" and {counted(len(others), 'more run')}" if others else "")
@@ -96,7 +114,7 @@ def remark_notes(rows: Sequence[RunRow]) -> Iterator[tuple[str, bool]]:
             case "restart":
                 yield f"{runs}: the child was not back after {text}, but after a restart", False
             case "remains":
-                yield f"{runs}: these claims or shared objects remain: {text}", False
+                yield f"{runs}: kept, which is not a bug: {text}", False
             case "immutable":
                 yield f"{runs}: Kubernetes does not let the controller update {text}", False
             case "stuck":

@@ -18,7 +18,9 @@ from conclave.cluster.host.log_errors import error_excerpt, excerpt_with_errors
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.model.panic import Panic
+from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
+from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.report.document import ExcerptLine, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, has_log
@@ -32,7 +34,7 @@ from conclave.tools.explore.report.view.extent import (
 from conclave.tools.explore.report.view.fit import TAB
 from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
 from conclave.tools.explore.report.view.progress import step_texts, stuck_clause, stuck_lines
-from conclave.tools.explore.report.view.properties import property_lines
+from conclave.tools.explore.report.view.properties import choice_texts, property_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, row_lines
 
@@ -44,6 +46,15 @@ WORDS: Final = {
     "passed": "SLOW",
 }
 """By outcome, for the runs that have a note."""
+COUNTED: Final[dict[RunOutcome, str]] = {
+    "injected-error": "showed only the injected error",
+    "unclear": "unclear",
+    "suspect": "suspect",
+    "accepted": "accepted",
+    "choice": "by choice",
+    "skipped": "skipped",
+}
+"""The outcomes that the last line has only if they occur."""
 REGRESSION: Final = "As a regression test, which still works after the fix:"
 SAVING_MIN_MS: Final = 5_000
 WEAK: Final = (
@@ -132,6 +143,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = T
         for text in first_few(list(map(_run_text, rows))):
             first, *others = map(printable, text.split("\n"))
             lines += [f"{paint(word, 'yellow')}  {first}", *(f"  {each}" for each in others)]
+    lines += (f"{paint('CHOICE', 'yellow')}  {printable(it)}" for it in choice_texts(report))
     if whole and (errors := [row for row in report.runs if row.outcome == "injected-error"]):
         lines.append(f"{counted(len(errors), 'run')} showed only the injected error:")
         for row in errors:
@@ -181,7 +193,7 @@ def advice_notes(report: SearchReport) -> Iterator[str]:
 def panic_groups(report: SearchReport) -> list[tuple[str, Panic]]:
     """Return a sentence and an example for each different panic or exit of a controller."""
     groups = defaultdict[object, list[tuple[str, Panic]]](list)
-    found_by_alive = {each.number for each in report.findings if each.kind == "alive"}
+    found_by_alive = {each.number for each in report.findings if each.kind == Alive.name}
     for row in (each for each in report.runs if each.finding not in found_by_alive):
         for each in row.panics:
             groups[each.identity].append((row.name, each))
@@ -211,6 +223,9 @@ def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
     if entries := [entry for each in report.findings for entry in each.accept]:
         noun = "findings" if len(report.findings) > 1 else "finding"
         begin = f"To accept the {noun}, add this, with your reason,"
+        yield from _entry_lines(report, entries, begin)
+    if entries := [entry for row in report.runs for entry in row.accept]:
+        begin = "To accept the unclear results, add this, with your reason,"
         yield from _entry_lines(report, entries, begin)
     for each in report.accepted:
         if not each.runs:
@@ -249,16 +264,9 @@ def count_line(report: SearchReport) -> str:
         line += f" ({counted(len(report.findings), 'finding')})"
     line += f", {report.count('passed')} passed, {report.count('flaky')} flaky"
     line += f", {report.count('not-reached')} not reached"
-    if errors := report.count("injected-error"):
-        line += f", {errors} showed only the injected error"
-    if unclear := report.count("unclear"):
-        line += f", {unclear} unclear"
-    if suspects := report.count("suspect"):
-        line += f", {counted(suspects, 'suspect')}"
-    if accepted := report.count("accepted"):
-        line += f", {accepted} accepted"
-    if skipped := report.count("skipped"):
-        line += f", {skipped} skipped"
+    for outcome, words in COUNTED.items():
+        if count := report.count(outcome):
+            line += f", {counted(count, words)}" if outcome == "suspect" else f", {count} {words}"
     if earlier := sum(row.taken_over for row in report.runs):
         line += f"; {earlier} taken over"
         if changed := sum(row.program_changed for row in report.runs):

@@ -1,10 +1,8 @@
-"""Performs the cases of properties in a run. `properties/` says what their results mean.
+"""Performs the cases of properties in a run. `properties/` has their actions and their checks.
 
-tester      performs the cases of one run, one after the other
-changes     `updates`: changes a field and undoes that, or creates a sample with changed fields
-deletions   `cleanup` and `repair`
-restarts    `quiet`
-reactions   waits for the controller's reaction to an action, and observes it
+tester      performs the cases of one run, one after the other, or creates a changed sample
+reactions   sends the requests of an action, and observes the controller's reaction
 pace        how long such a wait has to be
 troubles    the signs that the controller could not finish its reaction
+reach       how far it has got nevertheless
 """

@@ -1,4 +1,4 @@
-"""Waits for a controller's reaction to one action of a case, and observes it.
+"""Sends the requests of a case, and observes the controller's reaction to each action.
 
     action ──► the controller and Kubernetes come to rest ──► a wanted value is missing? ──► wait on
 
@@ -10,39 +10,54 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
+from http import HTTPStatus
+from typing import Final, TypeVar
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.backend.kube.clean_runs import loops_in
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.panic import Panic, is_panic
+from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.records import LOOP_MIN, real_changes
 from conclave.tools.explore.model.result import Failed
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import (
+    BACKOFF_S,
     CLEAN_S,
     LEARN_QUIET_S,
     QUIET_TIMES_MAX,
     SHORT_WAIT_S,
+    WRITES_POLL_S,
 )
-from conclave.tools.explore.objects.children import Children, Place, flat, only_children, unmet
+from conclave.tools.explore.objects.children import Children, flat, only_children, unmet
+from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.health import Health
+from conclave.tools.explore.objects.history import replacements
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.explore.properties.masked import made_up_parts, secret_values
+from conclave.tools.explore.properties.property import NotApplied, Wanted
 from conclave.tools.explore.run.activity import Activity
 from conclave.tools.explore.run.cases.pace import pace_of
+from conclave.tools.explore.run.cases.reach import reached_objects
 from conclave.tools.explore.run.cases.troubles import Troubles
-from conclave.tools.explore.run.kinds import PropertyTest, Wait
+from conclave.tools.explore.run.kinds import PropertyTest, Wait, confirms
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.stuck.observer import Observer
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.errors import Refused
 
-Wanted = Mapping[Place, str | None]
+ATTEMPTS: Final = 3
+"""Of a request that fails although it is valid."""
+NOT_ABOUT_CONTENT: Final = (401, 404, 408, 409, 429)
+Response = TypeVar("Response")
 
 
 class Reactions:
-    """The reactions in one run, whose services have started. Methods raise `ClusterError`."""
+    """The `Actions` of one run, whose services have started. Methods raise `ClusterError`."""
 
     def __init__(
         self, kind: PropertyTest, cluster: KubeCluster, services: Services, starts: Starts
@@ -57,22 +72,76 @@ class Reactions:
         self._troubles: Troubles | None = None
         self._usual_loops = loops_in(cluster.scenario, kind.clean)
         self._log_sizes = dict.fromkeys(cluster.scenario.owners, 0)
+        self._clean_health = self._clean.health_after(self._after)
         self._pace = pace_of(
             kind.clean,
-            reports_progress=self._clean.reports_progress(self._after),
+            reports_progress=any(each.is_observed for each in self._clean_health.resources),
             has_programs=bool(cluster.scenario.images),
         )
-        if kind.wait is not Wait.SHORTEST or (kind.planned.fault == "alive" and kind.clean.panics):
+        if kind.wait is not Wait.SHORTEST or (kind.rules.observes_steps and kind.clean.panics):
             self._pace = self._pace.careful
 
     def begin(self) -> None:
         """The actions begin. From now on, the services have the limits that follow a fault."""
         usual = self._observer.facts(self._after)
-        self._troubles = Troubles(self.kind.clean, self._after, usual)
+        self._troubles = Troubles(self.kind.clean, self._after, usual, self._clean_health)
         self.services.timeline.begin_fault()
         self.services.timeline.end_fault()
 
+    @property
+    def differences(self) -> Mapping[int, Sequence[Difference]]:
+        """As in `PropertyTest`."""
+        return self.kind.differences
+
+    @property
+    def confirms(self) -> bool:
+        """Whether the run repeats a failure. No other case follows then."""
+        return confirms(self.kind)
+
+    @property
+    def step_title(self) -> str:
+        """Names the step that the actions follow."""
+        return self.cluster.scenario.title_of(self.kind.clean.action_of(self._after))
+
+    # The requests. Each raises `NotApplied`.
+
+    def create(self, document: Document) -> None:
+        """Create an object, unless it exists. Kubernetes adds some to each new namespace."""
+
+        def request() -> None:
+            try:
+                self.cluster.user.create(document)
+            except Refused as error:
+                if error.status != HTTPStatus.CONFLICT:
+                    raise
+
+        self._send(request)
+
+    def patch(self, stored: Stored, patch: Document | list[Document]) -> Document:
+        """Patch an object, and return it as it is stored."""
+        return self._send(partial(self.cluster.user.patch, stored.document, patch))
+
+    def delete(self, stored: Stored) -> None:
+        """Begin to delete an object."""
+        self._send(partial(self.cluster.user.delete, stored.document))
+
+    def _send(self, request: Callable[[], Response]) -> Response:
+        for attempt in range(ATTEMPTS):
+            if attempt:
+                self.services.timeline.sleep(BACKOFF_S)
+            try:
+                return request()
+            except Refused as error:
+                if _is_rejection(error):
+                    raise NotApplied(Remark("rejected", error.message)) from error
+                reason = error.message
+        raise NotApplied(Remark("not-performed", reason))
+
     # The objects.
+
+    def snapshot(self) -> Snapshot:
+        """Return all objects."""
+        return self.cluster.store.snapshot()
 
     def titles(self, snapshot: Snapshot) -> Callable[[Stored], str]:
         """Return the function that names the objects of a snapshot."""
@@ -105,6 +174,26 @@ class Reactions:
         parts = {place: text for place in random if (text := made_up_parts(texts[place]))}
         return {place: value for place, value in found.items() if place not in masked} | parts
 
+    def replaced_since(self, before: Snapshot) -> list[Difference]:
+        """Return the pods, Secrets and claims that are no longer those of a snapshot."""
+        after, clean = self.snapshot(), self._clean
+        title_of = self.titles(after)
+        with clean.lock:
+            # A controller may renew its own objects at each start, such as a webhook's certificate.
+            of_start = {title_of(each) for each in clean.of_start}
+            return [
+                each
+                for each in replacements(before, after, title_of)
+                if each.object not in of_start and not clean.objects.is_ignored(*each.place)
+            ]
+
+    def _reached(self, records: Sequence[Record]) -> set[str]:
+        snapshot = self.snapshot()
+        title_of = self.titles(snapshot)
+        created = {title_of(each): each for each in snapshot.created if not each.is_of_kubernetes}
+        of_user = {title_of(each) for step in self._clean.steps for each in step.of_user}
+        return set(reached_objects(created, of_user, records))
+
     # The waits.
 
     def observe(
@@ -113,20 +202,20 @@ class Reactions:
         view: Callable[[Snapshot], Children] | None = None,
         *,
         most_s: float | None = None,
-        acknowledged: Callable[[], bool] = lambda: False,
+        changed: str = "",
     ) -> Observation:
         """Wait for the reaction to an action that has just been sent.
 
         Args:
             view: returns the values with which `wanted` is compared; None = the children.
             most_s: the wait for these; None = that of this kind of run.
-            acknowledged: whether the controller says that it has finished. No long wait is needed
-                then.
+            changed: the title of a sample with a new generation. No long wait is needed if its
+                status says that the controller has finished.
         """
         view, seen = view or self.children, self._follow()
         is_at_rest = self._await_rest(seen)
         compared, wrong = seen.snapshot, unmet(wanted, view(seen.snapshot)) if wanted else []
-        while wanted and wrong and is_at_rest and not self._is_late(seen, most_s, acknowledged):
+        while wanted and wrong and is_at_rest and not self._is_late(seen, most_s, changed):
             self._look(seen)
             if seen.snapshot is not compared:
                 compared, wrong = seen.snapshot, unmet(wanted, view(seen.snapshot))
@@ -136,23 +225,37 @@ class Reactions:
             return found
         if endless := self._endless_write(seen):
             return replace(found, endless=endless)
-        return replace(
-            found, sign=found.sign or f"objects still change after {seen.waited_s:.0f} s"
-        )
+        pods = found.trouble.pods or f"objects still change after {seen.waited_s:.0f} s"
+        return replace(found, trouble=found.trouble._replace(pods=pods))
 
-    def glance(self, began_ms: float) -> Observation:
+    def glance(self, began_ms: float | None = None) -> Observation:
         """Return what has happened since the last observation, without a wait."""
         assert self._troubles is not None
-        trouble = self._troubles.of(self._observer.facts(self._after))
-        self.cluster.store.begin_step(self.cluster.store.snapshot())
+        began_ms = began_ms or self.cluster.clock.now_ms()
+        facts = self._observer.facts(self._after)
+        self.cluster.store.begin_step(self.snapshot())
         return Observation(
             time_ms=began_ms,
             waited_s=self.cluster.clock.now_s() - began_ms / 1e3,
             children=self.children(),
             panic=self._new_panic(),
-            usual_sign=self._troubles.usual_sign,
-            **trouble._asdict(),
+            trouble=self._troubles.of(facts),
+            reached=self._reached(facts.records),
         )
+
+    def await_silence(self, silence_s: float) -> Observation:
+        """Wait until the services have changed nothing for a time, or have done so for too long."""
+        clock, revision = self.cluster.clock, self.cluster.revision()
+        began_ms, limit_s = clock.now_ms(), min(self._limit_s, CLEAN_S)
+        while True:
+            self.services.timeline.sleep(WRITES_POLL_S)
+            changes = self._changes_since(began_ms, revision)
+            last_ms = changes[-1].time_ms if changes else began_ms
+            if clock.now_ms() - last_ms >= 1e3 * silence_s:
+                return self.glance(began_ms)
+            # One late write is not a loop.
+            if changes[2:] and self.services.exceeds((last_ms - began_ms) / 1e3, limit_s):
+                return replace(self.glance(began_ms), endless=changes[-1])
 
     def rest(self, titles: Sequence[str] = ()) -> None:
         """Wait for the end of a step that a run performs in its own way.
@@ -183,7 +286,7 @@ class Reactions:
         self._starts.wait()
 
     @property
-    def limit_s(self) -> float:
+    def _limit_s(self) -> float:
         """The time for the objects to become right. `recovery` replaces the usual one."""
         return self.services.limits.objects_s(Phase.OVER)
 
@@ -224,27 +327,30 @@ class Reactions:
         found = health.unfinished(has_programs=bool(self.cluster.scenario.images))
         return bool(set(found) - self._clean.stalled) or any(health.unready_workloads())
 
-    def _is_late(
-        self, seen: Activity, most_s: float | None, acknowledged: Callable[[], bool]
-    ) -> bool:
+    def _is_late(self, seen: Activity, most_s: float | None, changed: str) -> bool:
         if most_s is None:
-            most_s = self.limit_s
+            most_s = self._limit_s
             if self.kind.wait is Wait.SHORTEST:
                 most_s = self._pace.careful.quiet_s
-            elif seen.waited_s > SHORT_WAIT_S and acknowledged():
+            elif seen.waited_s > SHORT_WAIT_S and changed and self._is_acknowledged(changed):
                 most_s = min(most_s, SHORT_WAIT_S)
         return self.services.exceeds(seen.waited_s, most_s)
 
+    def _is_acknowledged(self, title: str) -> bool:
+        uid, health = self.find(title).uid, Health(self.snapshot())
+        is_current = any(each.stored.uid == uid and each.is_observed for each in health.resources)
+        return is_current and not any(health.unfinished(has_programs=False))
+
     # What has gone wrong.
 
-    def changes_since(self, time_ms: float, revision: int = 0) -> list[Record]:
+    def _changes_since(self, time_ms: float, revision: int = 0) -> list[Record]:
         """Return the services' writes that have changed an object since a moment."""
         records = (each for each in self.cluster.records() if each.time_ms >= time_ms)
         return real_changes(records, revision)
 
     def _endless_write(self, seen: Activity) -> Record | None:
         """Return the last write of a loop that is going on, unless the clean runs have it too."""
-        found = self.changes_since(1e3 * seen.began_s)
+        found = self._changes_since(1e3 * seen.began_s)
         changes = [each for each in found if each.key not in self._usual_loops]
         silence_ms = 1e3 * self._pace.quiet_s
         if not changes or changes[-1].time_ms < self.cluster.clock.now_ms() - silence_ms:
@@ -260,3 +366,10 @@ class Reactions:
         if not (exits or any(map(is_panic, new))):
             return None
         return next(iter(self.services.panics(exits, self.kind.clean.panics)), None)
+
+
+def _is_rejection(error: Refused) -> bool:
+    """Whether a response is about the request's content. A webhook may deny it with any status."""
+    is_of_client = error.status < HTTPStatus.INTERNAL_SERVER_ERROR
+    is_denied = "denied the request" in error.message
+    return is_denied or (is_of_client and error.status not in NOT_ABOUT_CONTENT)

@@ -6,30 +6,24 @@ the remaining cases get another run.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from typing import Final
 
 from conclave.tools.explore.model.observation import Observation
-from conclave.tools.explore.model.properties import PropertyName
+from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.scenario import is_wait
-from conclave.tools.explore.model.waits import BATCH_S
+from conclave.tools.explore.model.waits import BATCH_S, POLL_MAX_S, POLLING_QUIET_S
 from conclave.tools.explore.objects.children import changed_places
-from conclave.tools.explore.properties.cases import Case
-from conclave.tools.explore.properties.updates import is_metadata
-from conclave.tools.explore.run.cases.changes import change_and_undo, create_sample
-from conclave.tools.explore.run.cases.deletions import damage_child, delete_sample
+from conclave.tools.explore.properties.cases import Case, Sample
+from conclave.tools.explore.properties.desired import copy_of, to_create
+from conclave.tools.explore.properties.differences import is_metadata
+from conclave.tools.explore.properties.property import NotApplied
+from conclave.tools.explore.run.cases.reach import has_reacted
 from conclave.tools.explore.run.cases.reactions import Reactions
-from conclave.tools.explore.run.cases.restarts import idle_and_restart
 from conclave.tools.explore.run.kinds import Creation
+from conclave.tools.kube.client import Document
 
-ACTIONS: Final[Mapping[PropertyName, Callable[[Reactions, Case], Iterator[Observation]]]] = {
-    "quiet": idle_and_restart,
-    "updates": change_and_undo,
-    "cleanup": delete_sample,
-    "repair": damage_child,
-}
-"""`alive` needs only the steps."""
 PerformStep = Callable[[int], object]
 
 
@@ -54,21 +48,51 @@ class Tester:
         if isinstance(kind, Creation):
             self.observations.append([self._create(kind)])
             return
-        if kind.cases[0].name == "alive":
+        if kind.rules.observes_steps:
             for number in range(1, kind.cases[0].after + 1):
                 self._perform(number)
                 self._settle(number)
                 run.rest()  # the objects may be right before the panic
-            self.observations.append([Observation()])
-            return
-        self._perform_steps(kind.cases[0].after)
+        else:
+            self._perform_steps(kind.cases[0].after)
         run.begin()
         end_s = clock.now_s() + BATCH_S
         for case in kind.cases:
-            seen = list(ACTIONS[case.name](run, case))
+            seen = self._act(case)
             self.observations.append(seen)
             if not _is_intact(seen) or clock.now_s() > end_s:
                 return
+
+    def _act(self, case: Case) -> list[Observation]:
+        kind, seen = self._run.kind, list[Observation]()
+        try:
+            seen.extend(kind.rules.act(self._run, case))
+        except NotApplied as error:
+            when = f"at a request for {case.title}"  # a webhook may have panicked
+            seen.append(replace(self._run.glance(), when=when, remark=error.remark))
+        last = seen[-1]
+        if last.wrong and kind.rules.needs_reaction and self._run.confirms:
+            is_silent = not last.reached and self._ignores_new_sample(case, last)
+            seen[-1] = replace(last, trouble=last.trouble._replace(is_silent=is_silent))
+        return seen
+
+    def _ignores_new_sample(self, case: Case, seen: Observation) -> bool:
+        """A controller with a cache sends no request if it overlooks a change, and neither does
+        one whose worker is blocked. Only the first reacts to a copy of the sample."""
+        run, cluster = self._run, self._run.cluster
+        with cluster.clean_runs.lock:
+            samples = [case.sample] if case.sample else cluster.clean_runs.clean_objects().samples
+        created_ms = cluster.clock.now_ms()
+        copies = 0
+        for sample in (each for each in samples if each.origin.end <= case.after):
+            with suppress(NotApplied):  # a schema may allow only one name
+                run.create(copy_of(sample.first.document, str(copies)))
+                copies += 1
+        while copies and not has_reacted(cluster.records(), seen, created_ms):
+            if run.services.exceeds(cluster.clock.now_s() - created_ms / 1e3, POLLING_QUIET_S):
+                return True
+            run.services.timeline.sleep(POLL_MAX_S)
+        return False
 
     def _perform_steps(self, last: int) -> None:
         for number in range(1, last + 1):
@@ -83,7 +107,7 @@ class Tester:
         self._perform_steps(origin.action - 1)
         run.begin()
         began_ms = run.cluster.clock.now_ms()
-        if remark := create_sample(run, case.sample, kind.desired):
+        if remark := _create_sample(run, case.sample, kind.desired):
             return replace(run.glance(began_ms), remark=remark)
         for number in range(origin.end + 1, case.after + 1):
             if not is_wait(steps[number - 1]):
@@ -93,10 +117,23 @@ class Tester:
         return run.glance(began_ms)
 
 
+def _create_sample(run: Reactions, sample: Sample, desired: Document) -> Remark | None:
+    """Create the objects of a sample's step. Returns a remark if the API server refuses one."""
+    for each in sample.origin.of_user:
+        try:
+            run.create(to_create(each.document, desired if each == sample.first else None))
+        except NotApplied as error:
+            if each == sample.first:
+                return error.remark
+            text = f"{error}; create {each.kind.kind} {each.name} in 'setup' instead of that step"
+            return Remark("not-performed", text)
+    return None
+
+
 def _is_intact(seen: Sequence[Observation]) -> bool:
     """Whether the next case finds the usual objects. A left-over annotation does not disturb it."""
     first, last = seen[0], seen[-1]
-    if last.wrong or last.panic or last.endless or last.sign or last.refusal:
+    if last.wrong or last.panic or last.endless or last.trouble.has_stopped:
         return False
     is_restored = all(map(is_metadata, changed_places(first.children, last.children)))
     return is_restored and (first.desired == last.desired or not last.desired)

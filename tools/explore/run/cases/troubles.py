@@ -1,37 +1,29 @@
-"""Decides whether a controller has had trouble with an action. Pure.
+"""Collects the trouble that a controller has with an action. Pure.
 
 A made-up value may name a Secret that does not exist, and a change may need the application, which
-is fake. The children are then wrong without any bug. Only trouble that is new counts.
+is fake. The children are then wrong without any bug.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple
+from itertools import chain
+from typing import Final
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
-from conclave.tools.explore.model.progress import Sign
+from conclave.tools.explore.guesses.errors import CONFLICT, STALE_CACHE
+from conclave.tools.explore.guesses.status import reports_success, reports_trouble
+from conclave.tools.explore.model.observation import Trouble
 from conclave.tools.explore.model.records import is_routine, without_numbers
 from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.objects.health import HEALTHY, Health
+from conclave.tools.explore.run.stuck.connections import connection_signs
 from conclave.tools.explore.run.stuck.facts import StepEnd
-from conclave.tools.explore.run.stuck.signs import CONFLICT, STALE_CACHE, signs_of
+from conclave.tools.explore.run.stuck.pods import pod_signs
 
 REFUSALS: Final = ("400", "403", "422")
-BAD_IF_TRUE: Final = re.compile(
-    r"(?<!No)(?:Progress|Reconciling|Degraded|Stalled|Fail|Error|Pending|Blocked|Invalid|Warning)"
-)
-"""Any other condition reports trouble if it is not true."""
 OF_WORK: Final = ("pod", "connection", "error", "condition")
 """The signs that a controller cannot go on. No reaction at all may be the bug itself."""
-
-
-class Trouble(NamedTuple):
-    """The fields are those of `Observation`."""
-
-    sign: str = ""
-    complaint: str = ""
-    refusal: str = ""
 
 
 class Troubles:
@@ -39,44 +31,51 @@ class Troubles:
 
     Args:
         after: the step that its actions follow.
-        usual: the facts of the steps up to that one.
+        before: the facts of the steps up to that one.
+        of_clean: the objects of the first clean run after that step.
     """
 
-    def __init__(self, clean: RunResult, after: int, usual: StepEnd) -> None:
-        stuck = [it for it in clean.stuck if 0 < it.step <= after and it.kind in OF_WORK]
-        self.usual_sign = stuck[0].text if stuck else ""
-        """The controller is stuck before any action."""
-        texts = *_texts(clean.stuck), *_signs(usual), *_complaints(usual), *_refusals(clean.records)
-        self._usual = set(map(without_numbers, texts))
+    def __init__(self, clean: RunResult, after: int, before: StepEnd, of_clean: Health) -> None:
+        stuck = (it.text for it in clean.stuck if 0 < it.step <= after and it.kind in OF_WORK)
+        self._usual = next(chain(stuck, _connections(before), _activities(of_clean)), "")
+        known = [*(each.text for each in clean.stuck), *_refusals(clean.records)]
+        known += (*_pods(before), *_connections(before), *_errors(before))
+        for health in (before.health, of_clean):
+            known += (*_conditions(health), *_reports(health))
+        self._known = set(map(without_numbers, known))
 
     def of(self, end: StepEnd) -> Trouble:
         """Return the trouble since the last action."""
-        kinds = _signs(end), _complaints(end), _refusals(end.records)
-        new = ((it for it in texts if without_numbers(it) not in self._usual) for texts in kinds)
-        return Trouble(*(next(each, "") for each in new))
+        return Trouble(
+            pods=next(self._new(_pods(end)), ""),
+            condition=next(self._new(_conditions(end.health)), ""),
+            connection=next(self._new(_connections(end)), ""),
+            refusal=next(self._new(_refusals(end.records)), ""),
+            complaints=tuple(self._new(chain(_errors(end), _reports(end.health)))),
+            usual=self._usual or next(_connections(end), ""),
+        )
+
+    def _new(self, texts: Iterable[str]) -> Iterator[str]:
+        return (each for each in texts if without_numbers(each) not in self._known)
 
 
-def _texts(signs: Iterable[Sign]) -> list[str]:
-    return [each.text for each in signs if each.kind != "no-reaction"]
+# Evidence.
 
 
-def _signs(end: StepEnd) -> list[str]:
-    unready = (f"{title} has pods that are not ready" for title in end.health.unready_workloads())
-    return [*_texts(signs_of([end], ())), *unready]
+def _pods(end: StepEnd) -> Iterator[str]:
+    yield from (each.text for each in pod_signs(end))
+    yield from (f"{title} has pods that are not ready" for title in end.health.unready_workloads())
 
 
-def _complaints(end: StepEnd) -> Iterator[str]:
-    for error in end.errors:
-        is_passing = STALE_CACHE.search(error.message) and not error.is_unresolved
-        if not (is_passing or CONFLICT.search(error.message)):
-            yield f"{error.replica} logs {error.message}"
-    for resource in end.health.resources:
-        for each in resource.conditions():
-            name, status = str(each.get("type")), str(each.get("status"))
-            if (status.lower() == "true") == bool(BAD_IF_TRUE.search(name)):
-                yield f"{resource.title} has {name}={status}"
-        if resource.phase:
-            yield f"{resource.title} is {resource.phase}"
+def _conditions(health: Health) -> Iterator[str]:
+    for resource in health.resources:
+        for each in resource.false_conditions():
+            yield f"{resource.title} stays {each['type']}={each.get('status')}"
+
+
+def _connections(end: StepEnd) -> Iterator[str]:
+    is_unready = any(_conditions(end.health))
+    return (each.text for each in connection_signs(end, has_other_sign=is_unready))
 
 
 def _refusals(records: Iterable[Record]) -> Iterator[str]:
@@ -84,3 +83,28 @@ def _refusals(records: Iterable[Record]) -> Iterator[str]:
     for each in {(it.group, it.key): it for it in writes}.values():
         if each.outcome == "error" and each.response.startswith(REFUSALS):
             yield f"the API server refuses its {each.verb} of {each.key}: {each.response}"
+
+
+# Guesses.
+
+
+def _errors(end: StepEnd) -> Iterator[str]:
+    for error in end.errors:
+        is_passing = STALE_CACHE.search(error.message) and not error.is_unresolved
+        if not (is_passing or CONFLICT.search(error.message)):
+            yield f"{error.replica} logs {error.message}"
+
+
+def _reports(health: Health) -> Iterator[str]:
+    for resource in health.resources:
+        for each in resource.conditions():
+            name, status = str(each.get("type")), str(each.get("status"))
+            if reports_trouble(name, status):
+                message = each.get("message") if name in HEALTHY else None
+                yield f"{resource.title} has {name}={status}" + (f": {message}" if message else "")
+        if resource.phase and not reports_success(resource.phase):
+            yield f"{resource.title} is {resource.phase}"
+
+
+def _activities(health: Health) -> Iterator[str]:
+    return (f"{it.title} is still {it.activity()}" for it in health.resources if it.activity())

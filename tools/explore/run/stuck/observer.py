@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Final
 
 from conclave.cluster.host.log_errors import error_excerpt, error_messages
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
+from conclave.tools.explore.guesses.errors import HANDLER
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Sign, StepProgress
 from conclave.tools.explore.model.records import is_routine, without_numbers
@@ -20,9 +19,6 @@ from conclave.tools.explore.objects.kinds import POD
 from conclave.tools.explore.run.stuck.facts import LoggedError, StepEnd
 from conclave.tools.explore.run.stuck.signs import signs_of
 from conclave.tools.explore.run.stuck.summary import summary_of
-
-HANDLER: Final = re.compile(r"(\[\S+\] Handler '.+?') (failed|succeeded)")
-"""kopf logs this for an object. It records a failure in that object, and retries after 60 s."""
 
 
 class Observer:

@@ -6,11 +6,11 @@ the trouble was still there when the objects had come to rest.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from typing import Final, get_args
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES
+from conclave.tools.explore.guesses.errors import CONFLICT, SERIOUS_ERROR, STALE_CACHE
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Fix, Sign, SignKind
 from conclave.tools.explore.model.records import resource_of, without_numbers
@@ -21,14 +21,6 @@ from conclave.tools.explore.run.stuck.pods import images_hint, pod_signs
 
 REPEATED_MIN: Final = 3
 ERRORS_MAX: Final = 2
-CONFLICT: Final = re.compile(r"the object has been modified|Operation cannot be fulfilled")
-"""Each controller has conflicts, and its next attempt succeeds."""
-STALE_CACHE: Final = re.compile(r"(?i)already exists|not ?found")
-"""A cache that lags causes these, so they count only if they repeat."""
-SERIOUS_ERROR: Final = re.compile(
-    r"(?i)Reconciler error|dial tcp|connection (refused|reset)|no such host|unreachable|timed? ?out"
-)
-"""Some operators log a warning as an error each time. These words count even if all is ready."""
 
 
 def signs_of(ends: Sequence[StepEnd], panics: Sequence[tuple[Panic, str]]) -> list[Sign]:

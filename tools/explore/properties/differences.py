@@ -1,0 +1,158 @@
+"""Compares the children after a change with those of an object that was created that way.
+
+    found     the sample ──set──► ──change──► ──undo──► the sample again
+    wanted    created as it is, created with the first value, with the second, and as it is
+
+Children may keep a record of their history, such as the time of a restart or a count of updates.
+That is not a difference.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import pairwise
+from typing import Final
+
+from conclave.tools.explore.model.observation import Observation
+from conclave.tools.explore.objects.children import (
+    Children,
+    Place,
+    changed_places,
+    difference_at,
+    outermost,
+)
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.snapshot import A_TIME
+
+METADATA: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels|finalizers)\b")
+DIGEST: Final = re.compile(rf"[{{]|{A_TIME}|(?=[A-Za-z]*[0-9])[A-Za-z0-9]{{6}}|[A-Za-z0-9+/]{{32}}")
+"""In a label or an annotation that may depend on the history: a copy, a time, or a hash."""
+IMMUTABLE: Final = re.compile(
+    r"StatefulSet\S* \S+ spec\.(?:selector|serviceName|podManagementPolicy|volumeClaimTemplates"
+    r"|revisionHistoryLimit)\b"
+    r"|(?:Deployment|DaemonSet|ReplicaSet)\S* \S+ spec\.selector\b"
+    r"|Service\S* \S+ spec\.(?:clusterIPs?|loadBalancerClass)\b"
+    r"|PersistentVolumeClaim\S* \S+ spec\."
+    r"|Pod(?:\.core)? \S+ spec\.(?!containers\[[^]]*\]\.image$)"
+    r"|(?:Cluster)?RoleBinding\S* \S+ roleRef\."
+    r"|Secret\S* \S+ type$"
+)
+"""Titles and fields that the API server does not let an update change. A claim can only grow, and
+only in some storage classes."""
+
+
+def is_metadata(place: Place) -> bool:
+    """Whether a place is where controllers keep hashes, revisions and times."""
+    return bool(METADATA.search(place[1]))
+
+
+def is_immutable(difference: Difference) -> bool:
+    """Whether Kubernetes does not let a controller update the field of a difference."""
+    return bool(IMMUTABLE.match(f"{difference.object} {difference.field}"))
+
+
+def wrong_after(found: Sequence[Children], wanted: Sequence[Children]) -> list[list[Difference]]:
+    """Return the differences after each change. Both lists begin with the unchanged state."""
+    return [
+        [
+            difference_at(place, found[index], wanted[index])
+            for place in sorted(outermost(changed_places(found[index], wanted[index])))
+            if _counts(place, index, found, wanted)
+        ]
+        for index in range(1, len(found))
+    ]
+
+
+def is_left_to_autoscaler(difference: Difference, states: Iterable[Children]) -> bool:
+    """Whether a difference is in the replicas of an autoscaler's target."""
+    name = f'"{difference.object.rpartition("/")[2]}"'
+    values = ((field, value) for each in states for (_, field), value in each.items())
+    return difference.field == "spec.replicas" and ("spec.scaleTargetRef.name", name) in values
+
+
+def rebased(base: Children, before: Children, after: Children, places: Iterable[Place]) -> Children:
+    """Return `base` with the values of `after` at some places. Those at which it differs from
+    `before` stay, because the two runs differ there without any change."""
+    result = dict(base)
+    for place in places:
+        if base.get(place) != before.get(place):
+            continue
+        if place in after:
+            result[place] = after[place]
+        else:
+            result.pop(place, None)
+    return result
+
+
+def unexplained(base: Children, created: Children, changed: Sequence[Children]) -> set[Place]:
+    """Return the places at which a creation with several changes is not the sum of their effects.
+
+    Args:
+        changed: the children after each change alone.
+    """
+    effects = [changed_places(base, each) for each in changed]
+    of_creation, found = changed_places(base, created), set[Place]()
+    for place in of_creation.union(*effects):
+        values = [it.get(place) for it, own in zip(changed, effects, strict=True) if place in own]
+        if not values:
+            found.add(place)
+        elif not (is_metadata(place) and is_digest(*values, created.get(place))):
+            # Several changes may reach one place, such as the text of a configuration file.
+            is_right = place in of_creation if values[1:] else values[0] == created.get(place)
+            found.update(() if is_right else [place])
+    return found
+
+
+def has_other_objects(base: Children, changed: Children) -> bool:
+    """Whether a change adds or removes a child. Other changes then reach more places, or fewer."""
+    return any(not field for _, field in changed_places(base, changed))
+
+
+def following_children(seen: Sequence[Observation]) -> set[str]:
+    """Return the titles of the children that have followed two changes in a row."""
+    effects = (changed_places(a.children, b.children) for a, b in pairwise(seen))
+    titles = ({title for title, _ in each} for each in effects)
+    return {title for first, second in pairwise(titles) for title in first & second}
+
+
+def with_followed_children(
+    seen: Sequence[Observation], following: Collection[str]
+) -> Iterator[Observation]:
+    """Yield a field's observations, with further children that the controller has reached.
+
+    It gets to a place that has followed an earlier change of this field, if the child is among
+    `following_children`.
+    """
+    followed = set[Place]()
+    for each in seen:
+        titles = {it.object for it in each.wrong if it.place in followed and it.object in following}
+        yield replace(each, reached=titles.union(each.reached))
+        followed |= changed_places(seen[0].children, each.children)
+
+
+def is_digest(*values: str | None) -> bool:
+    """Whether a value may be computed from other values."""
+    return any(DIGEST.search(each) for each in values if each)
+
+
+def _counts(
+    place: Place, index: int, found: Sequence[Children], wanted: Sequence[Children]
+) -> bool:
+    values = [each.get(place) for each in found]
+    is_asked = wanted[index].get(place) != wanted[index - 1].get(place)
+    is_kept = values[index] == values[index - 1]
+    if is_metadata(place):
+        if is_asked and not is_digest(values[index], wanted[index].get(place)):
+            return True
+        is_lost = "metadata.labels" in place[1] and values[index] is None and not is_kept
+        return is_lost or (is_asked and is_kept)
+    if is_asked:
+        return True
+    if is_kept:  # an earlier change has caused it
+        return False
+    if not place[1]:  # an extra object may be the record of a change, as a backup is
+        return values[index] is None
+    is_counter = values[-1] != values[0] and len(set(values)) > 2
+    return not (is_counter or A_TIME in (values[index] or ""))

@@ -1,0 +1,95 @@
+"""Decides whether a property's failure is *unclear*: something other than a bug may explain it.
+
+    the controller reacts to nothing                       unclear
+    the API server refuses the controller's own write      a finding
+    the action brings new trouble                          unclear
+    the clean runs have trouble too                        unclear, unless the controller has
+                                                           got past the wrong child
+
+A doubt may be a guess. So it never makes a case pass.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from conclave.tools.explore.guesses import errors, names
+from conclave.tools.explore.model.observation import Observation
+from conclave.tools.explore.objects.children import kind_in
+from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.fields import fields_of
+from conclave.tools.explore.properties.cases import (
+    Case,
+)
+from conclave.tools.explore.properties.differences import is_metadata
+from conclave.tools.explore.properties.table import BY_NAME
+
+SUPPLY: Final = "give the controller what it lacks, with 'images' or in 'setup'"
+READ_CODE: Final = "check whether the controller does that on purpose"
+MEMBER_KINDS: Final = frozenset({"Pod", "StatefulSet"})
+
+
+class Doubt(NamedTuple):
+    """Why a failure may not be a bug, and what would decide it."""
+
+    reason: str
+    next_step: str
+
+
+def with_certain_differences(seen: Observation) -> Observation:
+    """Return only the differences that the usual trouble cannot explain, if there are any.
+
+    Many operators write all children first, and get stuck only at their application. But they may
+    have to call it before they remove a member, and go on with the other children meanwhile.
+    """
+    certain = [it for it in seen.wrong if it.object in seen.reached and not _is_scale_down(it)]
+    if not (certain and seen.trouble.usual):
+        return seen
+    return replace(seen, wrong=certain, trouble=seen.trouble._replace(usual=""))
+
+
+def doubt_about(case: Case, seen: Observation) -> Doubt | None:
+    """Return the doubt about an observation that has failed."""
+    rules, trouble = BY_NAME[case.name], seen.trouble
+    if seen.panic or not (rules.needs_reaction or seen.endless):
+        return None
+    if trouble.is_silent:
+        return Doubt("the controller is stuck: it does not react to a new sample either", SUPPLY)
+    if trouble.refusal and not trouble.usual:
+        return None
+    calls = filter(errors.is_of_network, trouble.complaints)
+    if obstacle := trouble.connection or trouble.pods or next(calls, ""):
+        return Doubt(obstacle, SUPPLY)
+    if rules.may_be_declined and (report := next(iter(trouble.complaints), trouble.condition)):
+        return Doubt(report, READ_CODE)
+    if trouble.usual:
+        return Doubt(trouble.usual, SUPPLY)
+    purposes = [_possible_purpose(case, seen, each) for each in seen.wrong]
+    return Doubt(purposes[0], READ_CODE) if purposes and all(purposes) else None
+
+
+def _is_scale_down(difference: Difference) -> bool:
+    if not difference.field:
+        return difference.kind == "extra" and kind_in(difference.object) in MEMBER_KINDS
+    found, wanted = ((each or "").strip('"') for each in (difference.found, difference.clean))
+    return found.isdecimal() and wanted.isdecimal() and int(wanted) < int(found)
+
+
+def _possible_purpose(case: Case, seen: Observation, difference: Difference) -> str:
+    """Return why a difference may be intended, according to a name."""
+    if difference.field == "spec.replicas" and case.field and names.is_autoscaler(case.field.name):
+        return "the replicas may be left to an autoscaler"
+    if difference.kind != "extra" or difference.object == case.title:
+        return ""
+    for (title, field), value in seen.children.items():
+        is_label = title == difference.object and is_metadata((title, field))
+        if is_label and names.asks_to_keep(field, value):
+            return f"{title} has {field}={value}"
+    if case.sample is None or case.field:
+        return ""
+    sample = case.sample.first
+    for field, value in fields_of(sample.kind, sample.text).items():
+        if names.asks_to_keep(field, value):
+            return f"{case.title} has {field}={value}"
+    return ""
