@@ -289,7 +289,7 @@ def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> 
 
     The exit code is 11 after a finding: a failure that reproduces with its fault but not without,
     or a property that does not hold. It is 12 if the search is inconclusive, for example because
-    the scenario fails without a fault, or because a test's failure is unclear.
+    the scenario fails without a fault, or because the result of a run is unclear.
     """
     # CONCLAVE_CLUSTER and the settings files name the cluster of other commands, and are ignored.
     for each in (ctx, ctx.find_root()):

@@ -6,14 +6,18 @@ from msgspec.structs import replace
 from conclave.cluster.host.log_errors import error_messages
 from conclave.tools.explore.guesses.status import reports_success
 from conclave.tools.explore.model.observation import Observation, Trouble
+from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.kept import kept_after_deletion, shared_with_copy
 from conclave.tools.explore.run.cases.reach import has_reacted, reached_objects
+from conclave.tools.explore.run.cases.troubles import Troubles
+from conclave.tools.explore.run.stuck.facts import LoggedError
+from conclave.tools.explore.run.stuck.signs import signs_of
 from conclave.tools.explore.verdict.doubts import doubt_about
 from tests.tools.explore.properties.test_cases import queue, stored
-from tests.tools.explore.run.test_stuck import request
+from tests.tools.explore.run.test_stuck import database, end, request
 
 MINE = queue("mine")
 CREATED = {
@@ -42,12 +46,18 @@ def test_write_shows_that_the_earlier_children_were_passed(verb, key, reached):
 
 @pytest.mark.parametrize(
     ("verb", "times_s", "reacted"),
-    [("get", [0, 11], True), ("get", [0], False), ("get", [7, 11], False), ("event", [11], False)],
+    [
+        ("get", [0, 11], True),
+        ("get", [0], False),
+        ("get", [7, 11], False),
+        ("list", [7, 11], True),
+        ("event", [11], False),
+    ],
 )
 def test_poll_or_event_is_not_a_reaction(verb, times_s, reacted):
     records = [replace(request(verb, "pods/default/a"), time_ms=1e3 * it) for it in times_s]
 
-    assert has_reacted(records, Observation(waited_s=10), 10_000) == reacted
+    assert has_reacted(records, Observation(waited_s=10), 10_000, ["shop.test"]) == reacted
 
 
 @pytest.mark.parametrize(
@@ -85,6 +95,16 @@ def test_error_of_the_bug_itself_is_not_a_doubt(name, trouble, is_unclear):
 )
 def test_count_of_none_is_not_an_error(line, is_error):
     assert bool(error_messages([line])) == is_error
+
+
+def test_error_of_the_clean_runs_is_usual_even_if_this_run_logs_it_only_after_the_action():
+    calm = end(database())
+    failing = end(database(), errors=[LoggedError("op", "no licence", 3, True)])
+    clean = RunResult(stuck=signs_of([failing], []))
+
+    trouble = Troubles(clean, 1, calm, calm.health).of(failing)
+
+    assert trouble == Trouble(usual="op keeps logging no licence")
 
 
 def test_negated_word_is_not_a_success():

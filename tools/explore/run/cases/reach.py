@@ -37,13 +37,19 @@ def reached_objects(
             yield title
 
 
-def has_reacted(records: Iterable[Record], earlier: Observation, action_ms: float) -> bool:
-    """Whether a request follows an action. Polls do not count: the controller has also sent them
-    in the second half of an earlier wait."""
+def has_reacted(
+    records: Iterable[Record], earlier: Observation, action_ms: float, groups: Collection[str]
+) -> bool:
+    """Whether a request follows the creation of samples in some API groups.
+
+    A poll, which was also sent in the second half of an earlier wait, may come from a blocked
+    worker. It counts only if it lists the samples.
+    """
     idle_ms, end_ms = (earlier.time_ms + 1e3 * earlier.waited_s * part for part in (0.5, 1))
     verbs = "get", "list", *KUBERNETES_WRITES
     requests = [each for each in records if each.verb in verbs and not is_routine(each)]
-    polls = {(it.verb, it.key) for it in requests if idle_ms <= it.time_ms < end_ms}
+    others = (it for it in requests if it.verb != "list" or it.group not in groups)
+    polls = {(it.verb, it.key) for it in others if idle_ms <= it.time_ms < end_ms}
     return any(it.time_ms >= action_ms and (it.verb, it.key) not in polls for it in requests)
 
 

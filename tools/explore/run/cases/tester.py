@@ -83,12 +83,12 @@ class Tester:
         with cluster.clean_runs.lock:
             samples = [case.sample] if case.sample else cluster.clean_runs.clean_objects().samples
         created_ms = cluster.clock.now_ms()
-        copies = 0
+        groups = list[str]()
         for sample in (each for each in samples if each.origin.end <= case.after):
             with suppress(NotApplied):  # a schema may allow only one name
-                run.create(copy_of(sample.first.document, str(copies)))
-                copies += 1
-        while copies and not has_reacted(cluster.records(), seen, created_ms):
+                run.create(copy_of(sample.first.document, str(len(groups))))
+                groups.append(sample.first.kind.group)
+        while groups and not has_reacted(cluster.records(), seen, created_ms, groups):
             if run.services.exceeds(cluster.clock.now_s() - created_ms / 1e3, POLLING_QUIET_S):
                 return True
             run.services.timeline.sleep(POLL_MAX_S)

@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Final
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
-from conclave.tools.explore.guesses.errors import CONFLICT, STALE_CACHE
+from conclave.tools.explore.guesses.errors import CONFLICT, STALE_CACHE, is_of_network
 from conclave.tools.explore.guesses.status import reports_success, reports_trouble
 from conclave.tools.explore.model.observation import Trouble
 from conclave.tools.explore.model.records import is_routine, without_numbers
@@ -20,6 +20,7 @@ from conclave.tools.explore.objects.health import HEALTHY, Health
 from conclave.tools.explore.run.stuck.connections import connection_signs
 from conclave.tools.explore.run.stuck.facts import StepEnd
 from conclave.tools.explore.run.stuck.pods import pod_signs
+from conclave.tools.explore.run.stuck.signs import KEEPS_LOGGING, LOGS
 
 REFUSALS: Final = ("400", "403", "422")
 OF_WORK: Final = ("pod", "connection", "error", "condition")
@@ -38,21 +39,27 @@ class Troubles:
     def __init__(self, clean: RunResult, after: int, before: StepEnd, of_clean: Health) -> None:
         stuck = (it.text for it in clean.stuck if 0 < it.step <= after and it.kind in OF_WORK)
         self._usual = next(chain(stuck, _connections(before), _activities(of_clean)), "")
-        known = [*(each.text for each in clean.stuck), *_refusals(clean.records)]
-        known += (*_pods(before), *_connections(before), *_errors(before))
+        known = [each.text.replace(KEEPS_LOGGING, LOGS, 1) for each in clean.stuck]
+        known += (
+            *_refusals(clean.records),
+            *_pods(before),
+            *_connections(before),
+            *_errors(before),
+        )
         for health in (before.health, of_clean):
             known += (*_conditions(health), *_reports(health))
         self._known = set(map(without_numbers, known))
 
     def of(self, end: StepEnd) -> Trouble:
         """Return the trouble since the last action."""
+        calls = chain(_connections(end), filter(is_of_network, _errors(end)))
         return Trouble(
             pods=next(self._new(_pods(end)), ""),
             condition=next(self._new(_conditions(end.health)), ""),
             connection=next(self._new(_connections(end)), ""),
             refusal=next(self._new(_refusals(end.records)), ""),
             complaints=tuple(self._new(chain(_errors(end), _reports(end.health)))),
-            usual=self._usual or next(_connections(end), ""),
+            usual=self._usual or next(calls, ""),
         )
 
     def _new(self, texts: Iterable[str]) -> Iterator[str]:
@@ -92,7 +99,7 @@ def _errors(end: StepEnd) -> Iterator[str]:
     for error in end.errors:
         is_passing = STALE_CACHE.search(error.message) and not error.is_unresolved
         if not (is_passing or CONFLICT.search(error.message)):
-            yield f"{error.replica} logs {error.message}"
+            yield f"{error.replica} {LOGS} {error.message}"
 
 
 def _reports(health: Health) -> Iterator[str]:
