@@ -228,8 +228,8 @@ def test_controller_with_preconditions_survives_a_stale_list_and_a_conflict(expl
 
 
 @needs("kubectl")
-@pytest.mark.parametrize(("words", "is_listed"), [("bye", True), ("leader election lost", False)])
-def test_exit_after_a_fault_is_listed_with_its_last_lines(kube, words, is_listed):
+def test_exit_after_a_fault_is_listed_with_its_last_lines(kube):
+    words = "leader election lost"  # the trace shows no Lease, so they excuse nothing
     program = f"kubectl get secrets --watch; echo {words}; exit 3"
 
     report = report_of(
@@ -241,8 +241,8 @@ def test_exit_after_a_fault_is_listed_with_its_last_lines(kube, words, is_listed
 
     assert report.outcome == "passed", summary_of(report)
     panics = [(each.text, each.log[-1]) for each in report.runs[0].panics]
-    assert panics == [("exits (exit code 3)", words)] * is_listed
-    assert ("PANIC  app exits" in summary_of(report)) == is_listed
+    assert panics == [("exits (exit code 3)", words)]
+    assert "PANIC  app exits" in summary_of(report)
 
 
 @NEEDS_NEW_KOPF

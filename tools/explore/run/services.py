@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Container, Iterable, Sequence
 from math import inf
 from typing import Final, cast
@@ -17,6 +16,8 @@ from conclave.tools.explore.model.result import Failed, OwnExit
 from conclave.tools.explore.model.start import Process, processes_of
 from conclave.tools.explore.model.timeline import Phase, Timeline
 from conclave.tools.explore.model.waits import CPU_POLL_S, QUIET_S, SERVICE_POLL_MS, SETTLE_S
+from conclave.tools.explore.output.lines import NIL_ACCESS
+from conclave.tools.explore.run.rules.election import has_lost_lease
 from conclave.tools.explore.run.rules.limits import Limits, starved_s
 from conclave.tools.explore.run.rules.service import Next, decide, may_exit
 from conclave.tools.explore.run.rules.start import End
@@ -24,11 +25,6 @@ from conclave.tools.terminal.view.trace_marks import time_ms_of
 
 BUSY_FRACTION: Final = 0.03
 """Processes that use more than this fraction of one CPU are computing."""
-LOST_ELECTION: Final = re.compile(
-    r"(?i)(?:leader ?election|leadership|lease) lost|stopped leading"
-    r"|lost (?:the |its )?(?:leader|lease|election)"
-)
-"""A controller exits on purpose when it loses its Lease."""
 
 
 class Services:
@@ -147,14 +143,23 @@ class Services:
         return [each for each in found if (each.replica, each.identity) not in known]
 
     def _panic_of(self, replica: str, exits: Sequence[OwnExit]) -> Panic | None:
-        for each in exits:
-            if each.replica == replica and not any(map(LOST_ELECTION.search, each.log)):
+        intended = set[str]()  # some controllers exit by a call of `panic`
+        for each in (it for it in exits if it.replica == replica):
+            if not self._has_stepped_down(each):
                 return Panic(replica, f"exits ({each.reason})", each.log)
+            intended.update([*filter(is_panic, each.log)][-1:])
         log = tuple(self.cluster.log_of(replica))
-        for line in log:
-            if is_panic(line) and not LOST_ELECTION.search(line):
-                return Panic(replica, "panics", log)
+        if any(is_panic(line) and line not in intended for line in log):
+            return Panic(replica, "panics", log)
         return None
+
+    def _has_stepped_down(self, ended: OwnExit) -> bool:
+        """Whether a process has exited after the loss of its Lease, and not by a crash."""
+        starts_ms = (at_ms for at_ms, replica in self.starts() if replica == ended.replica)
+        began_ms = max((each for each in starts_ms if each < ended.time_ms), default=0.0)
+        own = (each for each in self.cluster.records() if each.service == ended.replica)
+        records = (each for each in own if began_ms <= each.time_ms <= ended.time_ms)
+        return has_lost_lease(records, ended.time_ms) and not any(map(NIL_ACCESS.search, ended.log))
 
     def _events(self, kind: str) -> list[Event]:
         events = self.cluster.events()
