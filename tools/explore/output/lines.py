@@ -65,12 +65,8 @@ ASSERTION: Final = any_of(
     r"\[FAILED\]|Error Trace:|\bexpect\(\w+\)\.",
 )
 EXCEPTION: Final = any_of(r"(?:Error|Exception)\b|Traceback|●")
-COMPARISON: Final = any_of(r"(?i:\b(?:want(?:ed)?|expected|instead of|equal|mismatch)\b)|[!=]=")
 NIL_ACCESS: Final = any_of(r"runtime error: |NullPointer|'NoneType'|of (?:undefined|null)")
-MISTAKE: Final = any_of(r"\b(?:Attribute|Name|UnboundLocal|Type|Key|Index)Error\b")
-"""No program raises these to wrap an error."""
-COMMAND_FAILED: Final = any_of(r"CalledProcessError|Error: Command failed")
-SKIPPED: Final = any_of(r"--- SKIP: \S+|\b[1-9]\d* (?:[Ss]kipped|pending)|[Ss]kipped[=:] ?[1-9]\d*")
+"""The runtime's own text for a crash."""
 FAILED_COUNT: Final = re.compile(
     r"(?i)\b(\d{1,6}) (?:tests? )?(?:failed|failing|errors?)\b(?!:)"
     r"|\b(?:failures[:=]|errors[:=]|fail) ?(\d{1,6})\b"

@@ -3,14 +3,14 @@
 12:00:01 WARN retrying: request timed out        LOG       the program has logged it
 --- FAIL: TestSell (0.02s)                       TITLE
     shop_test.go:12: using the prefix a/         TEXT      may or may not be the failure
-    shop_test.go:31: 8 free + 1 sold != 10       FAILURE   an assertion, exception or panic
+panic: assignment to entry in nil map            FAILURE   an assertion, exception or panic
 FAIL                                                       the runner's own lines are left out
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from textwrap import dedent
@@ -53,6 +53,11 @@ class Message:
     def text(self) -> str:
         """All its lines."""
         return "\n".join(self.lines)
+
+    @property
+    def has_place(self) -> bool:
+        """Whether a test of Go has written it, as a failure or as a remark."""
+        return bool(kinds.PLACE.match(self.lines[0].lstrip()))
 
     def has(self, *patterns: re.Pattern[str]) -> bool:
         """Whether its text has one of these."""
@@ -104,10 +109,13 @@ def forms_of(output: Sequence[str]) -> frozenset[str]:
     return frozenset(map(kinds.form_of, _without_build_tool(kinds.printed_lines(output))))
 
 
-def has_skipped(output: Sequence[str], usual: Iterable[str]) -> bool:
-    """Whether the runner has skipped a test that it performs in a clean run."""
-    own, clean = (kinds.SKIPPED.findall("\n".join(each)) for each in (forms_of(output), usual))
-    return not set(own) <= set(clean)
+def own_messages(messages: Sequence[Message]) -> list[Message]:
+    """Return the test's report. Programs also log the errors that they handle, so a log entry
+    counts only as the last message of a test that reports nothing else, as with `log.Fatal`."""
+    own = [each for each in messages if each.role in (Role.TEXT, Role.FAILURE)]
+    if not any(each.role is Role.FAILURE or each.has_place for each in own):
+        own += [each for each in messages[-1:] if each not in own]
+    return own
 
 
 def _without_build_tool(printed: Sequence[str]) -> list[str]:
@@ -179,8 +187,7 @@ class _Reader:
             message = self._open = Message(Role.LOG if kinds.LOG.match(head) else Role.TEXT, [], [])
             self.messages.append(message)
         message.lines.append(line)
-        compares = kinds.PLACE.match(message.lines[0].lstrip()) and kinds.COMPARISON.search(head)
-        fails = compares or kinds.PARAGRAPH.match(head) or kinds.ASSERTION.search(head)
+        fails = kinds.PARAGRAPH.match(head) or kinds.ASSERTION.search(head)
         if message.role is Role.TEXT and fails:
             message.role = Role.FAILURE
 

@@ -68,8 +68,3 @@ REFUSALS: Final = (
     any_of(r"(?i:not ?found)"),
 )
 """The server's responses to a write that it has applied before."""
-
-TIMEOUT: Final = any_of(r"(?i:timed? ?out|deadline|\bwithin \d|\belapsed\b|\bin time\b)")
-"""Any time limit, also that of a test which waits for a result."""
-VAGUE_ERROR: Final = any_of(r"(?i:unavailable|rpc ?error|try again)|(?<![:.])\b(?:429|50[0234])\b")
-"""May be the injected error in other words."""

@@ -30,14 +30,10 @@ from conclave.tools.explore.model.scenario import (
 )
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import NOTICE_S, SERVICE_POLL_MS
-from conclave.tools.explore.output.messages import forms_of, has_skipped
+from conclave.tools.explore.output.messages import forms_of
 from conclave.tools.explore.run.kinds import FaultRun, RetryTest, RunKind
-from conclave.tools.explore.run.rules.failed_test import (
-    FailedTest,
-    Faulted,
-    hidden_failure,
-    symptom_of,
-)
+from conclave.tools.explore.run.rules.evidence import FailedTest, Faulted
+from conclave.tools.explore.run.rules.failed_test import hidden_failure, skip_reason, symptom_of
 from conclave.tools.explore.run.rules.step import (
     Attempt,
     Next,
@@ -136,19 +132,22 @@ class Steps:
             self._phase_after(step)  # waits until the run knows of its fault
             self._await_recovery()  # a service that does not come back is the worse failure
             self._settle()
-            raise Failed.of(symptom_of(self._scenario, test, self._fault_in(test))) from error
+            fault = self._fault_before(test.ended_ms)
+            raise Failed.of(symptom_of(self._scenario, test, fault)) from error
         if injection := self._injection():
             self._timeline.note_recovery(self._timeline.waited_s(began_s) - usual.took_s)
-            if has_skipped(output, usual.lines):
-                injection.missed = "the test was skipped after the fault"
+            ended_ms = self._clock.now_ms()
+            if fault := self._fault_before(ended_ms):
+                reason = skip_reason(self._scenario, number, output, ended_ms, fault)
+                injection.missed = reason or injection.missed
         else:
             self.tests[number] = PassedTest(forms_of(output), self._clock.now_s() - began_s)
 
-    def _fault_in(self, test: FailedTest) -> Faulted | None:
+    def _fault_before(self, time_ms: float) -> Faulted | None:
         kind, injection = self._kind, self._injection()
-        if not (isinstance(kind, FaultRun) and injection and injection.time_ms < test.ended_ms):
+        if not (isinstance(kind, FaultRun) and injection and injection.time_ms < time_ms):
             return None
-        return Faulted(kind.target, injection, self._cluster.records(), kind.clean.records)
+        return Faulted(kind.target, injection, self._cluster.records(), kind.clean)
 
     def _perform_with_retries(self, step: Step, number: int) -> None:
         timeline, pauses_s = self._timeline, repeat_pauses()
@@ -192,7 +191,7 @@ class Steps:
         if isinstance(step, OneShot) and step.is_second:
             return ()
         test = FailedTest(number, error, 1e3 * began_s, self._clock.now_ms())
-        fault = self._fault_in(test)
+        fault = self._fault_before(test.ended_ms)
         return hidden_failure(self._scenario, test, fault) if fault else ()
 
     def _is_retried(

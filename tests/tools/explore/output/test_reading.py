@@ -6,15 +6,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from conclave.tools.explore.output.doubts import review
 from conclave.tools.explore.output.lines import printed_lines
-from conclave.tools.explore.output.messages import count_failed, forms_of
-from conclave.tools.explore.output.reading import Reaction, Shows, read_failure
+from conclave.tools.explore.output.messages import count_failed, forms_of, messages_in
+from conclave.tools.explore.output.reading import Reaction, Shows, decide
 from conclave.tools.explore.output.spellings import HTTP_ERROR, SERVER_ERROR
 
 ERROR, WRONG = "etcdserver: request timed out", "8 free + 1 sold != 10"
 STOPPED = Reaction([SERVER_ERROR, HTTP_ERROR], has_failed_request=True, needed_s=2)
 WENT_ON = STOPPED._replace(went_on=True, waited_s=10)
-REPEATED = WENT_ON._replace(is_repeated=True)
+REPEATED = WENT_ON._replace(is_sent_again=True, is_repeated=True)
 RUNNERS = {
     "go": "--- FAIL: TestSell (0.02s)\n    a_test.go:9: using a/\n    a_test.go:31: {}\nFAIL",
     "testify": "--- FAIL: TestSell (0.02s)\n    a_test.go:31:\n"
@@ -56,7 +57,9 @@ LOGS = [
 
 
 def read(output, reaction, clean=""):
-    return read_failure(printed_lines(output.splitlines()), forms_of(clean.splitlines()), reaction)
+    printed = printed_lines(output.splitlines())
+    messages = messages_in(printed, forms_of(clean.splitlines()))
+    return review(decide(messages, reaction), messages, count_failed(printed), reaction)
 
 
 @pytest.mark.parametrize("runner", RUNNERS)
@@ -74,6 +77,29 @@ def test_wrong_result_is_shown_without_a_handled_error(runner, before, reaction)
 
     text = "\n".join(reading.lines)
     assert (reading.shows, WRONG in text, ERROR in text) == (Shows.WRONG, True, False)
+
+
+@pytest.mark.parametrize("runner", RUNNERS)
+@pytest.mark.parametrize("message", [ERROR, f"sold twice, with the log: {ERROR}"])
+def test_error_does_not_explain_a_failure_after_a_retry(runner, message):
+    assert read(RUNNERS[runner].format(message), REPEATED).shows is Shows.UNCLEAR
+
+
+@pytest.mark.parametrize(
+    ("runner", "dump"),
+    [
+        ("go", "    a_test.go:5: log: 2026/01/01 12:00:00 retrying: {}"),
+        ("pytest", "---- Captured stdout call ----\nretrying: {}"),
+        ("maven", "retrying: {}"),
+        ("tap", "# retrying: {}"),
+        ("rust", "retrying: {}"),
+    ],
+)
+@pytest.mark.parametrize(("reaction", "shows"), [(REPEATED, Shows.WRONG), (WENT_ON, Shows.UNCLEAR)])
+def test_log_after_a_failure_does_not_hide_it(runner, dump, reaction, shows):
+    reading = read(f"{RUNNERS[runner].format('sold twice')}\n{dump.format(ERROR)}", reaction)
+
+    assert (reading.shows, "sold twice" in "\n".join(reading.lines)) == (shows, True)
 
 
 @pytest.mark.parametrize(
@@ -99,6 +125,8 @@ BOTH = f"    a_test.go:9: {ERROR}\n    a_test.go:31: {WRONG}"
 TWO_TESTS = f"--- FAIL: TestA (0s)\n--- FAIL: TestB (0s)\n{BOTH}"
 TEARDOWN = f"Error: {ERROR}\n  at f (a.js:1:1)\n\nTypeError: no x of undefined\n  at g (a.js:2:1)"
 HANDLER = f"E   {ERROR}\nDuring handling of the above exception\nE   "
+GAVE_UP = STOPPED._replace(gave_up=True)
+IGNORED = WENT_ON._replace(is_write=True, kept_course=True)
 EXISTS = REPEATED._replace(refusal="409 AlreadyExists")
 
 
@@ -117,6 +145,10 @@ EXISTS = REPEATED._replace(refusal="409 AlreadyExists")
         (f"E   CalledProcessError: etcdctl\n\nError: {ERROR}", STOPPED, Shows.ERROR),
         ("got unchanged, want created", STOPPED._replace(is_write=True), Shows.UNCLEAR),
         (f"{ERROR}\nmoney is lost", WENT_ON._replace(is_alone=False), Shows.UNCLEAR),
+        (RUNNERS["go"].format(ERROR), WENT_ON, Shows.ERROR),
+        (RUNNERS["go"].format(ERROR), IGNORED, Shows.UNCLEAR),
+        (f"{LOGS[0]}\nE   assert False", GAVE_UP, Shows.UNCLEAR),
+        (f"{LOGS[0]}\npanic: runtime error: nil pointer dereference", GAVE_UP, Shows.WRONG),
         (TEARDOWN, STOPPED, Shows.ERROR),
         ("panic: runtime error: nil pointer dereference", STOPPED, Shows.WRONG),
         ("", REPEATED, Shows.WRONG),
@@ -166,4 +198,14 @@ def test_failed_tests_are_counted(output, count):
 def test_output_without_the_error_never_counts_as_it(lines):
     reaction = STOPPED._replace(errors=[HTTP_ERROR])
 
-    assert read_failure(printed_lines(lines), (), reaction).shows is not Shows.ERROR
+    assert read("\n".join(lines), reaction).shows is not Shows.ERROR
+
+
+@given(
+    st.lists(st.sampled_from([*"\n".join(RUNNERS.values()).splitlines(), *LOGS, ERROR, WRONG])),
+    st.sampled_from([STOPPED, WENT_ON, REPEATED]),
+)
+def test_words_can_only_make_a_decision_unclear(lines, reaction):
+    decision = decide(messages_in(printed_lines(lines)), reaction)
+
+    assert read("\n".join(lines), reaction).shows in (decision.shows, Shows.UNCLEAR)

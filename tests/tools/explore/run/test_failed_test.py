@@ -34,6 +34,7 @@ def failing(text, then="range a"):
 PASSES = "put a; exit 0"
 WRONG = failing("got 2, want 1")
 ERROR = failing("etcdserver: request timed out", then="sleep 0")
+RAISED = "panic: etcdserver: request timed out"
 UNCLEAR = failing("cannot sell", then="sleep 0")
 
 
@@ -75,6 +76,10 @@ def result_of(report):
         (failing("9 | cannot; failed say 2 != 1"), {"allow_error": "cannot"}, ("failed", 11)),
         ("put a; failed say 1 skipped; exit 0", {}, ("not-reached", 12)),
         (ERROR.replace("exit 1", "sleep 40"), {}, ("passed", 0)),
+        ("put a; failed exit 0; range a; exit 0", {}, ("not-reached", 12)),
+        ("put a; range a; exit 0", {}, ("passed", 0)),
+        (failing(RAISED, then="failed put a"), {}, ("unclear", 12)),
+        (failing(RAISED, then="put a 0"), {}, ("injected-error", 0)),
         ("put a; failed sleep 40; exit 0", {}, ("passed", 0)),
         ("put a; failed sleep 999; exit 0", {}, ("failed", 11)),
         (ERROR.replace("exit 1", "sleep 999"), {}, ("unclear", 12)),
