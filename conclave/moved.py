@@ -166,6 +166,7 @@ _PACKAGES = {
         "unused=scenario"
     ),
     ("tools.explore.plan", "tools.explore.report"): "symptom_pattern",
+    ("tools.explore.properties", "tools.explore.properties.schema"): "known_types values",
     ("tools.explore.resume", "tools.explore.report"): (
         "digests=origin reports=origin takeover=resume"
     ),
@@ -210,6 +211,9 @@ MOVED_NAMES = {
     "cluster.model.service_settings.build_settings": "tools.settings.service_declaration",
     "cluster.model.service_settings.read_check": "tools.settings.service_declaration",
     "cluster.model.service_settings.shell_command": "tools.settings.shell_command",
+    "tools.explore.properties.schema.Edit": "tools.explore.properties.schema.fields",
+    "tools.explore.properties.schema.Field": "tools.explore.properties.schema.fields",
+    "tools.explore.properties.schema.fields_in": "tools.explore.properties.schema.fields",
     "tools.explore.resume.takeover.Takeover": "tools.explore.report.resume:EarlierResults",
 }
 """Classes and functions that have left a module, with their present module and name."""

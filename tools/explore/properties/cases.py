@@ -19,7 +19,7 @@ from conclave.tools.explore.objects.snapshot import Snapshot, whole_names
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.explore.properties.desired import MAPS, desired_of
 from conclave.tools.explore.properties.edits import ChildEdit
-from conclave.tools.explore.properties.schema import Field
+from conclave.tools.explore.properties.schema.fields import Field
 from conclave.tools.kube.client import Document
 
 

@@ -37,7 +37,7 @@ from conclave.tools.explore.properties.property import (
     Words,
     value_lines,
 )
-from conclave.tools.explore.properties.schema import fields_in
+from conclave.tools.explore.properties.schema.fields import fields_in
 from conclave.tools.kube.client import Document
 
 IMMUTABLE: Final = re.compile(r"is immutable|Forbidden: (?:pod )?updates|may not (?:be )?change")

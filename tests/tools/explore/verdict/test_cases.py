@@ -16,7 +16,7 @@ from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.objects.children import unmet
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case
-from conclave.tools.explore.properties.schema import Edit, Field
+from conclave.tools.explore.properties.schema.fields import Edit, Field
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.schedule import Schedule

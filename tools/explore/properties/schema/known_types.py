@@ -3,6 +3,8 @@
 Such a CRD rarely has their enums and rules. So a made-up value would pass it, and the API server
 would then refuse the child. A type is recognised by the names of its fields. Each value lets a pod
 run on any fake node.
+
+A CRD may extend such a type, or have one that only resembles it. See `separate_fields`.
 """
 
 from __future__ import annotations
@@ -10,6 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final
 
+from conclave.tools.explore.guesses import field_names
+from conclave.tools.explore.properties.schema.validation import fits, pruned, schema_at
 from conclave.tools.kube.client import Document
 
 Maker = Callable[[str, int], Any]
@@ -83,6 +87,33 @@ WHOLE: Final[Mapping[str, Maker | None]] = {
     "whenDeleted whenScaled": lambda _, n: {("whenScaled", "whenDeleted")[n - 1]: "Delete"},
 }
 """Types that change as a whole, by some of their fields; None = no value is valid by itself."""
+OTHER_FIELDS: Final = {
+    "nodeAffinity podAffinity": "podAntiAffinity",
+    "labelSelector namespaces topologyKey": "matchLabelKeys mismatchLabelKeys namespaceSelector",
+    "effect key operator": "tolerationSeconds value",
+    "maxSkew topologyKey": "labelSelector matchLabelKeys minDomains nodeAffinityPolicy"
+    " nodeTaintsPolicy whenUnsatisfiable",
+    "accessModes resources volumeMode": "dataSource dataSourceRef selector storageClassName"
+    " volumeAttributesClassName volumeName",
+    "limits requests": "claims",
+    "exec httpGet periodSeconds": "failureThreshold grpc initialDelaySeconds successThreshold"
+    " tcpSocket terminationGracePeriodSeconds timeoutSeconds",
+    "postStart preStop": "stopSignal",
+    "fsGroup runAsUser": "appArmorProfile fsGroupChangePolicy runAsGroup runAsNonRoot"
+    " seLinuxChangePolicy seLinuxOptions seccompProfile supplementalGroups"
+    " supplementalGroupsPolicy sysctls windowsOptions",
+    "capabilities runAsUser": "allowPrivilegeEscalation appArmorProfile privileged procMount"
+    " readOnlyRootFilesystem runAsGroup runAsNonRoot seLinuxOptions seccompProfile windowsOptions",
+    "configMapRef secretRef": "prefix",
+    "emptyDir hostPath name": "awsElasticBlockStore azureDisk azureFile cephfs cinder configMap"
+    " csi downwardAPI ephemeral fc flexVolume flocker gcePersistentDisk gitRepo glusterfs image"
+    " iscsi nfs persistentVolumeClaim photonPersistentDisk portworxVolume projected quobyte rbd"
+    " scaleIO secret storageos vsphereVolume",
+    "mountPath name subPath": "mountPropagation readOnly recursiveReadOnly subPathExpr",
+    "containerPort hostPort": "hostIP name protocol",
+    "nodePort port targetPort": "appProtocol name protocol",
+}
+"""The remaining fields that Kubernetes gives these types."""
 CONTAINER: Final = "image name volumeMounts"
 SERVICE_SPEC: Final = "clusterIP ports selector"
 PARTS: Final[Mapping[str, str]] = {
@@ -100,39 +131,33 @@ PARTS: Final[Mapping[str, str]] = {
 }
 """Large types: a pod's spec, a container, a Service's spec, a workload's spec, metadata, and a
 whole object. Each has the fields that are not valid by themselves. A CRD may add its own."""
-BY_NAME: Final[Mapping[str, Sequence[Any]]] = {
-    "accessmode": ("ReadWriteOnce", "ReadWriteMany"),
-    "accessmodes": ("ReadWriteOnce", "ReadWriteMany"),
-    "dnspolicy": ("Default", "ClusterFirst"),
-    "externaltrafficpolicy": ("Local", "Cluster"),
-    "internaltrafficpolicy": ("Local", "Cluster"),
-    "nodeselector": ({"kubernetes.io/os": "linux"}, {"beta.kubernetes.io/os": "linux"}),
-    "podmanagementpolicy": ("Parallel", "OrderedReady"),
-    "priorityclassname": ("system-cluster-critical", "system-node-critical"),
-    "protocol": ("TCP", "UDP"),
-    "pullpolicy": ("Always", "Never"),
-    "runtimeclassname": (),
-    "schedulername": ("default-scheduler",),
-    "serviceaccount": ("default",),
-    "serviceaccountname": ("default",),
-    "servicetype": ("NodePort", "ClusterIP"),
-    "sessionaffinity": ("ClientIP", "None"),
-    "storageclass": (),
-    "storageclassname": (),
-    "volumemode": ("Filesystem",),
-}
-"""By the end of a field's path, in small letters and without dots."""
 
 
 def is_whole(schema: Document) -> bool:
-    """Whether a schema is that of a type whose fields are not changed one by one."""
+    """Whether a schema has the fields of a type that changes as a whole."""
     return _entry(WHOLE, schema) is not None and _entry(PARTS, schema) is None
 
 
-def whole_values(schema: Document, name: str) -> list[Any]:
-    """Return the values of such a type."""
+def whole_values(schema: Document, name: str, old: Document | None = None) -> list[Document]:
+    """Return the values of such a type. They keep the old fields that the CRD adds or requires."""
     maker = WHOLE[_entry(WHOLE, schema) or ""]
-    return [maker(name, number) for number in (1, 2)] if maker else []
+    replaced = _standard_fields(schema).difference(schema.get("required") or ())
+    kept = {key: value for key, value in (old or {}).items() if key not in replaced}
+    return [kept | maker(name, number) for number in (1, 2)] if maker else []
+
+
+def separate_fields(schema: Document) -> Collection[str]:
+    """Return the fields of such a type that also change one by one.
+
+    Kubernetes' own type has none. An extended type has its added and its plain fields. A type that
+    cannot hold our values only resembles that of Kubernetes, and has all.
+    """
+    fields, values = set(schema["properties"]), whole_values(schema, "name")
+    if not all(fits(it, schema | {"required": []}) and pruned(it, schema) == it for it in values):
+        return fields
+    added = fields - _standard_fields(schema)
+    plain = {it for it in fields if schema_at(schema, it).get("type") not in ("array", "object")}
+    return added | plain if added else ()
 
 
 def is_unsafe(name: str, parent: Document) -> bool:
@@ -149,14 +174,19 @@ def is_container(schema: Document) -> bool:
 def named_values(names: Sequence[str], parent: Document) -> Sequence[Any] | None:
     """Return the values of a field by its path; None = the name has no known meaning."""
     if names[-1] == "type" and _entry(PARTS, parent) == SERVICE_SPEC:
-        return BY_NAME["servicetype"]
+        return field_names.BY_NAME["servicetype"]
     if names[-1] == "type" and (rolling := (parent.get("properties") or {}).get("rollingUpdate")):
         has_ordinals = "partition" in (rolling.get("properties") or {})
         return "OnDelete" if has_ordinals else "Recreate", "RollingUpdate"
-    path = "".join(names).lower()
-    return next((values for end, values in BY_NAME.items() if path.endswith(end)), None)
+    return field_names.kubernetes_values(names)
+
+
+def _standard_fields(schema: Document) -> set[str]:
+    entry = _entry(WHOLE, schema) or ""
+    return {*entry.split(), *OTHER_FIELDS.get(entry, "").split()}
 
 
 def _entry(table: Collection[str], schema: Document) -> str | None:
-    fields = schema.get("properties") or {}
+    if not (fields := schema.get("properties")):
+        return None
     return next((each for each in table if fields.keys() >= set(each.split())), None)
