@@ -41,7 +41,7 @@ class Catalog:
     ) -> None:
         self.cases = {run: it for run, it in cases.items() if it.field is None or it.field.edits}
         self.untried_fields = [run.point.key for run in cases if run not in self.cases]
-        """No valid value is known for them."""
+        """The fields without an edit."""
         self.scenario = scenario
         self._clean_runs = clean_runs
         self._offered = [*points.seen, *points.similar]

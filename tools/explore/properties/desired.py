@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
+from itertools import starmap, zip_longest
 from typing import Any, Final, TypeAlias
 
 from conclave.tools.kube.client import Document
@@ -87,6 +88,21 @@ def merged(document: Mapping[str, Any], *patches: Mapping[str, Any]) -> Document
         else:
             result[key] = value
     return result
+
+
+def with_change(target: Any, old: Any, new: Any) -> Any:
+    """Return `target` with the change from `old` to `new`. Unlike a merge patch, this keeps other
+    changes of the same list."""
+    if old == new:
+        return target
+    if isinstance(target, dict) and isinstance(new, dict) and isinstance(old or {}, dict):
+        keys, old = {**target, **new}, old or {}
+        values = {it: with_change(target.get(it), old.get(it), new.get(it)) for it in keys}
+        return {key: value for key, value in values.items() if value is not None}
+    if isinstance(target, list) and isinstance(new, list) and isinstance(old or [], list):
+        items = starmap(with_change, zip_longest(target, old or [], new))
+        return [each for each in items if each is not None]
+    return new
 
 
 def pointer_to(path: FieldPath) -> str:

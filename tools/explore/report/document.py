@@ -277,7 +277,7 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """The server's faults that `covered` lacks, each with the number of runs that `--faults all`
     would add; 0 = it applies to no point."""
     untried_fields: tuple[str, ...] = ()
-    """The fields that `updates` leaves out, because it knows no valid value."""
+    """The fields that `updates` leaves out. Each stands for all fields within it."""
     shard: tuple[int, int] = (1, 1)
     """Its number, and the count of shards."""
     source: Source = "yaml"

@@ -18,7 +18,7 @@ from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.records import without_numbers
 from conclave.tools.explore.objects.children import Children, Place, changed_places, titles_in
-from conclave.tools.explore.properties.desired import MARKED, merged, patch_between
+from conclave.tools.explore.properties.desired import MARKED, patch_between, with_change
 from conclave.tools.explore.properties.differences import has_other_objects, rebased, unexplained
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
 from conclave.tools.explore.verdict.rule import ATTEMPTS, Needed, Rule
@@ -94,7 +94,7 @@ class Creations:
             planned=self._test.planned,
             cases=self._test.cases[:1],
             wait=wait,
-            desired=merged(self._unchanged.desired, *(each.patch for each in changes)),
+            desired=self._desired_with(changes),
             titles=sorted(titles),
         )
         for _ in range(ATTEMPTS):
@@ -130,7 +130,19 @@ class Creations:
         made_up = set(MARKED.findall(str(change.patch)))
         return bool(made_up) and made_up.isdisjoint(MARKED.findall(str(created.children)))
 
+    def _desired_with(self, changes: Sequence[Change]) -> dict[str, Any]:
+        desired = self._unchanged.desired
+        for each in changes:
+            desired = with_change(desired, each.before.desired, each.after.desired)
+        return desired
+
     def _narrow(self, changes: Sequence[Change], plain: Children) -> Rule[None]:
+        desired = self._desired_with(changes)
+        if overwritten := [
+            it for it in changes[:-1] if self._desired_with([*changes, it]) != desired
+        ]:
+            yield from self._narrow(overwritten, plain)
+            changes = [each for each in changes if each not in overwritten]
         created = yield from self.create(changes)
         remark, of_creation = _remark_of(created), changed_places(plain, created.children)
         if len(changes) == 1:

@@ -4,6 +4,7 @@ A controller returns the fields of one ConfigMap from a spec, and from the old f
 sample is new. A pair as a key is a place in another child, and the key `TROUBLE` has its trouble.
 """
 
+from contextlib import suppress
 from dataclasses import replace
 from math import inf
 
@@ -19,6 +20,7 @@ from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.schema.fields import Edit, Field
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
 from conclave.tools.explore.verdict.confirm import Rules
+from conclave.tools.explore.verdict.creations import Change, Creations
 from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Task
 
@@ -189,6 +191,28 @@ def test_random_value_that_a_field_causes_is_not_a_difference():
         return correct(spec, old) | (token if "c" in spec else {})
 
     assert failed(World(controller).search()) == {}
+
+
+@pytest.mark.parametrize(
+    ("items", "created"),
+    [
+        ([[{"n": 1, "a": 1}], [{"n": 1, "b": 1}]], [[{"n": 1, "a": 1, "b": 1}]]),
+        ([[{"n": 1}, {"n": 2}], [{}]], [[{}, {"n": 2}]]),
+        ([[{"n": 2}], [{"n": 3}]], [[{"n": 2}], [{"n": 3}]]),
+        ([[], [{"n": 3}]], [[], [{"n": 3}]]),
+    ],
+)
+def test_change_of_a_list_does_not_hide_another_one_from_the_creation(items, created):
+    first = Observation(desired={"users": [{"n": 1}]})
+    changes = [Change(first, Observation(desired={"users": it}), "test-users") for it in items]
+    rule, seen = Creations(case_of("a"), first).explain(changes), []
+    next(rule)
+
+    with suppress(StopIteration):
+        while True:
+            seen.append(rule.send(RunResult(observations=[[first]])).kind.desired["users"])
+
+    assert seen == created
 
 
 # Doubts.
