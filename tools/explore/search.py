@@ -30,6 +30,7 @@ from conclave.tools.explore.model.records import CHANGES
 from conclave.tools.explore.model.result import Inconclusive, NothingToTest, RunResult, Symptom
 from conclave.tools.explore.model.start import common_starts
 from conclave.tools.explore.model.waits import GRACE_FRACTION, SHORT_WAIT_S, SWEEPS_FROM_S
+from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.coverage import requests_of
@@ -62,6 +63,8 @@ TRIAL_RUNS: Final = 3
 BLOCKED_HINT: Final = (
     "add the rule to the manifests; if the denial is intended, add an `expect` for the result"
 )
+DIFFERENT_ENDS: Final = "runs without a fault end in different states, and that may be a bug"
+ENDS_HINT: Final = "add an `expect` for the right state; if both are right, `ignore` the field"
 RUNS_HINT: Final = "and its runner must neither skip it nor use a cached result"
 OVERRUN: Final = "the time is up, but the search goes on to confirm '{}'"
 LATE_BEGIN: Final = "the time was up before the first fault, but a search performs at least one run"
@@ -183,7 +186,17 @@ class Search:
             if error.hint != LIST:
                 detail = tuple(map(self._secrets.hide, detail))
             self._end("inconclusive", reason=error.reason, hint=error.hint, detail=detail)
+        self._report_different_ends()
         return self.report
+
+    def _report_different_ends(self) -> None:
+        """A search whose clean runs disagree does not pass. Any other outcome stays."""
+        ends = first_few(list(self._backend.different_ends()))
+        if ends and self._head.outcome == "passed":
+            self._end("inconclusive", reason=DIFFERENT_ENDS, hint=ENDS_HINT, detail=tuple(ends))
+        else:
+            for text in ends:
+                self._notes.add(f"{text}; {ENDS_HINT}")
 
     def _perform_hidden(self, backend: Backend, kind: RunKind, control: RunControl) -> RunResult:
         """Each job has its own value of `${TMPDIR}`, so the job's scenario counts."""
@@ -243,6 +256,9 @@ class Search:
 
     def _plan(self) -> Tally:
         runs = self._clean_runs()
+        if self._backend.review_clean_runs():
+            self._head = replace(self._head, clean_runs=0)
+            runs = self._clean_runs()
         points = find_points(runs, self._scenario.owners, self._secrets.hide)
         self._head = replace(
             self._head,

@@ -3,7 +3,7 @@
 The `run` of a service and the command of a step are words with `;` between them:
 
     services    sleep S, compute S, exit CODE, say TEXT, ready, lead, resign
-                range KEY, watch KEY, unwatch KEY, put KEY [VALUE]
+                range KEY, watch KEY, unwatch KEY, await KEY, put KEY [VALUE]
                 lease KEY TTL           keeps the lease alive; `mark` does not
                 copy KEY OTHER          a controller that compares both keys, and never ends
                 copy-changes KEY OTHER  one that acts only on the changes that it sees
@@ -12,6 +12,7 @@ The `run` of a service and the command of a step are words with `;` between them
                 count KEY               writes the next number each second, and never ends
                 first …, again …        only in the replica's first process, or in later ones
                 third …                 only in its third process
+                runs 1,3 …              only in these runs of the search
                 failed …                only after a request has failed
                 app-2 …                 only in that replica
     steps       sleep S, fail TEXT, has KEY, lacks KEY, set KEY VALUE, create KEY
@@ -298,6 +299,11 @@ class ScriptedCluster(RunCluster):
             case ["first" | "again" as when, *rest]:
                 is_due = (replica.starts == 1) == (when == "first")
                 return not is_due or self._act(replica, ended, rest)
+            case ["runs", numbers, *rest]:
+                return str(self.number) not in numbers.split(",") or self._act(replica, ended, rest)
+            case ["await", key]:
+                while self._read(key) is None:
+                    self._sleep(ended, TICK_S)
             case ["third", *rest]:
                 return replica.starts != 3 or self._act(replica, ended, rest)
             case [name, *rest] if name in self._replicas:
@@ -472,7 +478,7 @@ class ScriptedCluster(RunCluster):
 
 
 class ScriptedKube(ScriptedCluster, KubeCluster):
-    """Each key is a ConfigMap."""
+    """Each key is a ConfigMap. `db` has a phase, or a condition as TYPE=STATUS=REASON."""
 
     def __init__(self, scenario, clean_runs):
         super().__init__(scenario)
@@ -518,6 +524,10 @@ class ScriptedKube(ScriptedCluster, KubeCluster):
             "metadata": metadata,
             "data": {"v": value},
         }
+        if key == "db":
+            condition = dict(zip(("type", "status", "reason"), value.split("="), strict=False))
+            status = {"conditions": [condition]} if "=" in value else {"phase": value}
+            stored |= {"data": {}, "status": {} if value == "1" else status}
         self._store.apply(key.encode(), json.dumps(stored).encode(), self._revision)
 
     def _end(self, replica, state, code):
@@ -542,13 +552,20 @@ class ScriptedBackend(EtcdBackend):
             cluster = ScriptedKube(self.scenario, self._clean_runs)
         else:
             cluster = ScriptedCluster(self.scenario)
+        cluster.number = len(self.seconds) + 1
         yield cluster
         self.seconds.append(cluster.clock.now_s() - EPOCH_S)
         cluster.close()
 
     @property
     def masks(self):
-        return self._clean_runs.objects.masks
+        return self._clean_runs.masks
+
+    def review_clean_runs(self):
+        return self._clean_runs.review()
+
+    def different_ends(self):
+        return self._clean_runs.different_ends()
 
     def count_masked(self, mismatch):
         return self._clean_runs.count_masked(mismatch.step, mismatch.differences)

@@ -94,6 +94,14 @@ class Backend(ABC):
         """The parts of the state that differ between them."""
         return ()
 
+    def review_clean_runs(self) -> bool:
+        """Return whether the clean runs have to be repeated, because one may have ended early."""
+        return False
+
+    def different_ends(self) -> Sequence[str]:
+        """Return a clause for each field with which the clean runs end in different states."""
+        return ()
+
     def count_masked(self, mismatch: Mismatch) -> int:
         """Return how many differences of a run these masks cover."""
         return 0

@@ -154,6 +154,8 @@ QUIET_TIMES_MAX: Final = 4
 """A service that keeps computing or sending is awaited for this many quiet times."""
 CLEAN_S: Final = 30.0
 """Some objects never come to rest. This limits a wait in a clean run."""
+TIMERS_S: Final = 100.0
+"""A comparison waits this long for `minReadySeconds`, which a rollout needs once for each pod."""
 
 # Properties.
 

@@ -7,9 +7,12 @@ fields      an object as paths and values, without the fields that always differ
 store       all objects during one run, and the writes of its current step
 snapshot    all objects at one moment, with names for what is generated
 compare     the differences between two snapshots
+equivalence values that read differently, but are equal
+timers      workloads whose status Kubernetes will still change
 whole       all places at which a long value differs, for `accept`
 history     what a step does to the values that masks hide; `certificates` may be renewed
 ignore      the user's masks
 children    the objects that a controller writes, as the properties compare them
 expected    the snapshots of the clean runs, and the masks that they teach
+unclear/    results that neither pass nor fail
 """

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product, takewhile
 from typing import Final, Literal
@@ -25,28 +24,6 @@ CONTEXT: Final = 24
 """A long value is shown from this many characters before the place where it differs."""
 PAIRS_MAX: Final = 2_500
 """More objects with one title are paired in the order of their fields."""
-TRANSIENT: Final = re.compile(
-    r"status\.conditions\[type=(?:(?P<trouble>Stalled|Degraded)|Progressing|Reconciling"
-    r"|\w*InProgress)\]"
-)
-"""Many controllers add such a condition only when it becomes true, and a run may skip that state.
-So a false one equals an absent one, unless it stands for a failure."""
-FINISHED: Final = re.compile(
-    r"(?:Completed?|Done|Finished|Succe[a-z]+|OK|Ok|Ready|Available|Healthy|Running|Idle|Stable"
-    r"|Steady(?:State)?|Expected|UpToDate|InSync|Reconciled|Synced|Converged|Applied|Deployed"
-    r"|Installed|Provisioned|Created|Updated|Upgraded)$"
-)
-LEFT_OVER: Final = re.compile(r"(?:Progressing|Reconciling|InProgress)$")
-"""Some controllers only flip a condition's status, and keep the reason for which it was true."""
-NOTHING_TO_DO: Final = re.compile(
-    r"Not?\w*(?:Progress(?:ing)?|Reconciling|Changes?|Needed)|NoErrors?"
-)
-NEGATION: Final = re.compile(
-    r"No[nt]?[A-Z]|Un[a-z]|Cannot|Never|Fail(?!over)|Error|Invalid|Missing|Insufficient|Partial"
-    r"|Time|Wait|Roll(?:ed)?[Bb]ack"
-)
-"""Work is also not in progress if it has failed, as with `ProgressDeadlineExceeded`. So only known
-reasons of success count as an absence."""
 
 
 class Difference(msgspec.Struct, frozen=True, order=True):
@@ -171,23 +148,4 @@ def _of_pairs(
 
 def _of_fields(title: str, found: Fields, clean: Fields) -> Iterator[Difference]:
     for path in {path for path, _ in found.items() ^ clean.items()}:
-        if not _is_of_skipped_state(path, found, clean):
-            yield Difference("wrong", title, path, found.get(path), clean.get(path))
-
-
-def _is_of_skipped_state(path: str, *sides: Fields) -> bool:
-    if (condition := TRANSIENT.match(path)) is None:
-        return False
-    present = [each for each in sides if f"{condition[0]}.status" in each]
-    if len(present) != 1 or present[0][f"{condition[0]}.status"] != '"False"':
-        return False
-    if condition["trouble"]:  # a false one is good news, whatever its reason
-        return True
-    reason, message = (
-        present[0].get(f"{condition[0]}.{key}", "").strip('"') for key in ("reason", "message")
-    )
-    if not reason:  # a message alone may report a failure
-        return not message
-    if NOTHING_TO_DO.fullmatch(reason):
-        return True
-    return bool(FINISHED.search(reason) or LEFT_OVER.search(reason)) and not NEGATION.search(reason)
+        yield Difference("wrong", title, path, found.get(path), clean.get(path))

@@ -33,6 +33,7 @@ from conclave.tools.explore.objects.compare import (
     shown,
 )
 from conclave.tools.explore.objects.equal_pods import have_changed_places
+from conclave.tools.explore.objects.equivalence import Equivalence, Side
 from conclave.tools.explore.objects.fields import CURRENT_GENERATION, OLD_GENERATION
 from conclave.tools.explore.objects.history import History, deviations, history_of
 from conclave.tools.explore.objects.ignore import rules_of
@@ -92,7 +93,8 @@ class Expected:
         return step in self._clean
 
     def objects_of(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
-        """As `Snapshot.objects`, with the titles of this search."""
+        """As `Snapshot.objects`, with the titles of this search. A value keeps its words when the
+        object that it names is deleted, so two moments of a run are comparable."""
         self._names.add(snapshot.kinds)
         return snapshot.objects(self._random_names, also, self._names)
 
@@ -123,10 +125,12 @@ class Expected:
     ) -> list[Difference]:
         """Return the differences that no mask covers."""
 
+        equivalence = self._equivalence(step, snapshot)
+
         def counts(it: Difference) -> bool:
             if own and it.found and own.get((step, it.object, it.field)) == it.found:
                 return False
-            return not self.is_learned(step, it) and self._is_relevant(it)
+            return self._is_unmasked(step, it) and not equivalence.explains(it)
 
         objects, clean = self._sides(step, snapshot)
         found = differences(objects, clean, counts)
@@ -139,6 +143,14 @@ class Expected:
             if is_damage and each.place not in named:
                 found.append(each)
         return found
+
+    def withdrawn(self, step: int, snapshot: Snapshot) -> list[Difference]:
+        """Return the fields of withdrawn conditions, unless the run has raised none itself."""
+        if not snapshot.raised:
+            return []
+        is_withdrawn = self._equivalence(step, snapshot).is_withdrawn
+        found = differences(*self._sides(step, snapshot), is_withdrawn)
+        return [each for each in found if self._is_unmasked(step, each)]
 
     def harmless_deviations(self, step: int, snapshot: Snapshot) -> list[Difference]:
         """Return the other masked values whose history differs from that of the clean runs."""
@@ -165,7 +177,7 @@ class Expected:
         if not self.knows(step):
             # No title is reported before the first clean run ends, so titles may still change.
             self._names = KindNames(self._names.kinds | snapshot.kinds)
-        elif self.differences(step, snapshot):
+        elif self.differences(step, snapshot) or self._has_other_nodes(step, snapshot):
             for _ in range(2):  # a namespace, then the objects in it
                 self._learn_names(step, snapshot)
         else:
@@ -248,14 +260,34 @@ class Expected:
         found = deviations(self._history(snapshot), self._histories[step])
         return ((each, is_damage) for each, is_damage in found if self._is_relevant(each))
 
+    def _marked(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
+        """As `objects_of`, but a reference to a deleted object says so."""
+        self._names.add(snapshot.kinds)
+        return snapshot.objects(self._random_names, also, self._names, marks_deleted=True)
+
+    def _equivalence(self, step: int, snapshot: Snapshot) -> Equivalence:
+        def side(own: Snapshot) -> Side:
+            plain = own.wording(self._random_names, self._names, marks_deleted=True)
+            return Side(own, self.titles(own), plain)
+
+        return Equivalence(side(snapshot), side(self._snapshots[step][0]))
+
+    def _has_other_nodes(self, step: int, snapshot: Snapshot) -> bool:
+        """The properties know no placement, so they need a mask for a node that varies."""
+        follows_pod = self._equivalence(step, snapshot).follows_pod
+        return bool(differences(*self._sides(step, snapshot), follows_pod))
+
+    def _is_unmasked(self, step: int, difference: Difference) -> bool:
+        return not self.is_learned(step, difference) and self._is_relevant(difference)
+
     def _sides(self, step: int, snapshot: Snapshot) -> tuple[Objects, Objects]:
         """Return the objects of a run and of the first clean one. An object that is compared in
         one of them is so in both."""
-        found, clean = self.objects_of(snapshot), self._clean[step]
+        found, clean = self._marked(snapshot), self._clean[step]
         if missing := clean.keys() - found.keys():
-            found = self.objects_of(snapshot, missing)
+            found = self._marked(snapshot, missing)
         if extra := found.keys() - clean.keys():
-            clean = self.objects_of(self._snapshots[step][0], extra)
+            clean = self._marked(self._snapshots[step][0], extra)
         return found, clean
 
     def _is_relevant(self, difference: Difference) -> bool:
@@ -284,12 +316,15 @@ class Expected:
     def _learn_masks(self, step: int) -> None:
         """Compare the later clean runs with the first one."""
         snapshots = self._snapshots[step]
-        runs = [self.objects_of(each) for each in snapshots]
+        runs = [self._marked(each) for each in snapshots]
         self._clean[step] = runs[0]
         self._equal_secrets[step] = self._equal_secrets_in(runs)
         self._histories[step] = [self._history(each) for each in snapshots]
         for later in snapshots[1:]:
+            equivalence = self._equivalence(step, later)
             for each in differences(*self._sides(step, later), self._is_relevant):
+                if equivalence.explains(each) and not equivalence.follows_pod(each):
+                    continue
                 seen = self._varying.setdefault((step, each.object, each.field), {each.clean: None})
                 seen[each.found] = None
 
@@ -306,7 +341,7 @@ class Expected:
 
     def _learn_names(self, step: int, snapshot: Snapshot) -> None:
         """An extra object and a missing one of the same kind have a random name."""
-        found, clean = self.objects_of(snapshot), self.objects_of(self._snapshots[step][0])
+        found, clean = self._marked(snapshot), self._marked(self._snapshots[step][0])
         names = defaultdict[tuple[GroupKind, str], list[str]](list)
         for each in differences(found, clean, self._is_relevant):
             if not each.field:

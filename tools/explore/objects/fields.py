@@ -31,6 +31,7 @@ from conclave.tools.explore.objects.kinds import (
     STATEFUL_SET,
     GroupKind,
 )
+from conclave.tools.explore.objects.timers import late_fields
 
 Fields: TypeAlias = Mapping[str, str]
 """Values as JSON, by their path."""
@@ -46,6 +47,8 @@ OBSERVED: Final = re.compile(
     r"|current)_?generation$"
 )
 """Keys in a status that have the generation which the controller has seen."""
+CONDITION: Final = re.compile(r"status\.conditions\[type=(?P<type>[^]]*)\]")
+FALSE: Final = '"False"'
 ANNOTATIONS: Final = "metadata.annotations"
 LAST_APPLIED: Final = f"{ANNOTATIONS}[kubectl.kubernetes.io/last-applied-configuration]"
 CURRENT_GENERATION: Final = '"the current one"'
@@ -63,15 +66,16 @@ MASKED: Final[Mapping[GroupKind, Sequence[str]]] = {
     STATEFUL_SET: OF_WORKLOADS,
     JOB: ("status.uncountedTerminatedPods",),
     GroupKind("batch", "CronJob"): ("status",),
+    GroupKind("autoscaling", "HorizontalPodAutoscaler"): ("status",),
     GroupKind(CORE, "Node"): ("status",),
     POD: (
         "spec.nodeName",
-        *(f"status.{key}" for key in ("hostIP", "hostIPs", "conditions")),
+        *(f"status.{key}" for key in ("hostIP", "hostIPs", "podIP", "podIPs", "conditions")),
         *(f"status.{key}Statuses" for key in ("container", "initContainer")),
     ),
     CLAIM: ("metadata.annotations[volume.kubernetes.io/selected-node]",),
 }
-"""These fields say where a pod runs, or by which way a state was reached."""
+"""These fields say where a pod runs or by which way a state was reached, or follow a clock."""
 EARLIER_FINALIZER: Final = "conclave.test/earlier-client"
 OTHER_FINALIZER: Final = "conclave.test/other-client"
 INJECTED_FINALIZERS: Final = frozenset({EARLIER_FINALIZER, OTHER_FINALIZER})
@@ -123,7 +127,7 @@ def _all_fields(kind: GroupKind, text: str) -> dict[str, str]:
     if finalizers := document["metadata"].get("finalizers"):
         own = [each for each in finalizers if each not in INJECTED_FINALIZERS]
         document["metadata"]["finalizers"] = own
-    masked = frozenset((*ALWAYS_MASKED, *MASKED.get(kind, ())))
+    masked = frozenset((*ALWAYS_MASKED, *MASKED.get(kind, ()), *late_fields(kind, document)))
     if release_prefix(kind, document["metadata"].get("name", "")):
         masked |= {*REVISION_FIELDS}
     found, generation = dict[str, str](), document["metadata"].get("generation", 0)

@@ -16,10 +16,10 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import CUT
 from conclave.tools.explore.objects.compare import UID, Difference, shown
+from conclave.tools.explore.objects.fields import CONDITION
 
 ITEM_KEY: Final = re.compile(r".*\[(?P<key>name|type)=[^]]*\]\.(?P=key)")
 """The field that identifies an item of a list. It differs only if one side lacks the item."""
-CONDITION: Final = re.compile(r"status\.conditions\[type=[^]]*\]")
 STATE: Final = re.compile(r"status\.(?:phase|state|conditions\[[^]]*\]\.(?:type|status))")
 REMARK: Final = re.compile(r"(?i)(?:message|reason|time|generation)\]?$")
 MESSAGE: Final = re.compile(r"(?i)^metadata\.annotations.*message\]?$")
@@ -106,8 +106,8 @@ def _item_clause(key: Difference, differences: Sequence[Difference]) -> Clause:
         for each in differences
         if each != key
     }
-    if CONDITION.fullmatch(item):
-        name = item.partition("=")[2].removesuffix("]")
+    if condition := CONDITION.fullmatch(item):
+        name = condition["type"]
         state = f"lacks the condition {name}" if is_missing else f"has an extra condition {name}"
         fields = {each: fields[each] for each in ("status", "reason") if each in fields}
     else:

@@ -5,7 +5,8 @@
     an IP address       address of Service default/db
     a time near now     a time
 
-They are replaced wherever they stand, so a reference to the wrong object still differs.
+They are replaced wherever they stand, so a reference to the wrong object still differs. An address
+that is not generated stays: that of a node, and one that a Service has asked for.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import Final, NamedTuple, TypeAlias
 from conclave.cluster.model.point import ANY
 from conclave.tools.explore.objects.fields import Fields, fields_of, without_schemas
 from conclave.tools.explore.objects.helm import release_prefix
-from conclave.tools.explore.objects.kinds import GroupKind, KindNames
+from conclave.tools.explore.objects.kinds import SERVICE, GroupKind, KindNames
 from conclave.tools.explore.objects.stored import Stored
 
 UID_OR_ADDRESS: Final = re.compile(
@@ -32,6 +33,8 @@ TIME: Final = re.compile(
 )
 TOKEN_VOLUME: Final = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
 """The volume that the API server adds to each pod."""
+ASKS_FOR_ADDRESS: Final = '"f:clusterIP"'
+"""In the `managedFields` of a new Service. An address that the API server picks has no manager."""
 A_TIME: Final = "a time"
 TEXTS_MAX: Final = 4_096
 """A run takes many snapshots, and most objects are the same in all. So their texts are cached."""
@@ -63,6 +66,8 @@ class Snapshot(NamedTuple):
     """Those of `deleted` that the current step has deleted."""
     revision: int = 0
     """Of the last write in the current step; 0 = there is none."""
+    raised: Collection[tuple[str, str]] = ()
+    """The conditions that were true when they first appeared, as a UID and a type."""
 
     @property
     def kinds(self) -> set[GroupKind]:
@@ -74,31 +79,17 @@ class Snapshot(NamedTuple):
         random: Collection[RandomName] = (),
         also: Collection[str] = (),
         names: KindNames | None = None,
+        *,
+        marks_deleted: bool = False,
     ) -> Objects:
         """Return the objects that are compared, and any others with the titles in `also`.
 
         Args:
             names: must include `kinds`. Snapshots are comparable only with the same names.
+            marks_deleted: as in `wording`.
         """
         names = names or KindNames(self.kinds)
-        rename = self._renamer(random)
-        holders = dict[str, tuple[str, Stored]]()  # of each UID and address
-        for state, group in (("deleted ", self.deleted), ("", self.present)):
-            for each in group:
-                holders[each.uid] = holders[each.address] = state, each
-
-        def meaning(word: str) -> str:
-            if word not in holders:
-                return word
-            state, holder = holders[word]
-            what = "uid" if word == holder.uid else "address"
-            return f"{what} of {state}{_title(holder, names, rename)}"
-
-        def plain(text: str, escape: Callable[[str], str] = str) -> str:
-            text = rename(text)
-            words = tuple(escape(meaning(each)) for each in _uids_and_addresses(text))
-            return _with_words(text, words, frozenset(self.days))
-
+        plain = self.wording(random, names, marks_deleted=marks_deleted)
         also_kinds = {each.partition(" ")[0].partition(".")[0] for each in also}
         found = defaultdict[str, list[Fields]](list)
         for each in _without_old_revisions(self.present):
@@ -106,8 +97,37 @@ class Snapshot(NamedTuple):
                 title = _title(each, names, plain)
                 if each.is_compared or title in also:
                     text = without_schemas(each.text) if each.is_definition else each.text
-                    found[title].append(fields_of(each.kind, plain(text, _in_json)))
+                    found[title].append(fields_of(each.kind, plain(text)))
         return dict(found)
+
+    def wording(
+        self, random: Collection[RandomName], names: KindNames, *, marks_deleted: bool
+    ) -> Callable[[str], str]:
+        """Return the function that replaces all that is generated in a text of JSON.
+
+        Args:
+            marks_deleted: write `uid of deleted …`. A value may then change without any write.
+        """
+        rename, days = self._renamer(random), frozenset(self.days)
+        holders = dict[str, tuple[str, Stored]]()  # of each UID and address
+        for state, group in (("deleted " * marks_deleted, self.deleted), ("", self.present)):
+            for each in group:
+                holders[each.uid] = holders[each.address] = state, each
+        for address in self._chosen_addresses():
+            holders.pop(address, None)
+
+        def meaning(word: str) -> str:
+            if word not in holders:
+                return word
+            state, holder = holders[word]
+            what = "uid" if word == holder.uid else "address"
+            return _in_json(f"{what} of {state}{_title(holder, names, rename)}")
+
+        def plain(text: str) -> str:
+            text = rename(text)
+            return _with_words(text, tuple(map(meaning, _uids_and_addresses(text))), days)
+
+        return plain
 
     def creations(self, random: Collection[RandomName], names: KindNames) -> Counter[str]:
         """Return how often each compared object was created. `names` is as in `objects`."""
@@ -118,6 +138,12 @@ class Snapshot(NamedTuple):
         """Return the function that gives an object of this run the same title as in other runs."""
         rename = self._renamer(random)
         return lambda stored: UID_OR_ADDRESS.sub(ANY, _title(stored, names, rename))
+
+    def _chosen_addresses(self) -> set[str]:
+        """Return the addresses that new Services have asked for, and that no other one has had."""
+        services = (each for each in self.created if each.kind == SERVICE)
+        chosen = {each.uid: each.address for each in services if ASKS_FOR_ADDRESS in each.text}
+        return {*chosen.values()} - {it.address for it in self.deleted if it.uid not in chosen}
 
     def _renamer(self, random: Collection[RandomName]) -> Callable[[str], str]:
         """Return the function that writes `*` for the random part of each name in a text."""

@@ -40,6 +40,8 @@ class Store:
         self._before = tuple(self._present.values())
         self._writes = deque[Write](maxlen=HISTORY_MAX)
         """Since the beginning of the current step."""
+        self._first_conditions: dict[tuple[str, str], bool] = {}
+        """By UID and type: whether a condition was true when the run first wrote it."""
         self._snapshot: Snapshot | None = None
         self.revision = 0
         """Of the last change that it has taken, of any key."""
@@ -57,6 +59,7 @@ class Store:
                     before=self._before,
                     dropped=[it.before for it in self._writes if it.before and not it.after],
                     revision=self._writes[-1].revision if self._writes else 0,
+                    raised={key for key, is_true in self._first_conditions.items() if is_true},
                 )
             return self._snapshot
 
@@ -93,6 +96,8 @@ class Store:
             if stored is not None:
                 self._present[key] = stored
                 self._seen.add(_for_secrets(key, value or b""))
+                for name, is_true in () if stored.is_of_kubernetes else stored.conditions:
+                    self._first_conditions.setdefault((stored.uid, name), is_true)
                 if before is None:
                     self._created.append(stored)
             elif before is not None:

@@ -53,13 +53,15 @@ class Stored(NamedTuple):
     prefix: str
     """The part of a generated name that is not random; "" = the name is not generated."""
     address: str
-    """The IP address that Kubernetes has given a service or a pod."""
+    """The IP address of a service or a pod. A pod with `hostNetwork` has none of its own."""
     text: str
     """Its JSON."""
     is_compared: bool
     """False = only if it is in the other run too: a controller may annotate a namespace there."""
     is_of_kubernetes: bool = False
     """Only Kubernetes has written it so far."""
+    conditions: tuple[tuple[str, bool], ...] = ()
+    """The type of each condition, and whether it is true."""
 
     @property
     def is_never_compared(self) -> bool:
@@ -107,6 +109,7 @@ def read_stored(value: bytes) -> Stored | None:
             text=value.decode(),
             is_compared=_is_compared(kind, metadata),
             is_of_kubernetes=_is_of_kubernetes(metadata),
+            conditions=_conditions_of(document),
         )
     return None
 
@@ -126,6 +129,15 @@ def _is_of_kubernetes(metadata: dict[str, Any]) -> bool:
     return bool(managers) and managers <= OF_KUBERNETES
 
 
+def _conditions_of(document: dict[str, Any]) -> tuple[tuple[str, bool], ...]:
+    with suppress(LookupError, TypeError):  # a schema may allow any status
+        listed = document["status"]["conditions"]
+        return tuple((str(each["type"]), each["status"] == "True") for each in listed)
+    return ()
+
+
 def _address_of(kind: GroupKind, document: dict[str, Any]) -> str:
+    if kind == POD and document.get("spec", {}).get("hostNetwork"):
+        return ""
     part, key = {SERVICE: ("spec", "clusterIP"), POD: ("status", "podIP")}.get(kind, ("", ""))
     return str(document.get(part, {}).get(key, ""))

@@ -16,9 +16,11 @@ from conclave.tools.explore.model.waits import (
     CPU_POLL_S,
     OBJECTS_POLL_MAX_S,
     OBJECTS_POLL_MIN_S,
+    TIMERS_S,
 )
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import Objects, Snapshot
+from conclave.tools.explore.objects.timers import has_timer
 from conclave.tools.explore.run.services import CpuUse, Services
 
 STATES_MAX: Final = 4
@@ -29,6 +31,7 @@ class Activity:
 
     Args:
         compare: returns the differences of a snapshot; None = nothing is expected yet.
+        patience_s: returns for how long a snapshot is not accepted, because it may still change.
     """
 
     def __init__(
@@ -36,10 +39,17 @@ class Activity:
         cluster: KubeCluster,
         services: Services,
         compare: Callable[[Snapshot], Sequence[Difference] | None],
+        patience_s: Callable[[Snapshot], float] = lambda _: 0.0,
     ) -> None:
         self._cluster = cluster
         self._services = services
         self._compare = compare
+        self._patience_s = patience_s
+        self._pending_until_s = self._looked_s = 0.0
+        """Both as values of `waited_s`."""
+        self.is_pending = False
+        self.pending_s = 0.0
+        """Both as in `Look`."""
         self._owners = cluster.scenario.owners
         self._cpu = CpuUse(cluster, self._owners)
         self._is_computing = True
@@ -64,15 +74,21 @@ class Activity:
         # The pause grows with the wait, to leave the CPU to the others.
         pause_s = min(max(OBJECTS_POLL_MIN_S, self.waited_s / 5), OBJECTS_POLL_MAX_S)
         snapshot, seen_s = self._await_pause(pause_s)
+        if self.is_pending:
+            self.pending_s += self.waited_s - self._looked_s
+        self._looked_s = self.waited_s
         self._read_trace()
         if snapshot is not self.snapshot:
             self.snapshot, self.differences = snapshot, self._compare(snapshot)
+            timers_s = TIMERS_S if has_timer(snapshot.present) else 0.0
+            self._pending_until_s = max(timers_s, self._patience_s(snapshot))
             unequal = None if self.differences == [] else snapshot.objects()
             if unequal != self._unequal or not self.last_states:
                 self._unequal = unequal
                 self.last_states.append(snapshot)
                 self.changed_s = max(self.changed_s, seen_s)
                 self.active_s = max(self.active_s, seen_s)
+        self.is_pending = self.waited_s < self._pending_until_s
         if self.waited_s > CPU_POLL_S:  # most waits end sooner
             self._is_computing = self._cpu.is_busy()
 

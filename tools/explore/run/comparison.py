@@ -1,6 +1,7 @@
 """After each step of a run on Kubernetes, waits until `rules.objects` accepts the objects.
 
-A clean run whose objects stay different teaches masks instead of failing.
+A clean run whose objects stay different teaches masks instead of failing. A difference that is
+unclear does not end a run, because a later step may show a bug.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from math import inf
 from typing import Final
 
 from conclave.tools.drill.plan.hiding import Hide, Secrets, hidden_texts
@@ -22,9 +24,9 @@ from conclave.tools.explore.backend.kube.writes import (
     live_updates,
     written_by_step,
 )
-from conclave.tools.explore.model.result import Failed, Mismatch, RunResult
+from conclave.tools.explore.model.result import Failed, Mismatch, RunResult, Symptom
 from conclave.tools.explore.model.timeline import Phase
-from conclave.tools.explore.model.waits import FAULT_QUIET_S, LEARN_QUIET_S
+from conclave.tools.explore.model.waits import FAULT_QUIET_S, LEARN_QUIET_S, SHORT_WAIT_S
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.health import Health
@@ -33,6 +35,7 @@ from conclave.tools.explore.objects.importance import by_importance, clauses_of,
 from conclave.tools.explore.objects.kinds import GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.store import Write
+from conclave.tools.explore.objects.unclear.conditions import perhaps_failures, perhaps_harmless
 from conclave.tools.explore.objects.whole import whole_text
 from conclave.tools.explore.properties.cases import StepObjects
 from conclave.tools.explore.run.activity import Activity
@@ -55,6 +58,9 @@ from conclave.tools.explore.run.stuck.observer import Observer
 DETAIL_LINES: Final = 8
 SHORT_FACTS_MAX: Final = 100
 """An entry of `accept` from version 0.6.0 has at most this many differences."""
+UNCLEAR_HINT: Final = (
+    "if the condition matters, check it with an `expect`; otherwise list it in `ignore`"
+)
 
 
 class Comparison:
@@ -95,6 +101,9 @@ class Comparison:
         self.is_joined = False
         """The next comparison follows two steps, whose history no clean run has."""
         self._mismatch: Mismatch | None = None
+        self._doubted = set[Difference]()
+        """The unclear differences. The run no longer waits for them."""
+        self._unclear: Symptom | None = None
         self._creations: list[tuple[str, int, int]] = []
         self._deviations: list[Difference] = []
         self._writes: list[tuple[int, Write]] = []
@@ -106,6 +115,7 @@ class Comparison:
         """Return a result with what the comparisons have shown."""
         return replace(
             result,
+            symptom=result.symptom or self._unclear,
             mismatch=self._mismatch,
             creations=self._creations,
             deviations=self._deviations,
@@ -174,7 +184,7 @@ class Comparison:
     # Runs without a fault.
 
     def _learn(self, step: int) -> Snapshot:
-        clean, seen, secrets = self._clean, self._await_rest(step), self._own_secrets()
+        clean, seen, secrets = self._clean, self._await_end(step), self._own_secrets()
         with clean.lock:
             clean.objects.learn(step, seen.snapshot)
             if step in clean.restless:  # fields that still change are no baseline
@@ -199,19 +209,30 @@ class Comparison:
 
     def _check_job(self, step: int, kind: JobCheck) -> Snapshot:
         """The objects may differ only in the job's own values."""
-        seen = self._await_rest(step)
+        seen = self._await_end(step)
         for each in seen.differences or ():
             place = step, each.object, each.field
             is_own = kind.adopts_values or place in self._clean.job_fields
             if is_own and each.field and each.found and each.clean:
                 self._clean.job_fields.add(place)
                 self._cluster.own_values.setdefault(place, each.found)
-        if seen.differences and (others := self._differences(step, seen.snapshot)):
+        if seen.differences and (others := _certain(self._differences(step, seen.snapshot))):
             raise self._failure(step, others, seen.waited_s)
         return seen.snapshot
 
-    def _await_rest(self, step: int) -> Activity:
-        seen = Activity(self._cluster, self._services, partial(self._differences, step))
+    def _await_end(self, step: int) -> Activity:
+        """As `_await_rest`, and record the state in which the step ends."""
+        patience_s = partial(self._clean.patience_s, step)
+        seen = self._await_rest(step, patience_s)
+        has_waited = 0 < patience_s(seen.snapshot) <= seen.waited_s
+        kept_s = inf if has_waited else self._timeline.clock.now_s() - seen.changed_s
+        self._clean.take_end(step, seen.snapshot, kept_s)
+        return seen
+
+    def _await_rest(
+        self, step: int, patience_s: Callable[[Snapshot], float] = lambda _: 0.0
+    ) -> Activity:
+        seen = Activity(self._cluster, self._services, partial(self._differences, step), patience_s)
         noted_s = None
         while True:
             look = self._look(step, seen)
@@ -239,6 +260,9 @@ class Comparison:
         while (accepted := self._await_right_objects(step)) is None:
             self._await_recovery()
             self._require_kept()
+        with self._clean.lock:
+            withdrawn = self._clean.objects.withdrawn(step, accepted)
+        self._doubt(step, perhaps_failures(withdrawn))
         if not self.is_joined:
             with self._clean.lock:
                 found = self._clean.objects.harmless_deviations(step, accepted)
@@ -259,12 +283,18 @@ class Comparison:
             if may_resync and not look.is_right and look.silent_s > FAULT_QUIET_S:
                 may_resync = False
                 self._cluster.resync()
-            match decide(look, usual_s, limit_s, phase, is_first=is_first):
+            certain = _certain(seen.differences)
+            is_early_doubt = phase is Phase.BEFORE and not (look.is_right or certain)
+            most_s = SHORT_WAIT_S if is_early_doubt else limit_s
+            match decide(look, usual_s, most_s, phase, is_first=is_first):
                 case Next.AWAIT_WATCH:
                     seen.disturb()
+                case Next.WRONG if not certain:
+                    self._doubt(step, seen.differences or ())
+                    seen.differences = []
                 case Next.WRONG:
                     self._require_usual_writes(step)
-                    raise self._failure(step, seen.differences or (), look.waited_s)
+                    raise self._failure(step, certain, look.waited_s)
                 case Next.NO_WATCH:
                     for watch in self._lost_watches(step, seen):  # the service may just have exited
                         raise _no_watch(watch, look.waited_s)
@@ -277,6 +307,15 @@ class Comparison:
             self._checked_over_s = over_s
             self._timeline.note_recovery(seen.changed_s - seen.began_s)
         return seen.snapshot
+
+    def _doubt(self, step: int, found: Sequence[Difference]) -> None:
+        """Make the run unclear, unless it had these differences before its fault."""
+        new = [each for each in found if each not in self._doubted]
+        self._doubted.update(new)
+        if new and self._timeline.injected.is_set():
+            symptom = self._described(step, sorted(self._doubted), 0.0).symptom
+            detail = *symptom.detail[:-1], UNCLEAR_HINT  # instead of the time that it has waited
+            self._unclear = symptom._replace(kind="unclear", detail=detail, hint=UNCLEAR_HINT)
 
     def _has_several_crashes(self, step: int) -> bool:
         """Each crash takes the operator's webhooks down, and Kubernetes' own controllers then back
@@ -337,6 +376,8 @@ class Comparison:
             is_idle=seen.is_idle,
             has_lost_watch=lambda: bool(self._lost_watches(step, seen)),
             is_unfinished=lambda: bool(self._unfinished(seen)),
+            is_pending=seen.is_pending,
+            pending_s=seen.pending_s,
         )
 
     def _is_explained(self, step: int, differences: Sequence[Difference] | None) -> bool:
@@ -349,6 +390,7 @@ class Comparison:
             if not self._clean.objects.knows(step):
                 return None
             found = self._clean.objects.differences(step, snapshot, self._cluster.own_values)
+            found = [each for each in found if each not in self._doubted]
             if self.is_joined:
                 found = [each for each in found if not each.is_of_history]
             self._masked = self._clean.count_masked(step, found)
@@ -384,6 +426,9 @@ class Comparison:
 
     def _failure(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
         self._mismatch = Mismatch(step, tuple(found), waited_s, self._masked)
+        return self._described(step, found, waited_s)
+
+    def _described(self, step: int, found: Sequence[Difference], waited_s: float) -> Failed:
         own = self._own_secrets()
         with self._clean.lock:
             # A difference has a value of a clean run, which had other random passwords.
@@ -418,6 +463,12 @@ def wrong_objects(
         # Version 0.6.0 cut a value before it hid it. Only the same cut matches its entries.
         short_facts="; ".join(first_few([str(each) for each in found], SHORT_FACTS_MAX)),
     )
+
+
+def _certain(differences: Sequence[Difference] | None) -> list[Difference]:
+    """Return the differences that are not unclear."""
+    unclear = perhaps_harmless(differences or ())
+    return [each for each in differences or () if each not in unclear]
 
 
 def _no_watch(watch: Watch, waited_s: float) -> Failed:

@@ -119,7 +119,8 @@ class Rules:
         if apart := _counted_apart(symptom):
             if run.gave_up_early:  # its backoff may be long
                 return (yield from self.survey(replace(kind, wait=Wait.SHORT)))
-            return apart
+            is_unclear = apart.outcome == "unclear"
+            return (is_unclear and self._findings.accepted(kind.planned, symptom)) or apart
         if (yield from self._finds_unrepeatable(kind, run)):
             return (yield from self.survey(kind))
         if not run.gave_up_early and (accepted := self._findings.accepted(kind.planned, symptom)):
@@ -325,7 +326,9 @@ def _counted_apart(symptom: Symptom) -> RunVerdict | None:
     if symptom.kind == "injected-error":
         return RunVerdict("injected-error", output=symptom.detail)
     if symptom.kind == "unclear":
-        return RunVerdict("unclear", symptom.text, output=symptom.detail)
+        return RunVerdict(
+            "unclear", symptom.text, hint=symptom.hint, symptom=symptom, output=symptom.detail
+        )
     return None
 
 

@@ -10,6 +10,7 @@ from conclave.tools.drill.errors import BadDrill
 from conclave.tools.explore.objects.expected import Expected, Mask
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import read_stored
+from conclave.tools.explore.objects.unclear.conditions import perhaps_harmless
 
 NUMBERS = count(10)
 DAYS = {"2026-01-01"}
@@ -502,7 +503,7 @@ def test_bare_kind_that_matches_in_one_group_has_no_note():
 
 
 @pytest.mark.parametrize(
-    ("first", "second", "is_equal"),
+    ("first", "second", "is_unclear"),
     [
         ("Progressing False Done", "", True),
         ("UpdateInProgress False Done", "", True),
@@ -533,7 +534,7 @@ def test_bare_kind_that_matches_in_one_group_has_no_note():
         ("Stalled False NoErrors", "", True),
     ],
 )
-def test_false_condition_of_a_transient_state_equals_an_absent_one(first, second, is_equal):
+def test_words_of_a_condition_only_make_its_difference_unclear(first, second, is_unclear):
     def database(words):
         condition = dict(
             zip(("type", "status", "reason", "message"), words.split(" "), strict=False)
@@ -541,4 +542,6 @@ def test_false_condition_of_a_transient_state_equals_an_absent_one(first, second
         return thing("Database", "mine", status={"conditions": [condition] if words else []})
 
     for clean, found in ((first, second), (second, first)):
-        assert (differences(taught([database(clean)]), database(found)) == []) == is_equal
+        wrong = taught([database(clean)]).differences(1, Snapshot([database(found)], days=DAYS))
+        assert wrong
+        assert perhaps_harmless(wrong) == (wrong if is_unclear else [])

@@ -97,6 +97,7 @@ def look(words, waited_s, silent_s, unchanged_s=None):
         is_idle=lambda: "busy" not in words,
         has_lost_watch=lambda: "lost" in words,
         is_unfinished=lambda: "unfinished" in words,
+        is_pending="pending" in words,
     )
 
 
@@ -117,6 +118,8 @@ def look(words, waited_s, silent_s, unchanged_s=None):
         (look("other unfinished", 11, 11), "WAIT"),
         (look("other unfinished", 12, 12), "ACCEPT"),
         (look("right unfinished", 0.2, 0.1), "ACCEPT"),
+        (look("other pending", 31, 9), "WAIT"),
+        (look("other", 31, 0)._replace(pending_s=30), "WAIT"),
         (look("other", 31, 0), "RESTLESS"),
     ],
 )
@@ -128,6 +131,7 @@ def test_objects_of_a_clean_run(seen, decision):
     ("seen", "phase", "is_first", "decision"),
     [
         (look("other", 72, 72), OVER, True, "WAIT"),
+        (look("other pending", 74, 0), OVER, True, "WAIT"),
         (look("other", 74, 0), OVER, True, "WRONG"),
         (look("right", 1, 1), OVER, True, "WAIT"),
         (look("right", 1, 1), OVER, False, "ACCEPT"),

@@ -395,6 +395,80 @@ def test_objects_have_to_become_those_of_the_clean_runs(search, app, keys, outco
     assert (row.outcome, row.note[: len(note) or None]) == (outcome, note)
 
 
+@pytest.mark.parametrize(
+    ("habit", "recovery", "code"),
+    [
+        ("runs 2 sleep 999", None, 12),
+        ("runs 3 sleep 999", None, 12),
+        ("runs 1,3 sleep 999", None, 12),
+        ("runs 1,2,5 sleep 999", None, 12),
+        ("runs 1 sleep 20", None, 0),
+        ("runs 1,4 sleep 20", "3s", 0),
+        ("runs 2 sleep 20", "3s", 0),
+        ("runs 3 sleep 60", None, 0),
+    ],
+)
+def test_clean_run_that_never_becomes_ready_is_a_result(search, habit, recovery, code):
+    app = f"watch maps; await a; put db Pending; {habit}; put db Running"
+    keys = {"recovery": recovery} if recovery else {}
+
+    report = search(scenario(app, "set a 1", kubernetes=True, **keys), DOWN)
+
+    assert (report.exit_code, report.masks, outcomes(report)) == (code, (), ["passed"])
+    words = "default/db: status.phase", '"Pending"', '"Running"', "`expect`", "`ignore`"
+    assert all(each in f"{report.detail} {report.hint}" for each in words) == bool(code)
+
+
+def test_search_finds_a_bug_although_its_clean_runs_end_differently(search):
+    app = "watch maps; put db Running; runs 2 put db Pending; copy-changes a b"
+
+    report = search(scenario(app, "set a 1", kubernetes=True), DOWN)
+
+    assert report.exit_code == 11
+    assert 'is "Running" in some clean runs, but "Pending" in others' in str(report.notes)
+
+
+def test_idle_run_that_ends_differently_does_not_make_a_search_pass(search):
+    app = "watch maps; await a; put db Running; runs 4,5,6,7,8,9 put db Pending"
+
+    report = search(scenario(app, "set a 1", kubernetes=True), DOWN)
+
+    assert (report.exit_code, report.masks) == (12, ())
+
+
+@pytest.mark.parametrize(
+    ("habit", "keys", "outcome"),
+    [
+        ("again put db Degraded=True; again put db Degraded=False", {}, "passed"),
+        ("again put db Scaling=True; again put db Scaling=False=Done", {}, "passed"),
+        ("again put db Scaling=True; again put db Scaling=False=TimedOut", {}, "unclear"),
+        ("first put db Scaling=True; first put db Scaling=False=Any", {}, "passed"),
+        ("again put db Degraded=True", {}, "failed"),
+        ("again put db Ready=False", {}, "failed"),
+        ("again put db Progressing=False=Updated", {}, "unclear"),
+        ("first put db Progressing=False=Updated", {}, "unclear"),
+        ("again put db Degraded=False; again put c", {}, "failed"),
+        ("again put db Degraded=False", {"ignore": ["status.conditions"]}, "passed"),
+    ],
+)
+def test_condition_that_only_one_run_has(search, habit, keys, outcome):
+    app = f"watch maps; await a; put db; {habit}"
+
+    report = search(scenario(app, "set a 1", kubernetes=True, **keys), DOWN)
+
+    assert outcomes(report) == [outcome]
+
+
+def test_unclear_condition_can_be_accepted(search):
+    app = "watch maps; await a; put db; again put db Degraded=False"
+    (row,) = search(scenario(app, "set a 1", kubernetes=True), DOWN).runs
+    entry = {"symptom": row.symptom, "runs": [DOWN], "reason": "harmless"}
+
+    report = search(scenario(app, "set a 1", kubernetes=True, accept=[entry]), DOWN)
+
+    assert (outcomes(report), report.exit_code) == (["accepted"], 0)
+
+
 def test_field_that_never_comes_to_rest_is_no_baseline(backend_of):
     backend = backend_of(scenario("watch maps; count ticks", "set a 1", kubernetes=True))
     perform_run(backend, FirstRun())

@@ -148,7 +148,13 @@ class KubeBackend(Backend):
 
     @property
     def masks(self) -> Sequence[Mask]:
-        return self._clean_runs.objects.masks
+        return self._clean_runs.masks
+
+    def review_clean_runs(self) -> bool:
+        return self._clean_runs.review()
+
+    def different_ends(self) -> Sequence[str]:
+        return self._clean_runs.different_ends()
 
     def count_masked(self, mismatch: Mismatch) -> int:
         return self._clean_runs.count_masked(mismatch.step, mismatch.differences)

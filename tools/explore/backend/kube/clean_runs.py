@@ -13,14 +13,21 @@ from conclave.cluster.model.trace import KUBERNETES_WRITES, LACKS_RULE, Record
 from conclave.tools.explore.model.records import LOOP_MIN, grouped, is_routine, real_changes
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Scenario
-from conclave.tools.explore.model.waits import CLEAN_S, LEARN_QUIET_S
+from conclave.tools.explore.model.waits import CLEAN_S, LEARN_QUIET_S, UNFINISHED_QUIET_S
 from conclave.tools.explore.model.words import LISTED_MAX
-from conclave.tools.explore.objects.compare import ABSENT, Difference
-from conclave.tools.explore.objects.expected import Expected
+from conclave.tools.explore.objects.compare import ABSENT, Difference, shown
+from conclave.tools.explore.objects.expected import Expected, Mask
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.kinds import GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
+from conclave.tools.explore.objects.unclear.ends import (
+    Ends,
+    Split,
+    States,
+    for_any_member,
+    states_of,
+)
 from conclave.tools.explore.properties.cases import CleanObjects, StepObjects
 from conclave.tools.explore.properties.cleanup import Cleanup
 from conclave.tools.explore.properties.quiet import Quiet
@@ -44,13 +51,17 @@ class CleanRuns:
     def __init__(self, scenario: Scenario) -> None:
         self._scenario = scenario
         self.lock = RLock()
-        """Guards `objects`."""
+        """Guards `objects` and the ends."""
         self.stalled = set[tuple[GroupKind, str]]()
         """The values of `Health.unfinished` that have outlasted a wait."""
+        self._early: list[str] = []
+        """The states because of which the clean runs were repeated."""
         self.forget()
 
     def forget(self) -> None:
-        """Begin again, because the earlier runs have begun their steps too soon."""
+        """Begin again, because the earlier runs have begun or ended their steps too soon."""
+        if not self._early:  # otherwise the ends tell the new runs what to wait for
+            self._ends = Ends()
         self.objects = Expected(self._scenario.drill.ignore)
         self.watches: dict[int, frozenset[Watch]] = {}
         """Those that were open in all runs."""
@@ -89,6 +100,62 @@ class CleanRuns:
         with self.lock:
             return sum(self.objects.is_learned(step, each) for each in differences)
 
+    # The states in which the runs end.
+
+    def patience_s(self, step: int, snapshot: Snapshot) -> float:
+        """Return how long a run with these objects waits for the state of another run."""
+        with self.lock:
+            if not self._ends.needs_wait(step, self._states(snapshot)):
+                return 0.0
+        long_s = self._scenario.recovery_s or self._scenario.server.long_wait_s
+        return self.took_s.get(step, 0.0) + max(CLEAN_S, long_s)
+
+    def take_end(self, step: int, snapshot: Snapshot, kept_s: float) -> None:
+        """As `Ends.take`."""
+        with self.lock:
+            self._ends.take(step, self._states(snapshot), kept_s)
+
+    def review(self) -> bool:
+        """Return whether the first runs have to be repeated, because one may have ended early."""
+        if recovery_s := self._scenario.recovery_s:
+            self._ends.trust(max(recovery_s, UNFINISHED_QUIET_S))
+        splits = list(self._ends.splits())
+        if not any(each.is_final for each in splits):
+            self._early = [self._text_of(it) for it in splits if it.step not in self.restless]
+        return bool(self._early)
+
+    def different_ends(self) -> list[str]:
+        """Return a clause for each field with which the runs end in different states."""
+        return [self._text_of(each) for each in self._final_splits().values()]
+
+    @property
+    def masks(self) -> list[Mask]:
+        """The learned masks, without the fields of `different_ends`."""
+        split, masks = self._final_splits(), self.objects.masks
+        return [it for it in masks if (*map(for_any_member, (it.object, it.field)),) not in split]
+
+    def _states(self, snapshot: Snapshot) -> States:
+        return states_of(self.objects.objects_of(snapshot), self.objects.is_ignored)
+
+    def _final_splits(self) -> dict[tuple[str, str], Split]:
+        """Return the first split of each field."""
+        found = dict[tuple[str, str], Split]()
+        with self.lock:
+            for each in self._ends.splits():
+                if each.is_final:
+                    found.setdefault(each.place, each)
+        return found
+
+    def _text_of(self, split: Split) -> str:
+        hide = self.objects.secrets.hide
+        first, *others = shown([hide(" and ".join(sorted(it))) or None for it in split.states])
+        return (
+            f"{hide(': '.join(split.place))} is {first} in some clean runs, but"
+            f" {' or '.join(others)} in others, after {self._scenario.comparison_title(split.step)}"
+        )
+
+    # The notes.
+
     def notes(self, first: RunResult) -> Iterator[str]:
         """Yield the notes of the report."""
         scenario = self._scenario
@@ -102,7 +169,12 @@ class CleanRuns:
 
     def _notes_on_objects(self, first: RunResult) -> Iterator[str]:
         scenario = self._scenario
-        if any(not it.field or ABSENT in it.values for it in self.objects.masks):
+        if self._early and not self._final_splits():
+            yield (
+                f"{self._early[0]}; the clean runs were repeated with a longer wait, and then"
+                " agreed; add an `expect` that waits for the right state"
+            )
+        if any(not it.field or ABSENT in it.values for it in self.masks):
             yield (
                 "an object or a field exists in only some clean runs, so its absence cannot be"
                 " detected; if it appears late, add an `expect` that waits for it"

@@ -64,15 +64,21 @@ class Look(NamedTuple):
     """A status says that more is to come, and no earlier wait for that was in vain."""
     is_explained: bool = False
     """The objects differ only in fields that the clean runs have masked after an earlier step."""
+    is_pending: bool = False
+    """A timer of Kubernetes runs, or a clean run is not yet in the state of another one."""
+    pending_s: float = 0.0
+    """The part of the wait in which that was so. It extends the limits."""
 
 
 def decide_clean(look: Look, usual_s: float) -> Next:
     """Decide in a run without a fault. `usual_s` is how long the earlier ones were active."""
     if look.lacks_watch and look.waited_s < CLEAN_S:
         return Next.AWAIT_WATCH
+    if look.is_pending:
+        return Next.WAIT
     if look.is_right or (look.is_explained and look.waited_s > usual_s):
         return Next.ACCEPT if _is_quiet(look, QUIET_S) else Next.WAIT
-    if look.waited_s > CLEAN_S:
+    if look.waited_s - look.pending_s > CLEAN_S:
         return Next.RESTLESS
     # These objects will be the measure, or teach a mask. So they must not be a state on the way.
     quiet_s = LEARN_QUIET_S if look.has_watch else POLLING_QUIET_S
@@ -85,7 +91,8 @@ def decide_clean(look: Look, usual_s: float) -> Next:
 def decide(look: Look, usual_s: float, limit_s: float, phase: Phase, *, is_first: bool) -> Next:
     """Decide in a run with a fault. `is_first`: no comparison has followed the fault yet."""
     if not look.is_right:
-        return Next.WRONG if look.is_late(limit_s + usual_s) else Next.WAIT
+        is_late = not look.is_pending and look.is_late(limit_s + max(usual_s, look.pending_s))
+        return Next.WRONG if is_late else Next.WAIT
     if look.lacks_watch:
         # Some libraries open a watch only on first use, so a restart may not bring it back.
         is_over = phase is Phase.OVER
