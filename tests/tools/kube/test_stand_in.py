@@ -30,6 +30,24 @@ def test_arguments_follow_the_images_program(command, arguments):
     assert Container({}, {"command": command.split(), "args": ["-v"]}).arguments == arguments
 
 
+@pytest.mark.parametrize(
+    ("command", "args", "arguments"),
+    [
+        ("", "app -v", "-v"),
+        ("docker-entrypoint.sh", "app -v", "-v"),
+        ("tini -- entry.sh app", "-v", "-v"),
+        ("entry.sh", "/usr/bin/app -v", "-v"),
+        ("entry.sh", "/etc/app", "/etc/app"),
+        ("/bin/app", "app -v", "app -v"),
+        ("sh -c", "app", ""),
+    ],
+)
+def test_name_of_the_program_is_dropped_once(command, args, arguments):
+    container = Container({}, {"command": command.split(), "args": args.split()})
+
+    assert container.arguments_for("./app") == arguments.split()
+
+
 @pytest.mark.parametrize("run", ["./manager;", "./manager &\n", "./manager | tee log", "./m # a"])
 def test_command_that_cannot_take_arguments_is_refused(run):
     with pytest.raises(BadRequest, match="cannot append"):

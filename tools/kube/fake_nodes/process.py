@@ -85,6 +85,7 @@ class Process:
         loop = asyncio.get_running_loop()
         if not self._is_stopping:
             self._is_stopping, self._activity = True, ("stopping", time.monotonic())
+            self._announce_deletion()
             loop.call_later(hook_s, self._terminate)
         loop.call_later(grace_s, self.kill)  # a second deletion may shorten it
 
@@ -108,6 +109,11 @@ class Process:
         if is_paused != self._is_paused and not (is_paused and self._is_killed):
             self._is_paused = is_paused
             self._send(signal.SIGSTOP if is_paused else signal.SIGCONT)
+
+    def _announce_deletion(self) -> None:
+        """The liveness probe ends before the `preStop` hook, so SIGTERM would come too late."""
+        if self._process and self._process.stdin and not self._process.stdin.is_closing():
+            self._process.stdin.write(b"deleted\n")
 
     def _terminate(self) -> None:
         if self._process is None:
@@ -162,6 +168,8 @@ class Process:
             process.stdin.close()
         elif self._is_paused:
             self._send(signal.SIGSTOP)
+        if self._is_stopping:
+            self._announce_deletion()
         async for line in process.stdout:
             change = line.decode().strip()
             if change == "started":

@@ -60,6 +60,18 @@ class Container:
         has_program = self.spec.get("command") or (words and PROGRAM_PATH.fullmatch(words[0]))
         return _after_program(words) if has_program else words
 
+    def arguments_for(self, program: str) -> list[str]:
+        """Return `arguments` without the name of the program that replaces the image.
+
+        Many entry points run their arguments, as in `args: [redis-server, …]`. If the manifest has
+        named the program before, the same word is an argument.
+        """
+        words, name = self.arguments or [], basename(program)
+        if not words or name in map(basename, self.words[: -len(words)]):
+            return words
+        first = basename(words[0]) if PROGRAM_PATH.fullmatch(words[0]) else words[0]
+        return words[1:] if first.removeprefix("./") == name else words
+
     @property
     def probe(self) -> Document:
         """The readiness probe's request, with `port`; {} = there is none, or it is a command."""

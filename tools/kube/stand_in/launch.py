@@ -151,12 +151,10 @@ class Launch:
         self._report_volumes()
 
     def _given_arguments(self) -> list[str]:
-        """The entry point of many images runs its arguments, as in `args: [redis-server, …]`."""
-        container, words = self._pod.container, self._pod.container.arguments or []
-        if not container.replaces_image or container.spec.get("command"):
-            return words
-        program = os.path.basename(command_text(tuple(self._request.command)).split()[0])
-        return words[1:] if words[:1] == [program] else words
+        container = self._pod.container
+        if not container.replaces_image:
+            return container.arguments or []
+        return container.arguments_for(command_text(tuple(self._request.command)).split()[0])
 
     def _known(self) -> dict[str, str]:
         """Return the variables to which the manifest may refer."""

@@ -3,7 +3,8 @@
     DIRECTORY AT_ONCE NAMESPACE POD CONTAINER VARIABLES PROGRAM [ARGUMENT...]
 
 Standard error is the container's log. Standard output gets a line for each `Change` of its
-probes. The end of standard input kills the program, so it never outlives the fake nodes.
+probes. A line on standard input announces the pod's deletion. The end of standard input kills the
+program, so it never outlives the fake nodes.
 """
 
 from __future__ import annotations
@@ -55,6 +56,8 @@ class Kubelet:
         os.close(writer)
         self._copier = Thread(target=_copy_log, args=(output, log), daemon=True)
         self._copier.start()
+        self.deleted = asyncio.Event()
+        """The pod's deletion has begun."""
 
     def exit(self, code: int) -> NoReturn:
         """Kill what is left of the program, complete the log, and end this process."""
@@ -70,7 +73,14 @@ class Kubelet:
 
     def on_end(self, function: Callable[[], object]) -> None:
         """From now on, call this function when the fake nodes close their pipe."""
-        asyncio.get_running_loop().add_reader(self._lifeline, function)
+
+        def read() -> None:
+            if os.read(self._lifeline, PIECE_BYTES):
+                self.deleted.set()
+            else:
+                function()
+
+        asyncio.get_running_loop().add_reader(self._lifeline, read)
 
 
 async def run(words: list[str], kubelet: Kubelet) -> int:
@@ -86,7 +96,7 @@ async def run(words: list[str], kubelet: Kubelet) -> int:
     image = pod.container.spec["image"]
     digest = sha256(f"{image} {container}".encode()).hexdigest()[:16]
     stand_in.report.publish(f"image {image}", report_path(files, REPORT_PREFIX + digest))
-    prober = Prober(pod.container, stand_in.wiring.inside, at_once=bool(at_once))
+    prober = Prober(pod.container, stand_in.wiring.inside, kubelet.deleted, at_once=bool(at_once))
 
     async def attend() -> None:
         kubelet.on_end(kill_descendants)

@@ -8,9 +8,11 @@ from __future__ import annotations
 import asyncio
 import ssl
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import closing
+from string import punctuation
 from typing import Final
+from urllib.parse import quote, urljoin, urlsplit
 
 from conclave.tools.kube.client import NETWORK_ERRORS, Document
 from conclave.tools.kube.images import Change
@@ -26,6 +28,10 @@ LISTEN_S: Final = 10.0
 UNPROBED_S: Final = 2.0
 """The same without a probe. A kubelet needs about this long to report a start, so an operator
 usually finds the port open."""
+REDIRECTS: Final = (301, 302, 303, 307, 308)
+REQUESTS_MAX: Final = 10
+"""A kubelet's limit for one probe with its redirects (`pkg/probe/http`)."""
+PORTS: Final = {"http": 80, "https": 443}
 
 
 async def probe_failure(probe: Document, container: Container, inside: Side) -> str | None:
@@ -34,57 +40,97 @@ async def probe_failure(probe: Document, container: Container, inside: Side) -> 
     port = container.port(request["port"])
     try:
         async with asyncio.timeout(max(TIMEOUT_MIN_S, probe.get("timeoutSeconds", 0))):
-            status = await _send(request, port, inside)
+            if "scheme" in request:
+                return await _http_failure(request, port, inside)
+            _, writer = await inside.connect(port)
+            writer.close()
     except NETWORK_ERRORS:
         return f"gets no response from port {port}"
-    return None if status < 400 else f"gets status {status}"
+    return None
 
 
-async def _send(request: Document, port: int, inside: Side) -> int:
-    """Return the HTTP status, or 0 for a probe that only connects."""
+async def _http_failure(request: Document, port: int, inside: Side) -> str | None:
+    """Follow the redirects within the pod. A redirect to another host passes, and is not sent."""
+    headers = {it["name"].title(): it["value"] for it in request.get("httpHeaders") or ()}
+    scheme, path = request["scheme"].lower(), "/" + request["path"].removeprefix("/")
+    for _ in range(REQUESTS_MAX):
+        status, location = await _get(scheme, port, path, headers, inside)
+        if status not in REDIRECTS or not location:
+            return None if status < 400 else f"gets status {status}"
+        try:
+            url = urlsplit(urljoin(f"{scheme}://{inside.targets[0]}:{port}{path}", location))
+            if url.hostname not in inside.targets:
+                return None
+            usual_port = PORTS[url.scheme]
+            scheme, port = url.scheme, url.port or usual_port
+        except (ValueError, KeyError):
+            return "gets an invalid redirect"
+        path = (url.path or "/") + (url.query and f"?{url.query}")
+        if urlsplit(location).scheme:  # Go keeps this header only for a relative location
+            headers.pop("Host", None)
+    return f"gets {REQUESTS_MAX} redirects in a row"
+
+
+async def _get(
+    scheme: str, port: int, path: str, headers: dict[str, str], inside: Side
+) -> tuple[int, str]:
+    """Return the response's status, and its `Location` if it has one."""
     reader, writer = await inside.connect(port)
     with closing(writer):
-        if "scheme" not in request:
-            return 0
-        headers = {"Host": f"{writer.get_extra_info('peername')[0]}:{port}", "Connection": "close"}
-        headers |= {it["name"].title(): it["value"] for it in request.get("httpHeaders") or ()}
-        if request["scheme"] == "HTTPS":
+        usual = {"Host": f"{writer.get_extra_info('peername')[0]}:{port}", "Connection": "close"}
+        if scheme == "https":
             unchecked = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             unchecked.check_hostname, unchecked.verify_mode = False, ssl.CERT_NONE
             await writer.start_tls(unchecked)
-        connection, path = Http1Client(reader, writer), request["path"].removeprefix("/")
-        status = await connection.request("GET", f"/{path}", headers, b"")
+        connection = Http1Client(reader, writer)
+        status = await connection.request("GET", path, usual | headers, b"")
         async for _ in connection.content():  # an unread body would cause an error in its log
             pass
-        return status
+        return status, quote(dict(connection.headers).get(b"location", b""), safe=punctuation)
 
 
 class Prober:
     """All probes of one start of a container.
 
     Args:
+        deleted: ends the startup and liveness probes as passed. The readiness probe goes on.
         at_once: startup and readiness probes do not wait for their initial delay.
     """
 
-    def __init__(self, container: Container, inside: Side, *, at_once: bool) -> None:
+    def __init__(
+        self, container: Container, inside: Side, deleted: asyncio.Event, *, at_once: bool
+    ) -> None:
         self._container = container
         self._inside = inside
         self._at_once = at_once
         self._began_s = time.monotonic()
         self._own_ports = inside.listening()
         """Those of conclave's relays."""
+        self._deleted = deleted
 
     async def run(self, report: Callable[[Change], None], say: Callable[[str], None]) -> str:
         """Report each change, until the program has to be restarted. Returns why."""
         startup = self._container.spec.get("startupProbe")
-        if startup and (failure := await self._first_result(startup)):
+        if startup and (failure := await self._until_deletion(self._first_result(startup))):
             return f"the startup probe {failure}"
         report("started")
         async with asyncio.TaskGroup() as group:
             readiness = group.create_task(self._follow_readiness(report, say))
-            failure = await self._liveness_failure()
+            failure = await self._until_deletion(self._liveness_failure())
+            if failure is None:
+                await asyncio.Future[None]()  # a deleted pod is never restarted
             readiness.cancel()
         return f"the liveness probe {failure}"
+
+    async def _until_deletion(self, probing: Awaitable[str | None]) -> str | None:
+        result = asyncio.ensure_future(probing)
+        deletion = asyncio.ensure_future(self._deleted.wait())
+        try:
+            await asyncio.wait([result, deletion], return_when=asyncio.FIRST_COMPLETED)
+            return None if self._deleted.is_set() else result.result()
+        finally:
+            result.cancel()
+            deletion.cancel()
 
     async def _follow_readiness(
         self, report: Callable[[Change], None], say: Callable[[str], None]
