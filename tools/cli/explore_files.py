@@ -17,7 +17,12 @@ from conclave.tools.cli.drill_run import append_job_summary, writing
 from conclave.tools.drill.run.cluster import cluster_config
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.report.document import SearchReport
-from conclave.tools.explore.report.origin import earlier_rows, program_digest, scenario_digest
+from conclave.tools.explore.report.origin import (
+    origin_from,
+    program_digest,
+    read_reports,
+    scenario_digest,
+)
 from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.view.github import job_summary
 from conclave.tools.explore.report.view.junit import junit_xml
@@ -64,8 +69,8 @@ def origin_of(
     paths = [it for it in options["resume"] if it.exists() or os.path.realpath(it) not in own]
     digest = scenario_digest(*scenarios)
     engine = cluster_config(scenarios[0].drill.cluster or ONE_NODE, "explore").engine
-    rows = earlier_rows(paths, digest, engine)
-    return Origin(digest, program_digest(*scenarios, without=own), rows)
+    reports = list(read_reports(paths, digest, engine))
+    return origin_from(reports, digest, program_digest(*scenarios, without=own))
 
 
 def save_json(report: SearchReport, given: Path) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -25,7 +25,7 @@ from conclave.tools.cli.explore_files import (
 from conclave.tools.cli.explore_scenario import command_line, scenario_of
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session, write, write_error
-from conclave.tools.drill.run.secret import naming_variables
+from conclave.tools.drill.run.secret import naming_variables, secrets_of
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import Workspace, open_workspace
 from conclave.tools.explore.model.properties import NONE
@@ -37,6 +37,7 @@ from conclave.tools.explore.report.document import Finding, SearchReport
 from conclave.tools.explore.report.outcome import LIST
 from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.tally import Listener
+from conclave.tools.explore.report.unfinished import with_earlier_results
 from conclave.tools.explore.report.view import brief
 from conclave.tools.explore.report.view.extent import first_pass_text, untried_lines
 from conclave.tools.explore.report.view.fit import columns_of, fitted
@@ -68,6 +69,8 @@ class Terminal(Listener):
         self._bar = bar
         self.suite: Suite | None = None
         """Set if there are several tests."""
+        self.completed: Callable[[SearchReport], SearchReport] = lambda report: report
+        """Adds the results of earlier searches to an unfinished report."""
 
     def next_test(self, number: int, count: int, test: str) -> None:
         """Name the test."""
@@ -88,7 +91,8 @@ class Terminal(Listener):
     def changed(self, report: SearchReport) -> None:
         """Save the report."""
         if self._report_path is not None:
-            save_json(self.suite.whole(report) if self.suite else report, self._report_path)
+            whole = self.suite.whole(report) if self.suite else report
+            save_json(self.completed(whole), self._report_path)
 
     def suspected(self, suspect: Finding) -> None:
         """Print the suspect beside the progress, because it is not a result yet."""
@@ -164,6 +168,8 @@ def explore(
         with naming_variables(scenario.drill):
             has_json = session.json or options["report"] or options["resume"]
             origin = origin_of([*scenarios.values()], file, options) if has_json else Origin()
+            hide = secrets_of(scenario.drill).hide
+            terminal.completed = partial(with_earlier_results, origin=origin, hide=hide)
             search: Search | Suite
             if len(scenarios) == 1:
                 search = search_of(first, origin)
@@ -173,7 +179,7 @@ def explore(
             with naming_variables(scenario.drill), bar:
                 report = search.run(for_s=for_s, only_list=options["only_list"])
         except BaseException as error:
-            report = ended_by(error, search.report)
+            report = ended_by(error, terminal.completed(search.report))
             publish(session, report, file, options, in_text=bool(report.runs))
             raise
     if report.hint == LIST:

@@ -23,7 +23,8 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.tools.drill.plan.variable import as_written, variables_in
 from conclave.tools.explore.backend.files import command_texts, nearest_entries
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
-from conclave.tools.explore.report.document import SCHEMA, RunRow, SearchReport
+from conclave.tools.explore.report.document import SCHEMA, Finding, RunRow, SearchReport
+from conclave.tools.explore.report.resume import Origin
 from conclave.transport.text_file import BadText, read_text
 
 SOURCES: Final = re.compile(
@@ -107,22 +108,47 @@ def _written(value: object) -> object:
             return as_written(value) if isinstance(value, str) else value
 
 
-def earlier_rows(paths: Iterable[Path], digest: str, engine: str) -> list[RunRow]:
-    """Return the newest result of each run, or else its row if it was swept.
+def read_reports(paths: Iterable[Path], digest: str, engine: str) -> Iterator[SearchReport]:
+    """Yield the report in each file.
 
     Raises:
         BadRequest: a file is not a report of this scenario.
     """
-    newest = dict[str, RunRow]()
     for path in paths:
         report = _read(path)
         if difference := _difference(report, digest, engine):
             raise _refusal(path, difference, ANEW_HINT)
-        for row in (*report.runs, *report.other_runs):
-            is_kept = row.outcome != "left" or row.swept
-            if is_kept and row.performed >= newest.get(row.title, row).performed:
-                newest[row.title] = row
-    return list(newest.values())
+        yield report
+
+
+def origin_from(reports: Iterable[SearchReport], scenario: str, program: str) -> Origin:
+    """Return the newest result of each run, or else its row if it was swept. Pure.
+
+    Args:
+        scenario, program: the digests of the new search.
+    """
+    results = [
+        (row, _finding_of(row, report))
+        for report in reports
+        for row in (*report.runs, *report.other_runs)
+        if row.outcome != "left" or row.swept
+    ]
+    # Another shard may have a copy of a failed row, without its finding.
+    results.sort(key=lambda each: (each[0].performed, each[1] is not None))
+    newest = {row.title: (row, finding) for row, finding in results}.values()
+    findings = {row.title: finding for row, finding in newest if finding}
+    return Origin(scenario, program, [row for row, _ in newest], findings)
+
+
+def earlier_rows(paths: Iterable[Path], digest: str, engine: str) -> list[RunRow]:
+    """Return only the rows of these files. Raises as `read_reports` does."""
+    return list(origin_from(read_reports(paths, digest, engine), digest, "").rows)
+
+
+def _finding_of(row: RunRow, report: SearchReport) -> Finding | None:
+    """A row of `other_runs` may still have its number from an earlier report."""
+    numbered = (each for each in report.findings if each.number == row.finding)
+    return next((each for each in numbered if row.name in (each.run, *each.also)), None)
 
 
 def _read(path: Path) -> SearchReport:

@@ -12,8 +12,8 @@ It performs its runs in this order, and takes over the results of all others:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
@@ -24,7 +24,7 @@ from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.report.accept import Acceptance, without_hashes
-from conclave.tools.explore.report.document import RunRow
+from conclave.tools.explore.report.document import Finding, RunRow
 
 FRESH: Final = timedelta(hours=12)
 """Nightly searches then renew all results in turn, even after a change that no digest shows."""
@@ -38,6 +38,8 @@ class Origin:
     program_digest: str = ""
     rows: Sequence[RunRow] = ()
     """The results of earlier searches, and the runs that those have only swept."""
+    findings: Mapping[str, Finding] = field(default_factory=dict)
+    """By the title of each row that shows one."""
 
 
 def hidden_row(row: RunRow, hide: Hide) -> RunRow:

@@ -7,7 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.explore.report.origin import earlier_rows, program_digest, scenario_digest
+from conclave.tools.explore.report.origin import (
+    earlier_rows,
+    origin_from,
+    program_digest,
+    scenario_digest,
+)
+from conclave.tools.explore.report.unfinished import with_earlier_results
 from conclave.tools.explore.report.view.junit import junit_xml
 from conclave.tools.explore.report.view.page import html_page
 from conclave.tools.explore.report.view.text import summary_lines
@@ -67,6 +73,42 @@ def test_no_saved_report_loses_a_result(scripted):
 
     for report in (*saved, *scripted.saved):
         assert (scripted(resume=[report]).exit_code, {*scripted.performed}) == (11, {LOST_B})
+
+
+def interrupted(scripted, earlier, **options):
+    """Return the report of a resumed search at each moment at which it is saved."""
+    origin = origin_from([earlier], "scenario", scripted.program)
+    scripted(resume=[earlier], **options)
+    return [with_earlier_results(each, origin, str) for each in scripted.saved]
+
+
+def results_of(report):
+    rows = (row for row in (*report.runs, *report.other_runs) if row.fault == "lost")
+    findings = [(each.number, each.title, each.run, each.also) for each in report.findings]
+    return {row.name: (row.outcome, row.finding) for row in rows}, findings
+
+
+@pytest.mark.parametrize("failing", [[LOST_B], [LOST_A, LOST_B]])
+@pytest.mark.parametrize(("faults", "requests"), [(["lost"], 2), (["down"], 2), (["lost"], 1)])
+def test_interrupted_search_keeps_the_earlier_findings(scripted, failing, faults, requests):
+    scripted.symptoms = dict.fromkeys(failing, fails())
+    first = scripted()
+    del scripted.records[requests:]
+
+    once = interrupted(scripted, first, faults=faults)
+    twice = [it for each in once[:2] for it in interrupted(scripted, each)]
+
+    for report in (*once, *twice):
+        assert results_of(report) == results_of(first)
+        assert all(view(report) for view in (summary_lines, html_page, junit_xml))
+
+
+def test_interrupted_search_drops_a_finding_whose_run_has_passed(scripted):
+    scripted.symptoms[LOST_B] = fails()
+    first = scripted()
+    scripted.symptoms.clear()
+
+    assert interrupted(scripted, first)[-1].findings == ()
 
 
 @pytest.mark.parametrize(("program", "exit_code"), [("first", 12), ("second", 0)])
