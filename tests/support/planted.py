@@ -26,6 +26,7 @@ def planted(seed):
         "LINES": "\n".join(text(length) for length in (64, 5, 64, 30)),
         "LONG": text(2_500),
         "DB_PASSWORD": "-".join(text(5, "bcdfgjkqvwxz") for _ in range(6)),
+        "WEAK_PASSWORD": text(12, "bcdfgjkqvwxz"),
     }
 
 

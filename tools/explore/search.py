@@ -259,7 +259,7 @@ class Search:
         if self._backend.review_clean_runs():
             self._head = replace(self._head, clean_runs=0)
             runs = self._clean_runs()
-        points = find_points(runs, self._scenario.owners, self._secrets.hide)
+        points = find_points(runs, self._scenario.owners, self._secrets.hide_in_name)
         self._head = replace(
             self._head,
             requests=len(requests_of(self._clean)),
@@ -293,7 +293,7 @@ class Search:
     def _property_runs(self, choice: Choice) -> dict[PlannedRun, Case]:
         if not choice.properties or (objects := self._backend.clean_objects()) is None:
             return {}
-        return property_runs(self._clean, objects, choice.properties, self._secrets.hide)
+        return property_runs(self._clean, objects, choice.properties, self._secrets.hide_in_name)
 
     def _begin_tally(self, catalog: Catalog) -> Tally:
         self._tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)

@@ -4,7 +4,8 @@
     Authorization: Bearer (hidden)               a token, a password, or a value of a Secret
 
 A text should be hidden before it is cut. But a program may already have cut, wrapped or quoted a
-value, and the proxy cuts what it records. So the parts of a value are hidden too.
+value, and the proxy cuts what it records. So the parts of a value are hidden too, and so are the
+fields that a program may parse out of it (`secret.fields`).
 """
 
 from __future__ import annotations
@@ -16,17 +17,25 @@ from base64 import b64encode
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 from urllib.parse import quote, quote_plus
 
 import msgspec
 
 from conclave.cluster.model.trace import CUT
+from conclave.tools.drill.plan.secret.fields import Named, fields_of
+from conclave.tools.drill.plan.secret.keys import (
+    CREDENTIAL_NAME,
+    SECRET_NAME,
+    is_password,
+    is_public,
+)
+from conclave.tools.drill.plan.secret.names import is_used_as_name, name_around
 
 HIDDEN: Final = "(hidden)"
 CHARACTERS_MIN: Final = 4
-"""Shorter values are not searched for: they occur everywhere by chance."""
+"""Shorter values occur everywhere by chance. Only `IN_LOGIN` finds such a password."""
 PART_MIN: Final = 8
 """Shorter values are found only as whole words, and shorter parts only next to `CUT`."""
 PARTS_MAX: Final = 32_000
@@ -37,13 +46,8 @@ PLAIN_WORD: Final = re.compile("[A-Za-z][a-z]{,14}|[A-Z]{,15}")
 USUAL_WORD: Final = re.compile(rf"(?:{PLAIN_WORD.pattern})\d{{,2}}|\d{{,5}}|[a-z]\d\w")
 """A word of a path, a host or an image, such as `cluster1`, `5432` or `k8s`."""
 WORD: Final = re.compile(r"[^\W_]+")
-SECRET_NAME: Final = re.compile("AUTH|CRED|KEY|PASS|PRIVATE|PW|SALT|SECRET|TOKEN", re.IGNORECASE)
-"""The value may be a secret. `SECRET_NAME` and `KEY_PREFIX` match too."""
-CREDENTIAL_NAME: Final = re.compile(
-    r"(?:PASSW(?:OR)?D|PASSPHRASE|(?<![A-Z])PASS|TOKEN|SECRET|(?:API|ACCESS|PRIVATE|SECRET).?KEY)$",
-    re.IGNORECASE,
-)
-"""The value is certainly a secret."""
+IN_LOGIN: Final = r""":({0})@|(?:pass|passw(?:or)?d|pwd)[\\"']* ?[=:] ?[\\"']*({0})(?!\w)"""
+"""Here, one of the known passwords is certainly used as a password."""
 WEB_TOKEN: Final = re.compile(r"eyJhbGciOi[\w.-]+")
 """The API server issues a ServiceAccount's token (a JWT) without storing it."""
 LETTER: Final = "[A-Za-z]"
@@ -56,8 +60,6 @@ GO_ESCAPES: Final = {ord(sign): f"\\u{ord(sign):04x}" for sign in "<>&"}
 """Go's JSON encoder adds these."""
 
 Hide: TypeAlias = Callable[[str], str]
-Named: TypeAlias = tuple[str, str]
-"""A name and its value."""
 Some = TypeVar("Some", bound=msgspec.Struct)
 
 
@@ -71,17 +73,24 @@ class Secrets:
     """They become `(hidden)`. Each has its key, such as `password`."""
     object_names: frozenset[str] = frozenset()
     """Secrets often hold the name of an object or a namespace. Such a value stays readable."""
+    api_names: frozenset[str] = frozenset()
+    """Groups, kinds, plurals and fields, in small letters. They stay readable too."""
 
     def __or__(self, other: Secrets) -> Secrets:
         return Secrets(
             tuple(dict.fromkeys((*self.variables, *other.variables))),
             self.values | other.values,
             self.object_names | other.object_names,
+            self.api_names | other.api_names,
         )
 
     def hide(self, text: str) -> str:
         """Return a text without the secrets. A text that is hidden already stays as it is."""
-        return _search_for(self).hide(text)
+        return _search_for(self, 1).hide(text)
+
+    def hide_in_name(self, name: str) -> str:
+        """Return a run's name without secrets. A short password would rename runs by chance."""
+        return _search_for(self, PART_MIN).hide(name)
 
 
 def hide_variables(variables: Mapping[str, str]) -> Hide:
@@ -104,8 +113,36 @@ def hidden_values(value: Any, hide: Hide, without: Collection[str] = ()) -> Any:
 
 
 def hidden_texts(value: Some, hide: Hide) -> Some:
-    """Return a structure with `hide` applied to all its texts but its `kind`."""
-    return msgspec.convert(hidden_values(msgspec.to_builtins(value), hide, ["kind"]), type(value))
+    """Return a structure with `hide` applied to all its texts but its `kind` and constants."""
+    structure: type = type(value)
+    constants = _constants_of(structure)
+    plain = msgspec.to_builtins(value)
+    hidden = hidden_values(plain, lambda it: it if it in constants else hide(it), ["kind"])
+    return msgspec.convert(hidden, type(value))
+
+
+@cache
+def _constants_of(structure: type) -> frozenset[str]:
+    """Return the values of the `Literal` types in a structure. A weak password may equal one."""
+    found, nodes = set[str](), list[object]([msgspec.json.schema(structure)])
+    while nodes:
+        if isinstance(node := nodes.pop(), dict):
+            found.update(node.get("enum", ()))
+            nodes += node.values()
+        elif isinstance(node, list):
+            nodes += node
+    return frozenset(found)
+
+
+class _Value(NamedTuple):
+    """A secret, or a field of one."""
+
+    key: str
+    text: str
+    label: str
+    is_password: bool
+    is_whole: bool
+    """False = it may occur within another secret."""
 
 
 class _Form(NamedTuple):
@@ -127,29 +164,27 @@ class _Place(NamedTuple):
 
 
 @lru_cache(maxsize=6)  # the index of many certificates is large
-def _search_for(secrets: Secrets) -> _Search:
-    return _Search(secrets)
+def _search_for(secrets: Secrets, password_min: int) -> _Search:
+    return _Search(secrets, password_min)
 
 
 class _Search:
-    """Finds the secrets in texts. Its methods get a text in small letters (`_fold`)."""
+    """Finds the secrets in texts. Most methods get a text in small letters (`_fold`)."""
 
-    def __init__(self, secrets: Secrets) -> None:
+    def __init__(self, secrets: Secrets, password_min: int) -> None:
+        self._api_names = secrets.api_names
+        self._names = secrets.api_names | secrets.object_names
+        self._whole = set[str]()
+        """The forms of the values with `is_whole`."""
         self._labels: dict[str, str] = {}
         """By each form, and by each line of a value."""
         self._parts: dict[str, tuple[_Form, int]] = {}
         """By `PART_MIN` characters: a form that has them, and their position in it."""
-        named = {value for _, value in secrets.variables}
-        values = [
-            (key, value)
-            for key, value in sorted(secrets.values)
-            if value not in named and _is_secret(key, value, secrets.object_names)
-        ]
-        for key, value in values:
-            self._add(key, value, HIDDEN)
-        for name, value in secrets.variables:
-            self._add(name, value, f"${{{name}}}")
-        self._words = _plain_words([*values, *secrets.variables])
+        values = list(_values_of(secrets, password_min))
+        for value in values:
+            self._add(value)
+        self._passwords = {it.text.strip(): it.label for it in values if it.is_password}
+        self._words = _plain_words(values)
         self._longest_first = sorted(self._labels, key=len, reverse=True)
         self._short = [each for each in self._longest_first if len(each) < PART_MIN]
         self._by_beginning = defaultdict[str, list[str]](list)
@@ -161,28 +196,62 @@ class _Search:
         labels = [HIDDEN, *(f"${{{name}}}" for name, _ in secrets.variables)]
         self._any_label = re.compile("|".join(map(re.escape, labels)))
 
-    def _add(self, name: str, value: str, label: str) -> None:
-        for text in _forms(value):
-            form = _Form(text, _fold(text), label, bool(CREDENTIAL_NAME.search(name)))
-            self._labels[form.folded] = label
+    def _add(self, value: _Value) -> None:
+        # A file with the key `credentials` has other fields than passwords too.
+        is_single = value.is_password and not fields_of(value.key, value.text.strip())
+        is_credential = is_single or bool(value.is_whole and CREDENTIAL_NAME.search(value.key))
+        texts = _forms(value.text)
+        for text in texts:
+            form = _Form(text, _fold(text), value.label, is_credential)
             for at in range(0, len(text) - PART_MIN + 1, 1 + len(text) // PARTS_MAX):
-                self._parts.setdefault(form.folded[at : at + PART_MIN], (form, at))
-        for line in value.splitlines() if "\n" in value else ():  # such as a private key
-            if len(line.strip()) >= PART_MIN:
-                self._labels[_fold(line.strip())] = label
+                part = form.folded[at : at + PART_MIN]
+                if part not in self._parts or is_credential > self._parts[part][0].is_credential:
+                    self._parts[part] = form, at
+        if value.is_whole and "\n" in value.text:  # such as a private key
+            texts += (it for it in map(str.strip, value.text.splitlines()) if len(it) >= PART_MIN)
+        for folded in map(_fold, texts):
+            if value.is_whole:
+                self._whole.add(folded)
+            if value.is_whole or folded not in self._labels:
+                self._labels[folded] = value.label
 
     def hide(self, text: str) -> str:
-        if not (self._labels and text):
+        if not ((self._labels or self._passwords) and text):
             return WEB_TOKEN.sub(HIDDEN, text)
         text = self._replaced(text, self._at_cuts(_fold(text)))
         folded = _fold(text)
-        if any(folded[at : at + PART_MIN] in self._parts for at in range(len(text) - PART_MIN + 1)):
-            # A whole value goes before the parts, because two values may begin alike.
-            text = self._replaced(text, self._whole_values(folded, self._longest_first))
-            text = self._replaced(text, self._long_parts(_fold(text)))
-        else:
-            text = self._replaced(text, self._whole_values(folded, self._short))
-        return WEB_TOKEN.sub(HIDDEN, text)
+        starts = range(len(text) - PART_MIN + 1)
+        has_part = any(folded[at : at + PART_MIN] in self._parts for at in starts)
+        forms = [it for it in (self._longest_first if has_part else self._short) if it in folded]
+        # A whole value goes before the parts, because two values may begin alike.
+        whole = self._whole_values(folded, (it for it in forms if it in self._whole))
+        text = self._replaced(text, [it for it in whole if not self._is_name(text, it)])
+        # Fields and parts go together, so that neither leaves a short rest of the other.
+        folded = _fold(text)
+        places = list(self._whole_values(folded, (it for it in forms if it not in self._whole)))
+        places += self._long_parts(folded) if has_part else ()
+        places = [it for it in places if not self._is_name(text, it)]
+        return WEB_TOKEN.sub(HIDDEN, self._replaced(text, [*places, *self._in_logins(text)]))
+
+    def _is_name(self, text: str, place: _Place) -> bool:
+        """Whether a place in the original text has only a public name, or a part of one."""
+        begin, end, label = place
+        words = list(WORD.finditer(text, begin, end))
+        if label != HIDDEN or not (words and self._names):
+            return False
+        # A program may name an object after a random secret, but not a kind or a field.
+        is_usual = all(USUAL_WORD.fullmatch(each[0]) for each in words)
+        names = self._names if is_usual else self._api_names
+        if text[begin:end] not in self._passwords:
+            return bool(name_around(text, words[0].start(), words[-1].end(), names))
+        name = name_around(text, begin, end, names)
+        return bool(name) and (len(name) > end - begin or is_used_as_name(text, begin, end))
+
+    def _in_logins(self, text: str) -> Iterator[_Place]:
+        for password, label in self._passwords.items():
+            if password in text:
+                for found in re.finditer(IN_LOGIN.format(re.escape(password)), text, re.IGNORECASE):
+                    yield _Place(*found.span(1 if found[1] else 2), label)
 
     def _replaced(self, text: str, found: Iterable[_Place]) -> str:
         places = sorted(found, key=lambda it: (it.begin, -it.end))
@@ -215,7 +284,7 @@ class _Search:
             form, position = known
             shift = position - at
             begin, end = _equal_around(text, at, form.folded, shift)
-            if not _is_ordinary(form, begin + shift, end + shift):
+            if not _is_ordinary(form, begin + shift, end + shift, self._api_names):
                 yield _Place(begin, end, form.label)
             at = end - PART_MIN + 1
 
@@ -258,11 +327,32 @@ class _Search:
                     return
 
 
-def _is_secret(key: str, value: str, object_names: Collection[str]) -> bool:
-    """Whether a value without a variable is hidden. Secrets also hold users, ports and hosts."""
-    if len(value) < PART_MIN or any(value in name for name in object_names):
-        return False
-    return bool(SECRET_NAME.search(key)) or not PLAIN_WORD.fullmatch(value)
+def _values_of(secrets: Secrets, password_min: int) -> Iterator[_Value]:
+    """Yield the values to hide, and then their fields. Shorter passwords are left out."""
+    named = {value for _, value in secrets.variables}
+    values = [(key, value) for key, value in sorted(secrets.values) if value not in named]
+    object_names = "\0".join(secrets.object_names)
+
+    def has_password(key: str, text: str) -> bool:
+        return len(text) >= password_min and is_password(key, text)
+
+    def may_be_secret(text: str) -> bool:
+        return len(text) >= PART_MIN and text not in object_names
+
+    for key, text in values:
+        is_setting = is_public(key) and PLAIN_WORD.fullmatch(text)
+        if has_password(key, text) or (may_be_secret(text) and not is_setting):
+            yield _Value(key, text, HIDDEN, has_password(key, text), len(text) >= PART_MIN)
+    for name, text in secrets.variables:
+        is_marked = bool(CREDENTIAL_NAME.search(name)) and has_password(name, text)
+        yield _Value(name, text, f"${{{name}}}", is_marked, is_whole=True)
+    for name, value in secrets.variables:  # most are no secrets, so only their passwords count
+        for key, text in sorted(fields_of(name if CREDENTIAL_NAME.search(name) else "", value)):
+            if has_password(key, text):
+                yield _Value(key, text, f"${{{name}}}", is_password=True, is_whole=False)
+    for key, text in sorted({field for each in secrets.values for field in fields_of(*each)}):
+        if has_password(key, text) or (may_be_secret(text) and not is_public(key)):
+            yield _Value(key, text, HIDDEN, has_password(key, text), is_whole=False)
 
 
 def _forms(value: str) -> list[str]:
@@ -306,10 +396,10 @@ def _fold(text: str) -> str:
     return same_length.replace("\N{GREEK SMALL LETTER FINAL SIGMA}", "\N{GREEK SMALL LETTER SIGMA}")
 
 
-def _plain_words(values: Collection[Named]) -> set[str]:
+def _plain_words(values: Collection[_Value]) -> set[str]:
     """Return the values that stay readable inside other words, in small letters."""
-    secrets = {_fold(value) for name, value in values if SECRET_NAME.search(name)}
-    return {_fold(value) for _, value in values if PLAIN_WORD.fullmatch(value)} - secrets
+    secrets = {_fold(it.text) for it in values if SECRET_NAME.search(it.key)}
+    return {_fold(it.text) for it in values if PLAIN_WORD.fullmatch(it.text)} - secrets
 
 
 def _pattern(form: str, words: Collection[str]) -> str:
@@ -331,12 +421,12 @@ def _equal_around(text: str, at: int, form: str, shift: int) -> tuple[int, int]:
     return begin, end
 
 
-def _is_ordinary(form: _Form, begin: int, end: int) -> bool:
+def _is_ordinary(form: _Form, begin: int, end: int, api_names: Collection[str]) -> bool:
     """Whether a part of a value is likely in other texts too, as `.default.svc` of a URL is."""
     margin = 2 * PLAIN_LETTERS_MAX
     near = WORD.finditer(form.text, max(0, begin - margin), end + margin)
     words = [each[0] for each in near if each.end() > begin and each.start() < end]
-    if not all(map(USUAL_WORD.fullmatch, words)):
+    if not all(USUAL_WORD.fullmatch(each) or each.lower() in api_names for each in words):
         return False
     if not form.is_credential:
         return True

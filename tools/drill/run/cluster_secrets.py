@@ -19,12 +19,16 @@ from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.traffic.kubernetes.protobuf import MAGIC, Fields
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.api.watcher import Watcher
-from conclave.tools.drill.plan.hiding import CREDENTIAL_NAME, Named, Secrets
+from conclave.tools.drill.plan.hiding import Secrets
+from conclave.tools.drill.plan.secret.fields import Named
+from conclave.tools.drill.plan.secret.keys import CREDENTIAL_NAME
+from conclave.tools.drill.plan.secret.names import built_in_names, defined_names
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.kube.rest.access import OBJECTS
 
 SECRETS: Final = f"{OBJECTS}secrets/".encode()
+DEFINITIONS: Final = f"{OBJECTS}apiextensions.k8s.io/customresourcedefinitions/".encode()
 HELM_RELEASE: Final = b"/sh.helm.release.v1."
 """Such a Secret is a large archive, which no program prints."""
 READ_S: Final = 5.0
@@ -102,15 +106,21 @@ def read_secrets(client: ClusterClient) -> Secrets:
 
 
 def secrets_in(stored: Iterable[tuple[bytes, bytes]]) -> Secrets:
-    """Return the values of the Secrets among the keys and values of etcd. Pure."""
-    values, names = set[Named](), set[str]()
+    """Return the values of the Secrets and the public names in etcd's keys and values. Pure."""
+    values, names, api_names = set[Named](), set[str](), set(built_in_names())
     for key, value in stored:
         names.add(key.rpartition(b"/")[2].decode(errors="replace"))
+        plural_or_group = key.decode(errors="replace").removeprefix(OBJECTS).partition("/")[0]
+        api_names.add(plural_or_group)
+        if key.startswith(DEFINITIONS):
+            api_names |= defined_names(value)
         if key.startswith(SECRETS) and HELM_RELEASE not in key:
             with suppress(ValueError):  # it is encrypted
                 data = _data_of(value).items()
                 values.update((name, it.decode(errors="surrogateescape")) for name, it in data)
-    return Secrets(values=frozenset(values), object_names=frozenset(names))
+    return Secrets(
+        values=frozenset(values), object_names=frozenset(names), api_names=frozenset(api_names)
+    )
 
 
 def _data_of(secret: bytes) -> dict[str, bytes]:

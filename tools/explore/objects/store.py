@@ -9,7 +9,7 @@ from threading import Lock
 from typing import Final, NamedTuple
 
 from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.drill.run.cluster_secrets import SECRETS, secrets_in
+from conclave.tools.drill.run.cluster_secrets import DEFINITIONS, SECRETS, secrets_in
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored, read_stored
 
@@ -32,7 +32,7 @@ class Store:
     def __init__(self, first: Mapping[bytes, bytes], today: date) -> None:
         self._days = {str(today + timedelta(it)) for it in range(-NEAR_DAYS, NEAR_DAYS + 1)}
         self._seen = {_for_secrets(key, value) for key, value in first.items()}
-        """The key of each object so far, and each version of each Secret."""
+        """The key of each object so far, and each version of each Secret and definition."""
         read = ((key, _object_in(value)) for key, value in first.items())
         self._present = {key: stored for key, stored in read if stored}
         self._created = deque[Stored](maxlen=HISTORY_MAX)
@@ -108,7 +108,7 @@ class Store:
 
 
 def _for_secrets(key: bytes, value: bytes) -> tuple[bytes, bytes]:
-    return key, value if key.startswith(SECRETS) else b""
+    return key, value if key.startswith((SECRETS, DEFINITIONS)) else b""
 
 
 def _object_in(value: bytes) -> Stored | None:

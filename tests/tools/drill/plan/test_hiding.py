@@ -33,8 +33,10 @@ def test_no_form_of_a_secret_keeps_eight_characters(name, form):
     value = PLANTED[name]
     as_variable, in_secret = Secrets(((name, value),)), Secrets(values=frozenset({(name, value)}))
     texts = [FORMS[form](f"{'=' * offset}{value}@db") for offset in range(12)]
+    in_uri = Secrets(values=frozenset({("uri", f"postgres://app:{quote(value, safe='')}@db/a")}))
+    in_json = Secrets(values=frozenset({("config", json.dumps({"db": {"password": value}}))}))
 
-    for secrets in (as_variable, in_secret):
+    for secrets in (as_variable, in_secret, in_uri, in_json):
         hidden = list(map(secrets.hide, texts))
         assert leaks("\n".join(hidden), {name: value}) == []
         assert list(map(secrets.hide, hidden)) == hidden
