@@ -17,6 +17,7 @@ the API server of Kubernetes.
     model/     the scenario, the clock, all time limits, and the result of a run
     objects/   compares the objects of Kubernetes with those of clean runs. Pure
     output/    tells the injected error from a wrong result in a test's output. Pure
+    guesses/   reads a meaning from words. It can make a result unclear, but decides none. Pure
 
 Each part imports only those below it. The proxy holds the request at a point
 (`cluster.traffic.chain.trap`). Services and steps are those of `tools.drill`.

@@ -36,6 +36,8 @@ HIDDEN_LINES: Final = re.compile(
     r"(?:(?<=…)\S{,3}\\n|(?<=…)n)?(?P<name>\$\{\w+\}|\(hidden\))(?:\\n(?P=name))*(?:\\\S{,4}(?=…))?"
 )
 """The same hidden value in successive lines, and the few characters of it next to a cut."""
+HIDDEN_NAME: Final = re.compile(r'("(?:[^"\\]|\\.)*")|\(hidden\)')
+"""Version 0.7.0 hid some kinds and field names. The group matches a value, which has to stay."""
 SHORTENED: Final = re.compile(r"^objects differ: .*(?: is …|…, but )")
 HASH: Final = re.compile(r"(?<=sha256:)[0-9a-f]{8}\b")
 
@@ -99,6 +101,7 @@ class Acceptance:
             self._shown[entry] = without_hashes(secrets.hide(shown))
             pattern = without_hashes(secrets.hide(entry.symptom))
             self._weak_patterns[entry].add(_joined_lines(pattern))
+            self._weak_patterns[entry].add(HIDDEN_NAME.sub(lambda it: it[1] or "*", pattern))
 
     def entries_for(self, planned: PlannedRun, symptom: str, short: str) -> list[AcceptEntry]:
         """Return the entries that accept a failure. `short` is as `RunRow.short_symptom`."""

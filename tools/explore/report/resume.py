@@ -111,9 +111,11 @@ class EarlierResults:
         row = replace(
             hidden_row(row, self._hide), taken_over=True, program_changed=changed, finding=0
         )
-        if row.outcome not in ("failed", "suspect", "accepted"):
+        if row.outcome not in ("failed", "suspect", "accepted", "unclear"):
             return row
         if entries := self._acceptance.entries_for(row.planned, row.symptom, row.short_symptom):
-            return replace(row, outcome="accepted", note=entries[0].reason)
+            return replace(row, outcome="accepted", note=entries[0].reason, accept=())
+        if row.outcome == "unclear":
+            return row
         note = f"it failed in an earlier search, and was not repeated yet: {row.symptom}"
         return replace(row, outcome="suspect", note=note)

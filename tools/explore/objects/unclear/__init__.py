@@ -1,4 +1,4 @@
-"""Makes the result of a comparison `unclear`. No other part of a comparison uses a guess. Pure.
+"""Makes the result of a comparison `unclear`. Pure.
 
 conditions  a false condition that only one of two runs has
 ends        clean runs that end a step in different states

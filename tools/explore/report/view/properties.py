@@ -44,7 +44,7 @@ def property_lines(report: SearchReport) -> Iterator[str]:
                 _of_alive(report, rows[0]) if BY_NAME[name].observes_steps else _counts(name, rows)
             )
             if name == Updates.name and report.untried_fields:
-                text += f"; {len(report.untried_fields)} more cannot be tried"
+                text += f"; {len(report.untried_fields)} more have no run"
             yield f"{name}: {text}{_rest(report, rows)}"
 
 

@@ -313,7 +313,8 @@ class Reactions:
             silent_s, unchanged_s = clock.now_s() - seen.active_s, clock.now_s() - seen.changed_s
             if unchanged_s < pace.quiet_s:
                 continue
-            if unchanged_s < pace.unfinished_s and self._is_unfinished(seen.snapshot):
+            may_go_on = seen.is_pending or unchanged_s < pace.unfinished_s
+            if may_go_on and self._is_unfinished(seen.snapshot):
                 continue
             # A loop that only renews a time changes nothing that is compared.
             is_overdue = unchanged_s >= QUIET_TIMES_MAX * max(pace.quiet_s, LEARN_QUIET_S / 2)
