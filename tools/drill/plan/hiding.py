@@ -10,6 +10,7 @@ fields that a program may parse out of it (`secret.fields`).
 
 from __future__ import annotations
 
+import html
 import json
 import re
 import shlex
@@ -19,7 +20,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
-from urllib.parse import quote, quote_plus
+from urllib.parse import quote, quote_plus, unquote
 
 import msgspec
 
@@ -46,8 +47,10 @@ PLAIN_WORD: Final = re.compile("[A-Za-z][a-z]{,14}|[A-Z]{,15}")
 USUAL_WORD: Final = re.compile(rf"(?:{PLAIN_WORD.pattern})\d{{,2}}|\d{{,5}}|[a-z]\d\w")
 """A word of a path, a host or an image, such as `cluster1`, `5432` or `k8s`."""
 WORD: Final = re.compile(r"[^\W_]+")
-IN_LOGIN: Final = r""":({0})@|(?:pass|passw(?:or)?d|pwd)[\\"']* ?[=:] ?[\\"']*({0})(?!\w)"""
+IN_LOGIN: Final = r""":({0})@|(?:(?:pass|passw(?:or)?d|pwd)[\\"']* ?[=:] ?[\\"']*| -p)({0})(?!\w)"""
 """Here, one of the known passwords is certainly used as a password."""
+IN_URI: Final = re.compile(r"://[^\s:/@]*:([^\s/@]{4,})@")
+"""This password is hidden if any Secret has it, even in a format that no parser knows."""
 WEB_TOKEN: Final = re.compile(r"eyJhbGciOi[\w.-]+")
 """The API server issues a ServiceAccount's token (a JWT) without storing it."""
 LETTER: Final = "[A-Za-z]"
@@ -172,6 +175,7 @@ class _Search:
     """Finds the secrets in texts. Most methods get a text in small letters (`_fold`)."""
 
     def __init__(self, secrets: Secrets, password_min: int) -> None:
+        self._values = secrets.values
         self._api_names = secrets.api_names
         self._names = secrets.api_names | secrets.object_names
         self._whole = set[str]()
@@ -248,6 +252,10 @@ class _Search:
         return bool(name) and (len(name) > end - begin or is_used_as_name(text, begin, end))
 
     def _in_logins(self, text: str) -> Iterator[_Place]:
+        for found in IN_URI.finditer(text):
+            is_new = found[1] not in self._passwords
+            if is_new and any(unquote(found[1]) in value for _, value in self._values):
+                yield _Place(*found.span(1), HIDDEN)
         for password, label in self._passwords.items():
             if password in text:
                 for found in re.finditer(IN_LOGIN.format(re.escape(password)), text, re.IGNORECASE):
@@ -366,6 +374,7 @@ def _forms(value: str) -> list[str]:
         value.strip(),
         quote(plain, safe=""),
         quote_plus(plain),
+        html.escape(value),
         in_json,
         in_json.translate(GO_ESCAPES),
         json.dumps(in_json, ensure_ascii=False)[1:-1],

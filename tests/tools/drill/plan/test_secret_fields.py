@@ -68,6 +68,18 @@ def secrets_with(**data):
     return secrets_in((key, json.dumps(value).encode()) for key, value in stored.items())
 
 
+@pytest.mark.parametrize(
+    ("stored", "printed", "shown"),
+    [
+        ("sentinel auth-pass main cheese", "db://app:cheese@db", "db://app:(hidden)@db"),
+        ("password=hunter2", "mysql -uroot -phunter2", "mysql -uroot -p(hidden)"),
+        ("password=a&b<c", "<p>a&amp;b&lt;c</p>", "<p>(hidden)</p>"),
+    ],
+)
+def test_weak_password_is_hidden_where_a_program_uses_it(stored, printed, shown):
+    assert secrets_with(config=stored).hide(printed) == shown
+
+
 @pytest.mark.parametrize("form", FORMATS)
 def test_weak_password_is_hidden_in_any_format(form):
     for password in WEAK:
