@@ -10,6 +10,8 @@ BUSY_PHASE: Final = re.compile(r"(?i)pending|waiting|(creat|provision|initiali[s
 BAD_IF_TRUE: Final = re.compile(
     r"(?<!No)(?:Progress|Reconciling|Degraded|Stalled|Fail|Error|Pending|Blocked|Invalid|Warning)"
 )
+DECLINES: Final = re.compile(r"(?i)\b(?:cannot|not |unsupported|immutable|refus|reject|ignor)")
+"""In a message of a status."""
 SUCCESS: Final = frozenset(
     {"active", "applied", "available", "complete", "completed", "done", "healthy", "ok", "ready"}
     | {"reconciled", "running", "succeeded", "success", "successful", "synced", "updated"}

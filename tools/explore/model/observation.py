@@ -31,7 +31,7 @@ class Trouble(NamedTuple):
     is_silent: bool = False
     """The controller has not reacted to a new sample either. Only a repetition tries that."""
     complaints: tuple[str, ...] = ()
-    """Errors in the log, and other conditions and phases that may report trouble."""
+    """Errors in the log, warning Events, and other parts of a status that may report trouble."""
     usual: str = ""
     """The controller is stuck without the action too."""
 

@@ -29,6 +29,9 @@ from conclave.tools.explore.objects.snapshot import A_TIME
 METADATA: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels|finalizers)\b")
 DIGEST: Final = re.compile(rf"[{{]|{A_TIME}|(?=[A-Za-z]*[0-9])[A-Za-z0-9]{{6}}|[A-Za-z0-9+/]{{32}}")
 """In a label or an annotation that may depend on the history: a copy, a time, or a hash."""
+NUMBER: Final = re.compile(r"([0-9]{1,9})")
+CONTEXT: Final = 8
+"""So many characters before a number identify it in another version of its text."""
 IMMUTABLE: Final = re.compile(
     r"StatefulSet\S* \S+ spec\.(?:selector|serviceName|podManagementPolicy|volumeClaimTemplates"
     r"|revisionHistoryLimit)\b"
@@ -70,6 +73,23 @@ def is_left_to_autoscaler(difference: Difference, states: Iterable[Children]) ->
     name = f'"{difference.object.rpartition("/")[2]}"'
     values = ((field, value) for each in states for (_, field), value in each.items())
     return difference.field == "spec.replicas" and ("spec.scaleTargetRef.name", name) in values
+
+
+def is_count_in_text(difference: Difference, before: Children) -> bool:
+    """Whether a text is right but for a count of the changes, as in `# generation 3`. The action
+    has raised that number by one, although no creation has it that high."""
+    found, wanted = (NUMBER.split(each or "") for each in (difference.found, difference.clean))
+    if not difference.field or found[::2] != wanted[::2]:
+        return False
+    earlier = before.get(difference.place, "")
+    return (
+        all(
+            int(right) < int(own) and f"{text[-CONTEXT:]}{int(own) - 1}" in earlier
+            for text, own, right in zip(found[::2], found[1::2], wanted[1::2], strict=False)
+            if own != right
+        )
+        and earlier != difference.found
+    )
 
 
 def rebased(base: Children, before: Children, after: Children, places: Iterable[Place]) -> Children:

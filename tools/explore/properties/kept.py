@@ -28,8 +28,8 @@ from conclave.tools.explore.properties.desired import (
 from conclave.tools.explore.properties.differences import is_metadata
 
 DATA_KINDS: Final = frozenset(each.kind for each in HOLDS_DATA)
-ACTIVE_KINDS: Final = frozenset({"Pod", "DaemonSet", "CronJob", "Service", "Ingress"})
-"""An old object of these kinds goes on working, so it is more than a record."""
+PASSIVE_KINDS: Final = frozenset({"ConfigMap", "Secret", "PodTemplate"})
+"""An old object of another kind goes on running, serving or granting something."""
 NUMBERED_PART: Final = re.compile(r"[a-z]*[0-9][a-z0-9]*")
 
 
@@ -97,9 +97,8 @@ def is_earlier_version(
     versions = _versions_of(title, found)
     if len(counts) > 1 or not 0 < min(counts) < _count(versions, found):
         return False
-    is_renamed = any(map(MARKED.search, versions))
-    is_active = kind_in(title) in ACTIVE_KINDS or found.get((title, "spec.replicas"), "0") != "0"
-    if is_renamed or is_active:
+    is_passive = kind_in(title) in PASSIVE_KINDS or found.get((title, "spec.replicas")) == "0"
+    if not is_passive or any(map(MARKED.search, versions)):  # the user has renamed it
         return False
     if field:  # the versions are counted, so a creation has the new value under the first name
         return any(found.get((each, field)) == difference.clean for each in versions)

@@ -57,6 +57,7 @@ class Actions(Protocol):
         *,
         most_s: float | None = None,
         changed: str = "",
+        carefully: bool = False,
     ) -> Observation: ...
 
 

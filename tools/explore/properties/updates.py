@@ -132,8 +132,23 @@ def _undo(
     seen = _change(run, case, first.desired, wanted, commands)
     if seen is None:  # the last edit has had the first value
         seen = replace(run.observe(wanted), commands=commands, desired=_desired(run, case))
-    if not _is_rejected(seen):  # some changes are final
-        yield replace(seen, edit=UNDO, when=f"after a change of {case.field.name} is undone")
+    if _is_rejected(seen):  # some changes are final
+        return
+    if not (run.confirms or seen.panic or seen.endless) and _keeps_label(first, seen):
+        # A choice is not repeated. But a controller may try to remove the label without end.
+        later = run.observe(carefully=True)
+        seen = replace(
+            seen,
+            children=later.children,
+            panic=later.panic,
+            endless=later.endless,
+            waited_s=seen.waited_s + later.waited_s,
+        )
+    yield replace(seen, edit=UNDO, when=f"after a change of {case.field.name} is undone")
+
+
+def _keeps_label(first: Observation, last: Observation) -> bool:
+    return any(LABEL.search(field) for _, field in last.children.keys() - first.children.keys())
 
 
 def _change(

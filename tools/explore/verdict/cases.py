@@ -25,6 +25,7 @@ from conclave.tools.explore.model.result import Identity, Injection, Mismatch, R
 from conclave.tools.explore.model.waits import SHORT_WAIT_S
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.evaluate import checked, evaluate
+from conclave.tools.explore.properties.masked import without_made_up
 from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.run.kinds import PropertyTest, Wait, confirms
 from conclave.tools.explore.verdict.doubts import doubt_about, with_certain_differences
@@ -147,7 +148,9 @@ class CaseRules:
 
     def _decide(self, test: PropertyTest, run: RunResult, seen: Sequence[Observation]) -> Decision:
         (case,) = test.cases
-        secrets = run.secrets | test.clean.secrets | self._comparisons.secrets_of(case)
+        secrets = test.clean.secrets | without_made_up(
+            run.secrets | self._comparisons.secrets_of(case)
+        )
         if test.rules.needs_creations:
             seen = list(self._comparisons.completed(case, seen))
         seen = [with_certain_differences(checked(case, each, self._selection)) for each in seen]

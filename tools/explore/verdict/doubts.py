@@ -11,14 +11,16 @@ A doubt may be a guess. So it never makes a case pass.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from conclave.tools.explore.guesses import errors, names
 from conclave.tools.explore.model.observation import Observation
-from conclave.tools.explore.objects.children import kind_in
+from conclave.tools.explore.objects.children import Place, kind_in
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.fields import fields_of
+from conclave.tools.explore.objects.kinds import CLAIM, SECRET
 from conclave.tools.explore.properties.cases import (
     Case,
 )
@@ -77,19 +79,32 @@ def _is_scale_down(difference: Difference) -> bool:
 
 
 def _possible_purpose(case: Case, seen: Observation, difference: Difference) -> str:
-    """Return why a difference may be intended, according to a name."""
+    """Return why a difference may be intended."""
     if difference.field == "spec.replicas" and case.field and names.is_autoscaler(case.field.name):
         return "the replicas may be left to an autoscaler"
     if difference.kind != "extra" or difference.object == case.title:
         return ""
-    for (title, field), value in seen.children.items():
-        is_label = title == difference.object and is_metadata((title, field))
-        if is_label and names.asks_to_keep(field, value):
-            return f"{title} has {field}={value}"
-    if case.sample is None or case.field:
-        return ""
-    sample = case.sample.first
-    for field, value in fields_of(sample.kind, sample.text).items():
-        if names.asks_to_keep(field, value):
-            return f"{case.title} has {field}={value}"
-    return ""
+    kind = kind_in(difference.object)
+    if names.may_hold_data(kind):
+        return f"a {kind} may hold data, or an earlier version"
+    if kind == SECRET.kind and any(map(_is_of_claim, seen.children)):
+        return "the data in a claim may need this Secret"
+    settings = _settings(case, seen, difference.object)
+    wishes = (
+        f"{it} has {key}={value}" for it, key, value in settings if names.asks_to_keep(key, value)
+    )
+    return next(wishes, "")
+
+
+def _is_of_claim(place: Place) -> bool:
+    return kind_in(place[0]) == CLAIM.kind or place[1].startswith("spec.volumeClaimTemplates")
+
+
+def _settings(case: Case, seen: Observation, child: str) -> Iterator[tuple[str, str, str]]:
+    """Yield the object, field and value of a child's labels, and of a deleted sample's fields."""
+    for place, value in seen.children.items():
+        if place[0] == child and is_metadata(place):
+            yield *place, value
+    if case.sample and not case.field:
+        fields = fields_of(case.sample.first.kind, case.sample.first.text)
+        yield from ((case.title, *each) for each in fields.items())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import takewhile
+from itertools import pairwise, takewhile
 
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import UNDO, Observation, Trouble
@@ -14,6 +14,7 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.differences import (
     following_children,
+    is_count_in_text,
     is_left_to_autoscaler,
     is_metadata,
     with_followed_children,
@@ -45,8 +46,9 @@ class Comparisons:
         changes = self._changes.get(case, ())
         created = [seen[0].children, *(each.wanted for each in changes if each.wanted)]
         complaints = {each.after.edit: each.complaints for each in changes}
-        for each in with_followed_children(seen, self._following):
+        for before, each in pairwise([seen[0], *with_followed_children(seen, self._following)]):
             wrong = [it for it in each.wrong if not is_left_to_autoscaler(it, created)]
+            wrong = [it for it in wrong if not is_count_in_text(it, before.children)]
             trouble = each.trouble.after(Trouble(complaints=complaints.get(each.edit, ())))
             is_version = partial(is_earlier_version, created, each.children)
             yield without_kept(replace(each, wrong=wrong, trouble=trouble), is_version)

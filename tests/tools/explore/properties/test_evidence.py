@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.cluster.host.log_errors import error_messages
+from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.guesses.status import reports_success
 from conclave.tools.explore.model.observation import Observation, Trouble
 from conclave.tools.explore.model.result import RunResult
@@ -11,6 +12,7 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.kept import kept_after_deletion, shared_with_copy
+from conclave.tools.explore.properties.masked import without_made_up
 from conclave.tools.explore.run.cases.reach import has_reacted, reached_objects
 from conclave.tools.explore.run.cases.troubles import Troubles
 from conclave.tools.explore.run.stuck.facts import LoggedError
@@ -105,6 +107,27 @@ def test_error_of_the_clean_runs_is_usual_even_if_this_run_logs_it_only_after_th
     trouble = Troubles(clean, 1, calm, calm.health).of(failing)
 
     assert trouble == Trouble(usual="op keeps logging no licence")
+
+
+def test_warning_event_and_message_of_a_status_are_complaints():
+    event = replace(request("create", "events/default/a"), group="")
+    records = [
+        replace(event, changes=f'reason="Kept", type="{it}"') for it in ("Normal", "Warning")
+    ]
+    calm, declined = end(database()), database(status={"message": "cannot shrink"})
+
+    trouble = Troubles(RunResult(), 1, calm, calm.health).of(end(declined, records=records))
+
+    assert trouble.complaints == (
+        "Database default/mine has status.message: cannot shrink",
+        "op records a warning: Kept",
+    )
+
+
+def test_made_up_text_in_a_secret_stays_readable_unless_it_ends_a_password():
+    secrets = Secrets(values=frozenset({("owner", "shop-test-1"), ("password", "hunter-test-2")}))
+
+    assert without_made_up(secrets).hide("shop-test-1 hunter-test-2") == "shop-test-1 (hidden)"
 
 
 def test_negated_word_is_not_a_success():

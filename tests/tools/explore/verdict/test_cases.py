@@ -153,6 +153,16 @@ def test_count_of_updates_is_not_a_difference(field):
     assert failed(World(controller).search()) == {}
 
 
+@pytest.mark.parametrize("is_stale", [False, True])
+def test_count_of_updates_within_a_text_does_not_hide_the_rest(is_stale):
+    def controller(spec, old):
+        _, count, value = (old or {}).get("data.file", "generation 0 none").split()
+        value = value if is_stale and spec and value != "none" else spec.get("a", "none")
+        return {"data.file": f"generation {int(count) + 1} {value}"}
+
+    assert list(failed(World(controller).search("a"))) == ["a"] * is_stale
+
+
 def test_label_that_an_update_drops_is_found():
     def controller(spec, old):
         has_label = old is None or ("metadata.labels.app" in old and "b" not in spec)
@@ -332,11 +342,13 @@ def test_choice_does_not_hide_a_bug_of_the_same_field():
         (lambda n: [f"Secret default/mine-{it}" for it in range(n + 1)], "failed"),
         (lambda n: [f"Secret default/mine-7f{n}a"], "passed"),
         (lambda n: [f"Pod default/mine-7f{n}a"], "failed"),
+        (lambda n: [f"RoleBinding default/mine-team{n}"], "failed"),
+        (lambda n: [f"QueueRevision default/mine-{n}"], "unclear"),
         (lambda n: [f"Secret default/mine-test-a-{n}"], "failed"),
         (lambda n: ["ClusterRole metrics"] * n, "passed"),
         (lambda n: ["ClusterRole mine-metrics"] * n, "failed"),
     ],
-    ids=["claim", "member", "version", "running version", "renamed", "shared", "own"],
+    ids=["claim", "member", "version", "running", "granting", "custom", "renamed", "shared", "own"],
 )
 def test_object_that_is_kept_on_purpose_is_a_note(titles_of, outcome):
     controller = merging(lambda number: {(it, "spec.x"): "x" for it in titles_of(number)})

@@ -114,7 +114,7 @@ def remark_notes(rows: Sequence[RunRow]) -> Iterator[tuple[str, bool]]:
             case "restart":
                 yield f"{runs}: the child was not back after {text}, but after a restart", False
             case "remains":
-                yield f"{runs}: kept, which is not a bug: {text}", False
+                yield f"{runs}: not a finding, because it may be kept on purpose: {text}", False
             case "immutable":
                 yield f"{runs}: Kubernetes does not let the controller update {text}", False
             case "stuck":

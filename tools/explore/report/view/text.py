@@ -58,8 +58,8 @@ COUNTED: Final[dict[RunOutcome, str]] = {
 REGRESSION: Final = "As a regression test, which still works after the fix:"
 SAVING_MIN_MS: Final = 5_000
 WEAK: Final = (
-    "this entry of 'accept' has the weaker form of version 0.6.0, which may accept a second bug in"
-    " a long field, or contain a part or the hash of a secret"
+    "this entry of 'accept' has the weaker form of version 0.6.0 or 0.7.0, which may accept a"
+    " second bug in a long field, or contain a part or the hash of a secret"
 )
 PLAIN_REASON: Final = re.compile(r"[A-Za-z]+,? [\w ,.-]*\w")
 """YAML reads such a text without quotes."""

@@ -40,7 +40,7 @@ from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.explore.properties.masked import made_up_parts, secret_values
 from conclave.tools.explore.properties.property import NotApplied, Wanted
 from conclave.tools.explore.run.activity import Activity
-from conclave.tools.explore.run.cases.pace import pace_of
+from conclave.tools.explore.run.cases.pace import Pace, pace_of
 from conclave.tools.explore.run.cases.reach import reached_objects
 from conclave.tools.explore.run.cases.troubles import Troubles
 from conclave.tools.explore.run.kinds import PropertyTest, Wait, confirms
@@ -203,6 +203,7 @@ class Reactions:
         *,
         most_s: float | None = None,
         changed: str = "",
+        carefully: bool = False,
     ) -> Observation:
         """Wait for the reaction to an action that has just been sent.
 
@@ -211,9 +212,10 @@ class Reactions:
             most_s: the wait for these; None = that of this kind of run.
             changed: the title of a sample with a new generation. No long wait is needed if its
                 status says that the controller has finished.
+            carefully: with the pace of a repetition.
         """
         view, seen = view or self.children, self._follow()
-        is_at_rest = self._await_rest(seen)
+        is_at_rest = self._await_rest(seen, carefully=carefully)
         compared, wrong = seen.snapshot, unmet(wanted, view(seen.snapshot)) if wanted else []
         while wanted and wrong and is_at_rest and not self._is_late(seen, most_s, changed):
             self._look(seen)
@@ -223,7 +225,7 @@ class Reactions:
         found = replace(self.glance(1e3 * seen.began_s), wrong=wrong)
         if is_at_rest:
             return found
-        if endless := self._endless_write(seen):
+        if endless := self._endless_write(seen, self._pace.careful):
             return replace(found, endless=endless)
         pods = found.trouble.pods or f"objects still change after {seen.waited_s:.0f} s"
         return replace(found, trouble=found.trouble._replace(pods=pods))
@@ -303,9 +305,9 @@ class Reactions:
         if seen.changed_s != changed_s:
             self._observer.note_change()
 
-    def _await_rest(self, seen: Activity) -> bool:
+    def _await_rest(self, seen: Activity, *, carefully: bool = False) -> bool:
         """Return whether the objects have come to rest."""
-        pace, clock = self._pace, self.cluster.clock
+        pace, clock = self._pace.careful if carefully else self._pace, self.cluster.clock
         is_restless = self._after in self._clean.restless  # `quiet` has a case for that
         end_s = clock.now_s() + (pace.careful.quiet_s if is_restless else CLEAN_S)
         while clock.now_s() < end_s:
@@ -319,7 +321,7 @@ class Reactions:
             # A loop that only renews a time changes nothing that is compared.
             is_overdue = unchanged_s >= QUIET_TIMES_MAX * max(pace.quiet_s, LEARN_QUIET_S / 2)
             is_calm = is_overdue or (silent_s >= pace.quiet_s and self.cluster.is_at_rest())
-            if is_calm and not self._endless_write(seen):
+            if is_calm and not self._endless_write(seen, pace):
                 return True
         return is_restless
 
@@ -349,11 +351,11 @@ class Reactions:
         records = (each for each in self.cluster.records() if each.time_ms >= time_ms)
         return real_changes(records, revision)
 
-    def _endless_write(self, seen: Activity) -> Record | None:
+    def _endless_write(self, seen: Activity, pace: Pace) -> Record | None:
         """Return the last write of a loop that is going on, unless the clean runs have it too."""
         found = self._changes_since(1e3 * seen.began_s)
         changes = [each for each in found if each.key not in self._usual_loops]
-        silence_ms = 1e3 * self._pace.quiet_s
+        silence_ms = 1e3 * pace.quiet_s
         if not changes or changes[-1].time_ms < self.cluster.clock.now_ms() - silence_ms:
             return None
         repeated = sum(each.key == changes[-1].key for each in changes)

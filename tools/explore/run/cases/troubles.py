@@ -6,15 +6,16 @@ is fake. The children are then wrong without any bug.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
 from conclave.tools.explore.guesses.errors import CONFLICT, STALE_CACHE, is_of_network
-from conclave.tools.explore.guesses.status import reports_success, reports_trouble
+from conclave.tools.explore.guesses.status import DECLINES, reports_success, reports_trouble
 from conclave.tools.explore.model.observation import Trouble
-from conclave.tools.explore.model.records import is_routine, without_numbers
+from conclave.tools.explore.model.records import is_event_object, is_routine, without_numbers
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.objects.health import HEALTHY, Health
 from conclave.tools.explore.run.stuck.connections import connection_signs
@@ -23,6 +24,7 @@ from conclave.tools.explore.run.stuck.pods import pod_signs
 from conclave.tools.explore.run.stuck.signs import KEEPS_LOGGING, LOGS
 
 REFUSALS: Final = ("400", "403", "422")
+OF_EVENT: Final = re.compile(r'\b(?:reason|message|note)="([^"]*)')
 OF_WORK: Final = ("pod", "connection", "error", "condition")
 """The signs that a controller cannot go on. No reaction at all may be the bug itself."""
 
@@ -40,12 +42,8 @@ class Troubles:
         stuck = (it.text for it in clean.stuck if 0 < it.step <= after and it.kind in OF_WORK)
         self._usual = next(chain(stuck, _connections(before), _activities(of_clean)), "")
         known = [each.text.replace(KEEPS_LOGGING, LOGS, 1) for each in clean.stuck]
-        known += (
-            *_refusals(clean.records),
-            *_pods(before),
-            *_connections(before),
-            *_errors(before),
-        )
+        known += (*_refusals(clean.records), *_warnings([*clean.records, *before.records]))
+        known += (*_pods(before), *_connections(before), *_errors(before))
         for health in (before.health, of_clean):
             known += (*_conditions(health), *_reports(health))
         self._known = set(map(without_numbers, known))
@@ -58,7 +56,9 @@ class Troubles:
             condition=next(self._new(_conditions(end.health)), ""),
             connection=next(self._new(_connections(end)), ""),
             refusal=next(self._new(_refusals(end.records)), ""),
-            complaints=tuple(self._new(chain(_errors(end), _reports(end.health)))),
+            complaints=tuple(
+                self._new(chain(_errors(end), _reports(end.health), _warnings(end.records)))
+            ),
             usual=self._usual or next(calls, ""),
         )
 
@@ -92,6 +92,12 @@ def _refusals(records: Iterable[Record]) -> Iterator[str]:
             yield f"the API server refuses its {each.verb} of {each.key}: {each.response}"
 
 
+def _warnings(records: Iterable[Record]) -> Iterator[str]:
+    for each in filter(is_event_object, records):
+        if 'type="Warning"' in each.changes:
+            yield f"{each.service} records a warning: {' '.join(OF_EVENT.findall(each.changes))}"
+
+
 # Guesses.
 
 
@@ -111,6 +117,9 @@ def _reports(health: Health) -> Iterator[str]:
                 yield f"{resource.title} has {name}={status}" + (f": {message}" if message else "")
         if resource.phase and not reports_success(resource.phase):
             yield f"{resource.title} is {resource.phase}"
+        for key, text in resource.status.items():
+            if isinstance(text, str) and DECLINES.search(text):
+                yield f"{resource.title} has status.{key}: {text}"
 
 
 def _activities(health: Health) -> Iterator[str]:
