@@ -111,6 +111,10 @@ class Updates(Property):
                 return "a removed label or annotation stays"
         if kind_in(difference.object) == POD.kind and difference.field:
             return "only new pods get a change"  # as in a ReplicaSet
+        if difference.field == "spec.replicas" and case.field:
+            is_unset = all(value_at(seen.desired, it.path) is None for it in case.field.edits)
+            if is_unset:  # Kubernetes advises that for a workload with an autoscaler
+                return "the replicas stay if their field is removed"
         return ""
 
     def words(self, case: Case, seen: Observation, first: Difference) -> Words:

@@ -148,13 +148,13 @@ class CaseRules:
 
     def _decide(self, test: PropertyTest, run: RunResult, seen: Sequence[Observation]) -> Decision:
         (case,) = test.cases
-        secrets = test.clean.secrets | without_made_up(
-            run.secrets | self._comparisons.secrets_of(case)
-        )
+        of_case = run.secrets | self._comparisons.secrets_of(case)
+        secrets = test.clean.secrets | without_made_up(of_case)
         if test.rules.needs_creations:
             seen = list(self._comparisons.completed(case, seen))
-        seen = [with_certain_differences(checked(case, each, self._selection)) for each in seen]
-        result, last = evaluate(case, seen, self._selection, secrets.hide)
+        seen = [checked(case, each, self._selection) for each in seen]
+        certain = list(map(with_certain_differences, seen))
+        result, last = evaluate(case, certain, self._selection, secrets.hide)
         if isinstance(result, Symptom):
             if test.rules.needs_creations and not confirms(test):
                 test = _to_repeat(test, seen, secrets.hide)

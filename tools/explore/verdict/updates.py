@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import pairwise, takewhile
+from itertools import pairwise, product, takewhile
 
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import UNDO, Observation, Trouble
 from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.objects.children import Children, kind_in, titles_in
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.differences import (
@@ -49,9 +50,10 @@ class Comparisons:
         for before, each in pairwise([seen[0], *with_followed_children(seen, self._following)]):
             wrong = [it for it in each.wrong if not is_left_to_autoscaler(it, created)]
             wrong = [it for it in wrong if not is_count_in_text(it, before.children)]
-            trouble = each.trouble.after(Trouble(complaints=complaints.get(each.edit, ())))
             is_version = partial(is_earlier_version, created, each.children)
-            yield without_kept(replace(each, wrong=wrong, trouble=trouble), is_version)
+            rest = without_kept(replace(each, wrong=wrong), is_version)
+            doubts = *complaints.get(each.edit, ()), *_successors(rest, created)
+            yield replace(rest, trouble=each.trouble.after(Trouble(complaints=doubts)))
 
     def compare(
         self,
@@ -100,6 +102,14 @@ class Comparisons:
                     if not (is_metadata(it.place) and _has_wanted_value(created, it))
                 ]
         return replace(test, differences=wrong)
+
+
+def _successors(seen: Observation, created: Sequence[Children]) -> Iterator[str]:
+    """A child that no creation has may take the place of another, as in a blue-green deployment."""
+    new = titles_in(seen.children).difference(*map(titles_in, created))
+    for title, wrong in product(sorted(new), seen.wrong):
+        if kind_in(title) == kind_in(wrong.object) and wrong.kind != "extra":
+            yield f"{title} may have replaced {wrong.object}"
 
 
 def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:

@@ -327,6 +327,24 @@ def test_removed_label_that_stays_is_a_choice_without_a_long_wait(field, propert
     assert any(each.wait is Wait.LONG for each in world.runs) == (outcome == "failed")
 
 
+@pytest.mark.parametrize(("follows", "outcome"), [(True, "choice"), (False, "failed")])
+def test_replicas_that_stay_are_a_choice_only_without_their_field(follows, outcome):
+    def controller(spec, old):
+        is_written = old is None or (spec and follows)
+        return {"spec.replicas": spec.get("a", "0")[-1]} if is_written else old
+
+    assert World(controller, "standard").search("a")["a"].outcome == outcome
+
+
+def test_child_under_another_name_is_unclear():
+    blue, green = ((f"Deployment default/mine-{it}", "spec.x") for it in ("blue", "green"))
+
+    def controller(spec, old):
+        return {green if blue in (old or {}) else blue: spec.get("a", "none")}
+
+    assert World(controller).search("a")["a"].outcome == "unclear"
+
+
 def test_choice_does_not_hide_a_bug_of_the_same_field():
     places = {"metadata.labels.tier": "gold", "data.tier": "gold"}
 

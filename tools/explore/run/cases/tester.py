@@ -72,7 +72,8 @@ class Tester:
             seen.append(replace(self._run.glance(), when=when, remark=error.remark))
         last = seen[-1]
         if last.wrong and kind.rules.needs_reaction and self._run.confirms:
-            is_silent = not last.reached and self._ignores_new_sample(case, last)
+            is_reached = any(each.object in last.reached for each in last.wrong)
+            is_silent = not is_reached and self._ignores_new_sample(case, last)
             seen[-1] = replace(last, trouble=last.trouble._replace(is_silent=is_silent))
         return seen
 
