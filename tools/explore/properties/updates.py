@@ -12,7 +12,7 @@ from typing import Final
 
 from conclave.tools.explore.model.observation import UNDO, Observation
 from conclave.tools.explore.model.properties import Remark
-from conclave.tools.explore.objects.children import kind_in
+from conclave.tools.explore.objects.children import Children, kind_in
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.kinds import POD
 from conclave.tools.explore.properties.cases import (
@@ -42,6 +42,7 @@ from conclave.tools.kube.client import Document
 
 IMMUTABLE: Final = re.compile(r"is immutable|Forbidden: (?:pod )?updates|may not (?:be )?change")
 """In the API server's response to an update."""
+OWNER_KIND: Final = re.compile(r"metadata\.ownerReferences\[.*\]\.kind")
 LABEL: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels)\b")
 
 
@@ -109,7 +110,7 @@ class Updates(Property):
             has_kept = any(LABEL.search(each.field) and each.clean is None for each in own)
             if difference.clean is None or (has_kept and is_digest(difference.found)):
                 return "a removed label or annotation stays"
-        if kind_in(difference.object) == POD.kind and difference.field:
+        if difference.field and _belongs_to_pod(difference.object, seen.children):
             return "only new pods get a change"  # as in a ReplicaSet
         if difference.field == "spec.replicas" and case.field:
             is_unset = all(value_at(seen.desired, it.path) is None for it in case.field.edits)
@@ -149,6 +150,13 @@ def _undo(
             waited_s=seen.waited_s + later.waited_s,
         )
     yield replace(seen, edit=UNDO, when=f"after a change of {case.field.name} is undone")
+
+
+def _belongs_to_pod(title: str, children: Children) -> bool:
+    """Whether a child is a pod, or is owned by one. It is then replaced with that pod."""
+    own = ((field, value) for (each, field), value in children.items() if each == title)
+    owners = (value.strip('"') for field, value in own if OWNER_KIND.fullmatch(field))
+    return POD.kind in (kind_in(title), *owners)
 
 
 def _keeps_label(first: Observation, last: Observation) -> bool:

@@ -336,6 +336,14 @@ def test_replicas_that_stay_are_a_choice_only_without_their_field(follows, outco
     assert World(controller, "standard").search("a")["a"].outcome == outcome
 
 
+@pytest.mark.parametrize(("owner", "outcome"), [("Pod", "choice"), ("Queue", "failed")])
+def test_child_of_a_pod_may_wait_for_the_next_pod(owner, outcome):
+    def controller(spec, old):
+        return old or {"metadata.ownerReferences[name=a].kind": f'"{owner}"', **correct(spec, old)}
+
+    assert World(controller, "standard").search("a")["a"].outcome == outcome
+
+
 def test_child_under_another_name_is_unclear():
     blue, green = ((f"Deployment default/mine-{it}", "spec.x") for it in ("blue", "green"))
 
