@@ -84,7 +84,7 @@ def _symptom(case: Case, seen: Observation, hide: Hide) -> Symptom:
             f"{counted(len(others), 'more difference')}: {', '.join(first_few(others, 3))}"
         )
     explanations = filter(None, (seen.trouble.refusal, *seen.trouble.complaints))
-    lines += list(map(hide, explanations))[:1]
+    lines += map(hide, list(explanations)[:1])
     text = f"{wrong[0].object} {words.state}"
     return Symptom(
         case.name,

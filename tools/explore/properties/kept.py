@@ -93,12 +93,13 @@ def is_earlier_version(
         created: the children of a creation with each value.
     """
     title, field = difference.place
+    if kind_in(title) not in PASSIVE_KINDS and found.get((title, "spec.replicas")) != "0":
+        return False
     counts = {_count(_versions_of(title, each), each) for each in created}
     versions = _versions_of(title, found)
     if len(counts) > 1 or not 0 < min(counts) < _count(versions, found):
         return False
-    is_passive = kind_in(title) in PASSIVE_KINDS or found.get((title, "spec.replicas")) == "0"
-    if not is_passive or any(map(MARKED.search, versions)):  # the user has renamed it
+    if any(map(MARKED.search, versions)):  # the user has renamed it
         return False
     if field:  # the versions are counted, so a creation has the new value under the first name
         return any(found.get((each, field)) == difference.clean for each in versions)

@@ -88,7 +88,7 @@ class Creations:
     def create(self, changes: Sequence[Change], wait: Wait = Wait.SHORTEST) -> Rule[Observation]:
         """Ask for a run that creates the sample with some changes."""
         states = [each.after.children for each in changes] or [self._unchanged.children]
-        titles = set.intersection(*({title for title, _ in each} for each in states))
+        titles = set.intersection(*map(titles_in, states))
         kind = Creation(
             clean=self._test.clean,
             planned=self._test.planned,

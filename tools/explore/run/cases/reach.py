@@ -31,7 +31,8 @@ def reached_objects(
     for title, stored in reversed(list(created.items())):
         is_written = any(is_key_of(each, stored) for each in keys)
         if title in of_user:
-            yield from [title] * is_written
+            if is_written:
+                yield title
         elif is_written or owners_of(stored) in owners:
             owners.append(owners_of(stored))
             yield title

@@ -43,7 +43,7 @@ from conclave.tools.explore.run.activity import Activity
 from conclave.tools.explore.run.cases.pace import Pace, pace_of
 from conclave.tools.explore.run.cases.reach import reached_objects
 from conclave.tools.explore.run.cases.troubles import Troubles
-from conclave.tools.explore.run.kinds import PropertyTest, Wait, confirms
+from conclave.tools.explore.run.kinds import PropertyTest, confirms
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.stuck.observer import Observer
@@ -78,7 +78,7 @@ class Reactions:
             reports_progress=any(each.is_observed for each in self._clean_health.resources),
             has_programs=bool(cluster.scenario.images),
         )
-        if kind.wait is not Wait.SHORTEST or (kind.rules.observes_steps and kind.clean.panics):
+        if self.confirms or (kind.rules.observes_steps and kind.clean.panics):
             self._pace = self._pace.careful
 
     def begin(self) -> None:
@@ -154,7 +154,7 @@ class Reactions:
         Raises:
             Failed: there is none.
         """
-        snapshot = self.cluster.store.snapshot()
+        snapshot = self.snapshot()
         title_of = self.titles(snapshot)
         for stored in snapshot.present:
             if title_of(stored) == title:
@@ -163,7 +163,7 @@ class Reactions:
 
     def children(self, snapshot: Snapshot | None = None) -> Children:
         """Return the objects other than the run's sample, without their masked fields."""
-        snapshot = snapshot or self.cluster.store.snapshot()
+        snapshot = snapshot or self.snapshot()
         sample, title_of = self.kind.cases[0].sample, self.titles(snapshot)
         own = [it.uid for it in snapshot.present if sample and title_of(it) == sample.title]
         with self._clean.lock:
@@ -333,7 +333,7 @@ class Reactions:
     def _is_late(self, seen: Activity, most_s: float | None, changed: str) -> bool:
         if most_s is None:
             most_s = self._limit_s
-            if self.kind.wait is Wait.SHORTEST:
+            if not self.confirms:
                 most_s = self._pace.careful.quiet_s
             elif seen.waited_s > SHORT_WAIT_S and changed and self._is_acknowledged(changed):
                 most_s = min(most_s, SHORT_WAIT_S)
