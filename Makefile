@@ -59,6 +59,7 @@ bench-explore: compile
 	$(BIN)/python -m tests.bench.searches $(BASELINE:%=--baseline %) $(SEARCHES:%=--search %) $(MODES:%=--mode %)
 	$(MAKE) -C tests/languages controller-runtime
 	$(BIN)/python -m tests.bench.first_pass $(BASELINE:%=--baseline %)
+	$(BIN)/python -m tests.bench.fields $(BASELINE:%=--baseline %)
 BENCH_HEAVY = $(BIN)/python -m conclave.tools.bench.interpreter tests.bench.heavy_requests $(ETCD:%=--etcd %)
 BENCH_EXPLORE = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.explore
 BENCH_PROXY = $(BIN)/python -m conclave.tools.bench.interpreter conclave.tools.bench.proxy $(MINUTES:%=--minutes %)
