@@ -103,9 +103,10 @@ def write_reports(report: SearchReport, options: Mapping[str, Any]) -> None:
     """
     if options["report"]:
         save_json(report, options["report"])
+    shown = report.without_outdated()
     for option, form in FORMATS.items():
         if (path := options[option]) is not None:
             with writing(path):
-                path.write_text(form(report), encoding="utf-8")
+                path.write_text(form(shown), encoding="utf-8")
     if options["github"]:
-        append_job_summary(job_summary(report))
+        append_job_summary(job_summary(shown))

@@ -256,19 +256,20 @@ def publish(
     Raises:
         Failure: a file cannot be written.
     """
+    shown = report.without_outdated()
     try:
         write_reports(report, options)
     finally:
         if options["github"]:
-            annotate(session, report, file)
+            annotate(session, shown, file)
         if report.outcome == "listed":
             lines = [printable(row.title) for row in report.runs]
             for line in list_remarks(session, report):
                 session.note(line)
         elif is_verbose(session):
-            lines = summary_lines(report, session.out)
+            lines = summary_lines(shown, session.out)
         else:
-            lines = brief.summary_lines(report, session.out)
+            lines = brief.summary_lines(shown, session.out)
         if session.json or (in_text and lines):
             session.result(msgspec.to_builtins(report), lines)
     if report.exit_code == Exit.DONE and not report.runs:

@@ -75,7 +75,8 @@ class Suite:
 
     def _next_search(self) -> Search:
         test = self._tests[len(self._ended)]
-        return self._search_of(test, replace(self._origin, rows=self._earlier[test]))
+        plan = replace(self._origin.plan, test=test)
+        return self._search_of(test, replace(self._origin, rows=self._earlier[test], plan=plan))
 
     def _part(self, report: SearchReport) -> Part:
         test = self._tests[len(self._ended)]

@@ -12,7 +12,7 @@ from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.model.result import Injection
 from conclave.tools.explore.plan.choice import read_choice
 from conclave.tools.explore.plan.scenario import with_entries
-from conclave.tools.explore.report.resume import Origin
+from conclave.tools.explore.report.origin import origin_from
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.run.kinds import FaultRun
 from conclave.tools.explore.search import Search
@@ -31,7 +31,6 @@ class Scripted(Listener):
     def __call__(self, *only, faults=("lost",), shard=(1, 1), resume=(), for_s=inf, accept=()):
         self.performed, self.saved = [], []
         scenario = with_entries(replace(scenario_of(self.text), source=self.source), accept)
-        rows = [row for it in resume for row in (*it.runs, *it.other_runs) if row.outcome != "left"]
         return Search(
             EtcdBackend(scenario, Workspace(self._directory)),
             read_choice(only, faults, shard),
@@ -39,7 +38,7 @@ class Scripted(Listener):
             self,
             self._perform,
             Machine(self._directory),
-            Origin("scenario", self.program, rows),
+            origin_from(resume, "scenario", self.program),
         ).run(for_s=for_s)
 
     def changed(self, report):

@@ -8,6 +8,7 @@ notes      what a search has not tested, and what else its user should know
 accept     matches failures with the findings that the scenario accepts, by a `symptom_pattern`
 resume     takes over the results of earlier searches, which `origin` reads
 unfinished keeps their findings in the report until the search has repeated them
+earlier_plan tells which runs and fields are new since those searches
 view/      shows the report as brief or whole text, HTML, JUnit XML and for GitHub
 """
 

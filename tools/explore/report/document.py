@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final, Literal, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
@@ -106,6 +107,19 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
         return PlannedRun(self.fault, self.point)
 
     @property
+    def is_outdated(self) -> bool:
+        """Whether its result is of another program, and does not count. A failure is never lost."""
+        return self.program_changed and self.outcome not in ("failed", "suspect", "unclear")
+
+    def without_outdated(self) -> RunRow:
+        """Return the row as it counts for this program."""
+        if not self.is_outdated:
+            return self
+        return replace(
+            self, outcome="left", note="", output=(), remark=None, panics=(), duration_ms=0.0
+        )
+
+    @property
     def is_decided(self) -> bool:
         """Whether it shows what the fault does to the program, or settles its property."""
         is_final = self.remark is not None and self.remark.kind not in ("stuck", "not-performed")
@@ -122,6 +136,8 @@ class CoveredRuns(msgspec.Struct, frozen=True):
     """In a whole search."""
     performed: int
     """With those that were taken over."""
+    outdated: int = 0
+    """Those of `performed` whose result is of another program, and does not count."""
 
 
 class AcceptResult(msgspec.Struct, frozen=True):
@@ -293,6 +309,15 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     def main_notes(self) -> list[str]:
         """The notes that the user can act on."""
         return [each for each in self.notes if each not in self.minor_notes]
+
+    def without_outdated(self) -> SearchReport:
+        """Return the report as its views show it. Only JSON keeps another program's results."""
+        cells = (
+            CoveredRuns(it.step, it.fault, it.runs, it.performed - it.outdated)
+            for it in self.covered
+        )
+        runs = tuple(row.without_outdated() for row in self.runs)
+        return replace(self, runs=runs, covered=tuple(cells))
 
     def count(self, outcome: RunOutcome) -> int:
         """Return the number of runs with an outcome."""

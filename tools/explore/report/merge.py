@@ -119,12 +119,13 @@ def _left_out(reports: Sequence[SearchReport]) -> Iterable[LeftOut]:
 
 
 def _covered(reports: Sequence[SearchReport]) -> list[CoveredRuns]:
-    runs, performed = Counter[tuple[int, RunType]](), Counter[tuple[int, RunType]]()
+    runs, performed, outdated = (Counter[tuple[int, RunType]]() for _ in range(3))
     for report in reports:
         for each in report.covered:
             runs[each.step, each.fault] += each.runs
             performed[each.step, each.fault] += each.performed
-    return [CoveredRuns(*cell, runs[cell], performed[cell]) for cell in sorted(runs)]
+            outdated[each.step, each.fault] += each.outdated
+    return [CoveredRuns(*it, runs[it], performed[it], outdated[it]) for it in sorted(runs)]
 
 
 def _untried_faults(reports: Sequence[SearchReport]) -> dict[FaultName, int]:

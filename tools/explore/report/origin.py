@@ -13,6 +13,7 @@ import shutil
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from hashlib import pbkdf2_hmac, sha256
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
@@ -24,6 +25,7 @@ from conclave.tools.drill.plan.variable import as_written, variables_in
 from conclave.tools.explore.backend.files import command_texts, nearest_entries
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.report.document import SCHEMA, Finding, RunRow, SearchReport
+from conclave.tools.explore.report.earlier_plan import EarlierPlan
 from conclave.tools.explore.report.resume import Origin
 from conclave.transport.text_file import BadText, read_text
 
@@ -76,7 +78,7 @@ def program_digest(*scenarios: Scenario, without: Collection[str]) -> str:
 
 
 def _program_files(scenarios: Sequence[Scenario]) -> Iterator[str]:
-    """Yield the repository's source files, and the programs that commands name."""
+    """Yield the repository's source files, the manifests, and the programs that commands name."""
     here = Path.cwd()
     checkouts = [it for it in (here, *here.parents) if os.path.exists(it / ".git")]
     for directory in {here, *checkouts[:1]}:
@@ -87,6 +89,10 @@ def _program_files(scenarios: Sequence[Scenario]) -> Iterator[str]:
     for base in {"", *(plan.directory for plan in services)}:
         paths = (os.path.join(base, word) for word in words)
         yield from (it for it in paths if SOURCES.search(it) or os.access(it, os.X_OK))
+    for kubernetes in (each.drill.kubernetes for each in scenarios):
+        if kubernetes:
+            yield from kubernetes.install
+            yield from (word for flag, word in pairwise(words) if flag in ("-f", "--filename"))
     for plan in services:
         yield from filter(None, map(shutil.which, plan.run.split()))
 
@@ -122,22 +128,23 @@ def read_reports(paths: Iterable[Path], digest: str, engine: str) -> Iterator[Se
 
 
 def origin_from(reports: Iterable[SearchReport], scenario: str, program: str) -> Origin:
-    """Return the newest result of each run, or else its row if it was swept. Pure.
+    """Return the newest result of each run, or else its row if this program was swept. Pure.
 
     Args:
         scenario, program: the digests of the new search.
     """
+    reports = list(reports)
     results = [
         (row, _finding_of(row, report))
         for report in reports
         for row in (*report.runs, *report.other_runs)
-        if row.outcome != "left" or row.swept
+        if row.outcome != "left" or (row.swept and report.program_digest == program)
     ]
     # Another shard may have a copy of a failed row, without its finding.
     results.sort(key=lambda each: (each[0].performed, each[1] is not None))
     newest = {row.title: (row, finding) for row, finding in results}.values()
     findings = {row.title: finding for row, finding in newest if finding}
-    return Origin(scenario, program, [row for row, _ in newest], findings)
+    return Origin(scenario, program, [row for row, _ in newest], findings, EarlierPlan(reports))
 
 
 def earlier_rows(paths: Iterable[Path], digest: str, engine: str) -> list[RunRow]:

@@ -86,7 +86,9 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
         selections.append(list(map(str, catalog.select(selector))))
     selections += ([row.name] for row in earlier.failed)
     unclear = [row for row in tally.rows.values() if row.outcome == "unclear"]
-    kept_verdicts = {row.name: RunVerdict(row.outcome) for row in (*kept, *unclear)}
+    kept_verdicts = {
+        it.name: RunVerdict(it.outcome) for it in (*kept, *unclear) if not it.is_outdated
+    }
     suspects = [row for row in tally.rows.values() if row.outcome == "suspect"]
     if suspects and not any(each.finding for each in verdicts.values()):
         command = suspects[0].note.rpartition("\n")[2]

@@ -4,10 +4,12 @@ It performs its runs in this order, and takes over the results of all others:
 
 1. Runs that have failed, even if the time is up. So no finding is lost. If such a point has gone,
    all runs with its fault during its step take its place.
-2. Runs without a result.
-3. Runs that were flaky, unclear or not reached, and accepted runs of another program, the oldest
+2. Runs that no earlier search has planned, such as those of a new field or a new write.
+3. Runs that were unclear with another program. They keep the search inconclusive until then.
+4. Runs without a result.
+5. Runs that were flaky, unclear or not reached, and accepted runs of another program, the oldest
    first.
-4. With a time limit: runs whose result is old or from another program, the oldest first.
+6. With a time limit: runs whose result is old or from another program, the oldest first.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.report.accept import Acceptance, without_hashes
 from conclave.tools.explore.report.document import Finding, RunRow
+from conclave.tools.explore.report.earlier_plan import EarlierPlan
 
 FRESH: Final = timedelta(hours=12)
 """Nightly searches then renew all results in turn, even after a change that no digest shows."""
@@ -40,6 +43,7 @@ class Origin:
     """The results of earlier searches, and the runs that those have only swept."""
     findings: Mapping[str, Finding] = field(default_factory=dict)
     """By the title of each row that shows one."""
+    plan: EarlierPlan = field(default_factory=EarlierPlan)
 
 
 def hidden_row(row: RunRow, hide: Hide) -> RunRow:
@@ -85,6 +89,8 @@ class EarlierResults:
         substitutes = (it for it in self.rows if (it.fault, catalog.step_of(it.planned)) in places)
         self.urgent = list(dict.fromkeys((*self.failed, *substitutes)))
         """The runs that are performed even if the time is up."""
+        self.new = [it for it in origin.plan.new_rows(self.rows, catalog) if it not in self.urgent]
+        """The other runs that no earlier search has planned."""
 
     def due(self, old_before: str | None) -> list[PlannedRun]:
         """Return the runs to perform.
@@ -99,7 +105,9 @@ class EarlierResults:
                 unclear.append(row)
             if old_before and (row.program_changed or row.performed < old_before):
                 old.append(row)
-        return list(dict.fromkeys(row.planned for row in (*self.urgent, *unclear, *old)))
+        blocking = (row for row in unclear if row.outcome == "unclear" and row.program_changed)
+        rows = (*self.urgent, *self.new, *blocking, *unclear, *old)
+        return list(dict.fromkeys(row.planned for row in rows))
 
     def _taken_over(self, row: RunRow) -> RunRow:
         if row.outcome == "left":

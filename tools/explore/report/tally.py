@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from conclave.cluster.host.event import rfc3339
 from conclave.tools.explore.faults.table import RARE_FAULTS
 from conclave.tools.explore.model.result import Symptom
+from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.report.accept import (
@@ -89,6 +90,9 @@ class Tally:
         self._shown: dict[str, tuple[Task, Finding]] = {}
         """By subject: the suspect that the listener knows."""
         self.earlier = EarlierResults(origin, catalog, self._acceptance)
+        if fields := origin.plan.new_untried_fields(catalog):
+            names = ", ".join(first_few(fields))
+            notes.add(f"these new fields have no run; set them in the sample: {names}")
         self.rows = {row.planned: row for row in self.earlier.rows}
         listed = set(map(catalog.identity, self.rows))
         runs = [*self.rows, *(it for it in catalog.whole if catalog.identity(it) not in listed)]
@@ -98,6 +102,7 @@ class Tally:
         """Return a report with these results."""
         rows = tuple(self.rows.values())
         done = Counter(self._cells[run] for run, row in self.rows.items() if row.outcome != "left")
+        outdated = Counter(self._cells[run] for run, row in self.rows.items() if row.is_outdated)
         whole = sorted(Counter(self._cells.values()).items())
         # A time limit can make the schedule confirm a rare fault before another one.
         rare = {row.name for row in rows if row.fault in RARE_FAULTS}
@@ -107,8 +112,10 @@ class Tally:
             runs=rows,
             other_runs=tuple(self.earlier.others),
             findings=tuple(map(self._with_its_runs, findings)),
-            accepted=tuple(self._acceptance.results(rows)),
-            covered=tuple(CoveredRuns(*cell, count, done[cell]) for cell, count in whole),
+            accepted=tuple(self._acceptance.results([row for row in rows if not row.is_outdated])),
+            covered=tuple(
+                CoveredRuns(*cell, count, done[cell], outdated[cell]) for cell, count in whole
+            ),
         )
 
     def accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str | None:
