@@ -37,7 +37,7 @@ SEARCHES: Final = {
 }
 """The scenario and the expected exit code."""
 MODES: Final = {"baseline": (), "one": (), "auto": ("--jobs", "auto")}
-COUNT_LINE: Final = re.compile(r"\d+ runs?: ")
+COUNT_LINE: Final = re.compile(r"covered: |\d+ runs?: ")
 
 
 @dataclass(frozen=True)

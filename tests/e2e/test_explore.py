@@ -4,6 +4,7 @@ No clean run has a short timeout. Its failures need none: a service exits, or a 
 """
 
 import json
+import re
 import shlex
 import shutil
 import sys
@@ -356,7 +357,7 @@ def test_program_that_exits_has_to_succeed_in_its_second_run(home):
     assert "FOUND  the second run fails if app crashes after its put of a\n" in out
     assert "(never: put b)" in out
     assert "b is missing" in out
-    assert "2 runs: 1 failed (1 finding), 1 passed, 0 flaky, 0 not reached" in out
+    assert re.search(r"bugs: 1 finding in 1 run\ncovered: 2 of \d+ runs, 1 passed", out)
 
 
 @pytest.mark.parametrize("is_step", [False, True])
@@ -379,7 +380,8 @@ def test_server_that_reports_its_errors_passes_its_scenario(home):
     )
 
     assert code == 0, out + err
-    assert "4 runs: 0 failed, 4 passed, 0 flaky, 0 not reached" in out
+    assert re.search(r"bugs: none found\ncovered: 4 of \d+ runs, 4 passed", out)
+    assert "not reached" not in out
 
 
 def test_search_keeps_its_runs_apart_and_leaves_neither_secrets_nor_files(home):

@@ -80,8 +80,8 @@ def test_finding_is_accepted_fixed_and_kept_as_a_regression_test(checkout):
     assert "OBSOLETE  remove this entry" in bank.run(CRASHES, 0)
 
     (bank.path / "bank.yaml").write_text(scenario)
-    assert "4 runs: 0 failed, 4 passed" in bank.run(regression, 0)
-    assert "2 runs: 0 failed" in bank.run("conclave explore bank.yaml --only 'crash on bank/b'", 0)
+    assert re.search(r"covered: 4 of \d+ runs, 4 passed", bank.run(regression, 0))
+    assert "covered: 2 of " in bank.run("conclave explore bank.yaml --only 'crash on bank/b'", 0)
     bank.run(one_run, 12)
 
 

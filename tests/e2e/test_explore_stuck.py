@@ -70,7 +70,7 @@ def test_search_without_images_says_where_the_operator_is_stuck(explore, tmp_pat
     assert "STUCK the operator is stuck after step 1" in said
     assert "cannot connect to Pod mail/mine-0 on port 8080: fake pods run no program" in said
     assert """add 'images: {"*/broker:*": PROGRAM}' to 'kubernetes'""" in said
-    assert " ".join(result.stdout.split()).endswith("the operator is stuck after step 1")
+    assert "not tested: the operator is stuck after step 1" in result.stdout
     report = json.loads((tmp_path / "r.json").read_text())
     assert [each["kind"] for each in report["stuck"]] == ["connection", "error", "condition"]
     skipped = ElementTree.parse(tmp_path / "r.xml").find(".//testcase[@name='progress']/skipped")

@@ -71,7 +71,7 @@ def test_cluster_is_there():
 """
 CODES = {
     "VIOLATED": Exit.VIOLATED,
-    "(1 finding)": Exit.VIOLATED,
+    "bugs: 1 finding": Exit.VIOLATED,
     "ABORTED": Exit.ABORTED,
     "OVER BUDGET": Exit.BUDGET,
     "FOUND": Exit.BUDGET,

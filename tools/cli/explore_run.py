@@ -22,6 +22,7 @@ from conclave.tools.cli.explore_files import (
     save_json,
     write_reports,
 )
+from conclave.tools.cli.explore_next import next_steps
 from conclave.tools.cli.explore_scenario import command_line, scenario_of
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session, write, write_error
@@ -107,9 +108,9 @@ class Terminal(Listener):
         self._say(brief.withdrawn_lines(suspect, reason, self._session.err))
 
     def passed_first(self, report: SearchReport) -> None:
-        """Say so if the rest is long enough that the user may not want to wait."""
+        """With `-v`, say so if the rest is long enough that the user may not want to wait."""
         is_long = report.count("left") * report.pace_ms > LONG_REST_MS
-        if is_long and (text := first_pass_text(report)):
+        if is_long and is_verbose(self._session) and (text := first_pass_text(report)):
             self._say(fitted(text, columns_of(self._session.err)))
 
     def overruns(self, text: str) -> None:
@@ -269,7 +270,7 @@ def publish(
         elif is_verbose(session):
             lines = summary_lines(shown, session.out)
         else:
-            lines = brief.summary_lines(shown, session.out)
+            lines = brief.summary_lines(shown, session.out, next_steps(shown, file, options))
         if session.json or (in_text and lines):
             session.result(msgspec.to_builtins(report), lines)
     if report.exit_code == Exit.DONE and not report.runs:
@@ -302,7 +303,11 @@ def failure_of(report: SearchReport, session: Session, options: Mapping[str, Any
     cause, code = "\n".join(causes) if session.json else "", Exit(report.exit_code)
     if report.outcome == "inconclusive":
         return Failure("the search is inconclusive", code=code, cause=cause, hint=report.hint)
-    traces = "" if options["html"] else "rerun with --html FILE to see the full traces"
+    traces = (
+        ""
+        if options["html"] or not is_verbose(session)
+        else "rerun with --html FILE to see the full traces"
+    )
     return Failure(
         f"{report.name} has {counted(len(report.findings), 'finding')}",
         code=code,

@@ -17,20 +17,16 @@ from conclave.tools.explore.model.words import LISTED_MAX, counted
 from conclave.tools.explore.report.document import ExcerptLine, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, detail_and_errors
-from conclave.tools.explore.report.view.extent import first_pass_text, suite_lines, untried_lines
+from conclave.tools.explore.report.view.extent import suite_lines
 from conclave.tools.explore.report.view.fit import LINES_MAX, clipped, columns_of, fitted, labelled
 from conclave.tools.explore.report.view.masks import grouped_mask_lines
 from conclave.tools.explore.report.view.progress import stuck_lines
-from conclave.tools.explore.report.view.properties import (
-    choice_texts,
-    property_lines,
-    same_symptom_lines,
-)
+from conclave.tools.explore.report.view.properties import choice_texts, same_symptom_lines
+from conclave.tools.explore.report.view.summary import last_lines
 from conclave.tools.explore.report.view.text import (
     WORDS,
     advice_notes,
     command_lines,
-    count_line,
     entry_text,
     evidence,
     obsolete_texts,
@@ -77,29 +73,27 @@ def finding_lines(finding: Finding, paint: Paint = PLAIN) -> list[str]:
     return lines + command_lines(finding)
 
 
-def summary_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
-    """Return all that follows the findings. The counts of the runs are last."""
+def summary_lines(
+    report: SearchReport, paint: Paint = PLAIN, next_steps: Sequence[str] = ()
+) -> list[str]:
+    """Return all that follows the findings: the other results, and then `last_lines`."""
     columns = columns_of(paint)
     lines = [*_panic_lines(report, paint), *_accepted_lines(report, paint)]
-    # The last line counts flaky runs and the like. Beside a finding, only a failure is news.
+    # The summary counts flaky runs and the like. Beside a finding, only a failure is news.
     for outcome in ("suspect", "unclear") if report.findings else WORDS:
         lines += _run_lines(report, outcome, paint)
     for choice in choice_texts(report):
         lines += _labelled("CHOICE", choice, paint)
     lines += remark_lines(report, paint)
-    for line in (*same_symptom_lines(report), *property_lines(report), *suite_lines(report)):
+    for line in (*same_symptom_lines(report), *suite_lines(report, whole=False)):
         lines += fitted(line, columns)
-    first_pass = fitted(text, columns) if (text := first_pass_text(report)) else []
     if report.outcome == "inconclusive":
-        lines += (*stuck_lines(report.stuck, paint, whole=False), *first_pass)
-        if report.count("unclear") or report.tests:
-            lines += fitted(count_line(report), columns)
+        lines += stuck_lines(report.stuck, paint, whole=False)
         lines += _labelled("INCONCLUSIVE", report.reason, paint)
-        return lines + _failure_lines(report.detail, report.log, "", paint)
-    selectable = {name: runs for name, runs in report.untried_faults.items() if runs}
-    for text in untried_lines(selectable):
-        lines += fitted(text, columns)
-    return lines + first_pass + fitted(count_line(report), columns, lines_max=2 * LINES_MAX)
+        lines += _failure_lines(report.detail, report.log, "", paint)
+        if not (report.runs or report.tests):
+            return lines
+    return lines + last_lines(report, paint, next_steps)
 
 
 def remark_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
@@ -109,7 +103,7 @@ def remark_lines(report: SearchReport, paint: Paint = PLAIN) -> list[str]:
     notes = [] if report.findings else report.main_notes[:NOTES_MAX]
     for text in masks:
         lines += _labelled("MASK", text, paint)
-    for text in (*notes, *advice_notes(report)):
+    for text in (*notes, *advice_notes(report, with_jobs=not report.findings)):
         first, *output = text.splitlines()
         lines += (*fitted(f"note: {first}", columns), *_failure_lines(output, (), "", paint))
     counts = list(_omitted(report, len(masks), len(notes)))

@@ -24,11 +24,19 @@ def partial_text(report: SearchReport) -> str | None:
     begun_steps = {it.step for it in report.covered if it.performed}
     begun_faults = {it.fault for it in report.covered if it.performed}
     text = f"partial search, {done} of {whole} runs"
-    if untouched := [*_steps(steps - begun_steps), *sorted(faults - begun_faults)]:
+    if untouched := untouched_parts(report):
         text += f"; not covered: {', '.join(untouched)}"
     if begun := [*_steps(steps & begun_steps), *sorted(faults & begun_faults)]:
         text += f"; partly covered: {', '.join(begun)}"
     return text
+
+
+def untouched_parts(report: SearchReport) -> list[str]:
+    """Return the steps, faults and properties that have no result at all."""
+    begun = [it for it in report.covered if it.performed]
+    steps = {it.step for it in report.covered} - {it.step for it in begun}
+    faults = {it.fault for it in report.covered} - {it.fault for it in begun}
+    return [*_steps(steps), *sorted(faults)]
 
 
 def first_pass_text(report: SearchReport) -> str | None:
@@ -53,13 +61,14 @@ def first_pass_text(report: SearchReport) -> str | None:
     return f"{text}; its rest would take {about(len(left) * report.pace_ms)}, and all runs {whole}"
 
 
-def suite_lines(report: SearchReport) -> Iterator[str]:
-    """Yield the result of each of several tests."""
+def suite_lines(report: SearchReport, *, whole: bool = True) -> Iterator[str]:
+    """Yield the result of each of several tests, or only of those that could not be searched."""
     words = {"passed": "no finding", "left": "not started", "skipped": "not tested"}
     runs = Counter(row.test for row in report.runs if row.outcome != "left")
     for each in report.tests:
         detail = each.reason or counted(runs[each.test], "run")
-        yield f"{each.test}: {words.get(each.outcome, each.outcome)} ({detail})"
+        if whole or each.reason:
+            yield f"{each.test}: {words.get(each.outcome, each.outcome)} ({detail})"
 
 
 def about(time_ms: float) -> str:

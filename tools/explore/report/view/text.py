@@ -181,11 +181,11 @@ def indented(output: Iterable[str], prefix: str = "  ") -> list[str]:
     return [prefix + printable(line.expandtabs(TAB)) for line in output]
 
 
-def advice_notes(report: SearchReport) -> Iterator[str]:
+def advice_notes(report: SearchReport, *, with_jobs: bool = True) -> Iterator[str]:
     """Yield the notes that follow from the result of a search."""
     if any(each.differences for each in report.findings):
         yield "if a difference is harmless, list it in `ignore`"
-    if report.jobs_saving_ms >= SAVING_MIN_MS and report.outcome != "inconclusive":
+    if with_jobs and report.jobs_saving_ms >= SAVING_MIN_MS and report.outcome != "inconclusive":
         saving = f"{report.jobs_saving_ms / 1e3:.0f} s of these {report.duration_ms / 1e3:.0f} s"
         yield f"--jobs auto would save about {saving}"
 

@@ -79,7 +79,7 @@ def test_finding_is_first_and_the_rest_is_counted():
     assert (
         "not shown: 1 more failed run, 8 masks (not compared), 1 slow run, 1 note; see -v" in shown
     )
-    assert shown.endswith("1 flaky, 1 not reached; 1 not started")
+    assert shown.endswith("not tested: 1 run not started; 1 run not reached")
 
 
 def test_search_without_a_finding_shows_its_doubts_and_counts_minor_notes():

@@ -1,0 +1,98 @@
+"""The summary fits six lines, and says what was not tested."""
+
+import shlex
+
+import pytest
+from msgspec.structs import replace
+
+from conclave.tools.cli.commands.explore import explore_command
+from conclave.tools.cli.explore_next import next_steps
+from conclave.tools.explore.faults.table import FAULTS
+from conclave.tools.explore.model.progress import Sign
+from conclave.tools.explore.report.document import CoveredRuns, SearchedTest
+from conclave.tools.explore.report.view.summary import last_lines
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.table import width
+from tests.support.search_report import HOSTILE, found
+
+
+def summary_of(report, arguments="", paint=PLAIN):
+    options = explore_command.make_context("explore", ["a.yaml", *shlex.split(arguments)]).params
+    shown = report.without_outdated()
+    return last_lines(shown, paint, next_steps(shown, "a.yaml", options))
+
+
+def worst_case():
+    report = found(HOSTILE * 20)
+    outcomes = "unclear", "suspect", "accepted", "choice", "skipped", "injected-error"
+    rows = [*report.runs, *(replace(report.runs[0], outcome=each) for each in outcomes)]
+    rows += [replace(row, fault="updates", taken_over=True, program_changed=True) for row in rows]
+    steps, kinds = range(0, 40, 2), (*FAULTS, "updates")
+    return replace(
+        report,
+        outcome="interrupted",
+        runs=tuple(rows) * 100,
+        findings=report.findings * 20,
+        covered=tuple(CoveredRuns(step, kind, 100, 0) for step in steps for kind in kinds),
+        tests=tuple(SearchedTest(HOSTILE, it) for it in ("left", "skipped", "inconclusive")) * 50,
+        stuck=(Sign(kind="error", step=1, text=HOSTILE, hint=HOSTILE),),
+        untried_faults=dict.fromkeys(FAULTS, 10),
+        untried_fields=("spec.a",) * 1_000,
+    )
+
+
+@pytest.mark.parametrize("columns", [None, 40, 80, 200])
+def test_worst_case_fits_six_lines_and_points_to_the_rest(columns):
+    lines = summary_of(worst_case(), paint=Paint(on=True, width=columns))
+
+    assert len(lines) == 6
+    assert max(map(width, lines)) <= (columns or 100)
+    assert "the operator is stuck" in lines[3]
+    assert lines[4].endswith("more in -v")
+    assert lines[5].endswith("run the command below FOUND")
+
+
+def test_finding_has_its_command():
+    assert summary_of(found()) == [
+        "bugs: 1 finding in 2 runs",
+        "unclear: 1 flaky run",
+        "covered: 4 of 6 runs, 1 passed",
+        "not tested: 1 run not started; 1 run not reached",
+        "next: conclave explore bank.yaml --only 'crash at bank put bank/a'",
+    ]
+
+
+def test_search_without_time_names_the_rest_and_how_to_resume(scripted):
+    assert summary_of(scripted(for_s=0), "--faults lost --for 5m --report r.json") == [
+        "bugs: none found",
+        "covered: 1 of 12 runs, 1 passed",
+        "not tested: late (see --faults); 1 run not started; 10 runs not selected; no run of"
+        " step 2, crash,",
+        "  delay, down, reject",
+        "next: conclave explore a.yaml --faults lost --for 300s --report r.json --resume r.json",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("faults", "last"),
+    [
+        (["lost"], "next: conclave explore a.yaml"),
+        ([], "next: conclave explore a.yaml --faults all"),
+        (["all"], "covered: 14 of 14 runs, 14 passed"),
+    ],
+)
+def test_next_command_tests_more(scripted, faults, last):
+    arguments = " ".join(f"--faults {each}" for each in faults)
+
+    assert summary_of(scripted(faults=faults), arguments)[-1] == last
+
+
+def test_results_of_another_build_are_not_covered(scripted):
+    earlier = scripted(faults=())
+    scripted.program = "second"
+
+    lines = summary_of(scripted(faults=(), resume=[earlier]), "--report r.json --resume r.json")
+
+    assert lines[1] == "covered: 0 of 12 runs, 0 passed"
+    assert "12 runs with only another build's result" in lines[2]
+    assert lines[-1] == "next: conclave explore a.yaml"
