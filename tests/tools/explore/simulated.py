@@ -480,9 +480,9 @@ class ScriptedCluster(RunCluster):
 class ScriptedKube(ScriptedCluster, KubeCluster):
     """Each key is a ConfigMap. `db` has a phase, or a condition as TYPE=STATUS=REASON."""
 
-    def __init__(self, scenario, clean_runs):
+    def __init__(self, scenario, clean_runs, own_values):
         super().__init__(scenario)
-        self.clean_runs, self.own_values = clean_runs, {}
+        self.clean_runs, self.own_values = clean_runs, own_values
         self._store, self._watch_error = Store({}, date(2001, 9, 9)), None
 
     def set_up(self, perform):
@@ -543,13 +543,13 @@ class ScriptedBackend(EtcdBackend):
 
     def __init__(self, scenario, workspace):
         super().__init__(scenario, workspace)
-        self._clean_runs = CleanRuns(scenario)
+        self._clean_runs, self._own_values = CleanRuns(scenario), {}
         self.seconds = []
 
     @contextmanager
     def open_run(self):
         if self.scenario.drill.kubernetes:
-            cluster = ScriptedKube(self.scenario, self._clean_runs)
+            cluster = ScriptedKube(self.scenario, self._clean_runs, self._own_values)
         else:
             cluster = ScriptedCluster(self.scenario)
         cluster.number = len(self.seconds) + 1

@@ -1,6 +1,7 @@
 """The *trial*: before jobs get any fault, two of them perform a clean run in lockstep.
 
 A scenario with a fixed port or a shared file fails there, and the search goes on with one job.
+A status that differs passes. It causes no finding, because a finding has to recur in the first job.
 """
 
 from __future__ import annotations
@@ -62,12 +63,16 @@ class Trial:
             return f"a second job did not start ({error.message.splitlines()[0]})"
 
     def _obstacle(self, first: Job, second: Job) -> str | None:
-        if (failure := self._together(first, second)) is None:
+        runs = self._together(first, second)
+        if (failure := self._first_failure(runs)) is None and runs[1].mismatch is None:
             return None
         # The second job may only have other values than the first, such as its port.
         of_second = self._alone(second, replace(self.kind, adopts_values=True))
-        is_explained = of_second is None and second.backend.has_own_values
-        if is_explained and (failure := self._together(first, second)) is None:
+        # Or the controller has lost a race for an annotation, which is unlikely to recur.
+        may_be_chance = all(_differs_in_annotations(it) for it in runs if self.failure_of(it))
+        if failure and not of_second and (second.backend.has_own_values or may_be_chance):
+            failure = self._first_failure(self._together(first, second))
+        if not (failure or of_second):
             return None
         if of_first := self._alone(first, self.kind):
             if of_second:
@@ -79,12 +84,15 @@ class Trial:
         assert failure is not None
         return f"clean runs pass alone, but side by side {failure.text}; {self._hint()}"
 
-    def _together(self, first: Job, second: Job) -> Symptom | None:
+    def _together(self, first: Job, second: Job) -> list[RunResult]:
         lockstep = Barrier(2, timeout=LOCKSTEP_S)
         works = [self._pool.submit(job, self.kind, lockstep) for job in (first, second)]
         runs = [self._pool.result(each) for each in works]
         for run in runs:
             self._held.update(run.held)
+        return runs
+
+    def _first_failure(self, runs: Sequence[RunResult]) -> Symptom | None:
         return next(filter(None, map(self.failure_of, runs)), None)
 
     def _alone(self, job: Job, kind: JobCheck) -> Symptom | None:
@@ -93,3 +101,8 @@ class Trial:
     def _hint(self) -> str:
         shared = ", ".join(first_few(sorted(self._held))) or "a port or a file"
         return f"they may share {shared}: listen on {{port}}, and keep files in $TMPDIR"
+
+
+def _differs_in_annotations(run: RunResult) -> bool:
+    found = run.mismatch.differences if run.mismatch else ()
+    return bool(found) and all(each.field.startswith("metadata.annotations") for each in found)

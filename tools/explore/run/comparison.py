@@ -28,7 +28,7 @@ from conclave.tools.explore.model.result import Failed, Mismatch, RunResult, Sym
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import FAULT_QUIET_S, LEARN_QUIET_S, SHORT_WAIT_S
 from conclave.tools.explore.model.words import counted, first_few
-from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.objects.compare import ABSENT, Difference
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.history import has_template_with
 from conclave.tools.explore.objects.importance import by_importance, clauses_of, is_weak
@@ -208,16 +208,20 @@ class Comparison:
         self._clean.steps.append(StepObjects(self._compared + 1, step, snapshot, *created))
 
     def _check_job(self, step: int, kind: JobCheck) -> Snapshot:
-        """The objects may differ only in the job's own values."""
+        """The objects may differ only in the job's own values, and in a status. The result has
+        such a status as a mismatch without a symptom."""
         seen = self._await_end(step)
         for each in seen.differences or ():
             place = step, each.object, each.field
             is_own = kind.adopts_values or place in self._clean.job_fields
-            if is_own and each.field and each.found and each.clean:
+            if is_own and (is_weak(each) or (each.field and each.found and each.clean)):
                 self._clean.job_fields.add(place)
-                self._cluster.own_values.setdefault(place, each.found)
-        if seen.differences and (others := _certain(self._differences(step, seen.snapshot))):
+                self._cluster.own_values.setdefault(place, each.found or ABSENT)
+        remaining = _certain(seen.differences and self._differences(step, seen.snapshot))
+        if others := [each for each in remaining if not is_weak(each)]:
             raise self._failure(step, others, seen.waited_s)
+        if remaining:
+            self._mismatch = Mismatch(step, tuple(remaining), seen.waited_s)
         return seen.snapshot
 
     def _await_end(self, step: int) -> Activity:
@@ -389,7 +393,9 @@ class Comparison:
         with self._clean.lock:
             if not self._clean.objects.knows(step):
                 return None
-            found = self._clean.objects.differences(step, snapshot, self._cluster.own_values)
+            own = self._cluster.own_values
+            found = self._clean.objects.differences(step, snapshot, own)
+            found = [it for it in found if it.found or own.get((step, *it.place)) != ABSENT]
             found = [each for each in found if each not in self._doubted]
             if self.is_joined:
                 found = [each for each in found if not each.is_of_history]
