@@ -167,6 +167,7 @@ _PACKAGES = {
     ),
     ("tools.explore.plan", "tools.explore.report"): "symptom_pattern",
     ("tools.explore.properties", "tools.explore.properties.schema"): "known_types values",
+    ("tools.explore.verdict", "tools.explore.verdict.queue"): "batches suspects sweeps",
     ("tools.explore.resume", "tools.explore.report"): (
         "digests=origin reports=origin takeover=resume"
     ),

@@ -53,9 +53,10 @@ from conclave.tools.explore.run.kinds import CleanRun, PropertyTest, RunKind, Su
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
 from conclave.tools.explore.verdict.confirm import Rules, run_without_fault
+from conclave.tools.explore.verdict.queue.source import Order
 from conclave.tools.explore.verdict.rule import Rule, RunVerdict
 from conclave.tools.explore.verdict.schedule import Schedule
-from conclave.tools.explore.verdict.task import Lead, Order, Task
+from conclave.tools.explore.verdict.task import Lead, Task
 
 CLEAN_RUNS: Final = 3
 TRIAL_RUNS: Final = 3
@@ -377,6 +378,7 @@ class Search:
             is_parallel=is_parallel,
             sweeps=self._needs_sweeps(tasks, end_s - ready_s),
             grace_s=grace_s,
+            run_s=self._dispatcher.run_s,
         )
         self._dispatcher.perform_all(schedule, trial, left_s, announce)
         self._notes.take_failed_sweeps(tasks)
@@ -413,6 +415,8 @@ class Search:
         if not self._scenario.compares_objects:
             return False
         first_pass_s = self._dispatcher.run_s * sum(each.is_first_pass for each in tasks)
+        if any(each.planned.is_of_property for each in tasks):
+            left_s /= 2  # the faults get about half of the time
         return first_pass_s > min(SWEEPS_FROM_S, left_s)
 
     def _note_overrun(self, schedule: Schedule, *, began_late: bool) -> None:

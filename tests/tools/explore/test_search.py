@@ -254,3 +254,12 @@ def test_weak_suspect_that_the_limit_leaves_unconfirmed_is_not_a_pass(heard_of):
 
     assert (report.exit_code, report.hint) == (12, "crash at app put a")
     assert [row.outcome for row in report.runs] == ["suspect", "left", "left"]
+
+
+def test_jobs_confirm_a_finding_and_complete_the_survey(search_of):
+    choice = Choice(faults=["crash", "lost", "reject"])
+
+    report = search_of(choice, text=APP + "jobs: 3\n", symptom=FAILS).run()
+
+    assert (len(report.findings), report.count("failed")) == (1, len(report.runs))
+    assert report.jobs > 1

@@ -17,8 +17,8 @@ from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.run.kinds import FaultRun, PropertyTest, Repetition, RunKind, is_long
+from conclave.tools.explore.verdict.queue.source import Order
 from conclave.tools.explore.verdict.schedule import Schedule
-from conclave.tools.explore.verdict.task import Order
 
 
 class Active(NamedTuple):
@@ -100,12 +100,13 @@ class Dispatcher:
         on_start: Callable[[Order], None],
     ) -> None:
         """Perform runs until the schedule wants no more. `left_s` returns the remaining time."""
-        while wanted := schedule.wanted(left_s()):
+        while wanted := schedule.wanted(left_s(), sum(it.is_admitted for it in self._pool.jobs)):
             self._capacity.observe(len(self._pool.jobs))
             for obsolete in self._active.keys() - wanted:
                 self._active[obsolete].job.control.end()
-            self._admit(trial)
             waiting = [each for each in wanted if each not in self._active]
+            if schedule.lacks_job and not waiting[0].alone:
+                self._grow_for_wait(left_s())
             if waiting and (found := self._next_run(waiting, left_s())):
                 order, job = found
                 on_start(order)
@@ -116,6 +117,7 @@ class Dispatcher:
                 self._pool.wait()
             for order in [each for each, active in self._active.items() if active.work.done()]:
                 self._collect(schedule, order)
+            self._admit(trial)
 
     def _next_run(self, waiting: Sequence[Order], left_s: float) -> tuple[Order, Job] | None:
         """Return the first of these orders that can begin, with its job."""
@@ -148,12 +150,21 @@ class Dispatcher:
         """Estimate the work for one more job. It is always worth one to get past a long wait."""
         if any(is_long(order.kind) for order in self._active):
             return inf
-        return self.run_s * sum(not each.alone for each in waiting)
+        return self.run_s * sum(len(each.tasks) for each in waiting if not each.alone)
 
     def _grow(self, backlog_s: float) -> None:
         jobs, capacity = self._pool.jobs, self._capacity
         starting = sum(each.is_busy and not each.backend.is_started for each in jobs)
         if capacity.fits_job(len(jobs)) and capacity.pays_job(len(jobs), starting, backlog_s):
+            self._pool.add()
+
+    def _grow_for_wait(self, left_s: float) -> None:
+        """A long wait needs no CPU, so its job pays even on a busy machine."""
+        jobs, capacity = self._pool.jobs, self._capacity
+        is_starting = not all(each.is_admitted for each in jobs)
+        is_in_time = left_s > jobs[0].backend.scenario.server.start_s + self.run_s
+        is_alone = any(each.alone for each in self._active)
+        if is_in_time and capacity.fits_job(len(jobs)) and not (is_starting or is_alone):
             self._pool.add()
 
     def _admit(self, trial: Trial) -> None:

@@ -3,9 +3,9 @@
     alive in all steps
     quiet after step 1
     cleanup of Database default/mine
+    updates of Database default/mine spec.size
     repair of ConfigMap default/mine              it is deleted
     repair of ConfigMap default/mine data.size    that field is edited
-    updates of Database default/mine spec.size
 
 Such a run has the property instead of a fault. The rest of its name is a point without a service.
 """
@@ -19,6 +19,7 @@ from conclave.tools.explore.model.properties import PropertyName
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case, CleanObjects
+from conclave.tools.explore.properties.repair import Repair
 from conclave.tools.explore.properties.table import BY_NAME
 
 
@@ -28,10 +29,10 @@ def property_runs(
     names: Collection[PropertyName],
     hide: Callable[[str], str],
 ) -> dict[PlannedRun, Case]:
-    """Return the runs of some properties, in their order."""
+    """Return the runs of some properties, in their order. `updates` finds more than `repair`."""
     cases = (case for it in BY_NAME.values() if it.name in names for case in it.cases(objects))
     runs = dict[PlannedRun, Case]()
-    for case in sorted(cases, key=lambda each: each.is_late):
+    for case in sorted(cases, key=lambda each: (each.is_late, each.name == Repair.name)):
         word, subject = BY_NAME[case.name].point(case, clean)
         key = pastable(hide(subject)) if case.title else subject
         runs.setdefault(PlannedRun(case.name, Point("", word, key)), case)

@@ -7,8 +7,5 @@ cases      does so for the case of a property; `updates` and `creations` find th
 findings   the failures that are known already
 idle       the clean runs that show that time alone is not the cause of a failure
 task       the state of one planned run
-sweeps     puts several faults into one run, to find the suspects sooner
-batches    puts several cases into one run
-suspects   decides which suspect is confirmed next
-schedule   decides which run comes next: a batch, a sweep, the survey, or a confirmation
+schedule   decides which run comes next; `queue/` has its parts
 """

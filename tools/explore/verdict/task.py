@@ -1,24 +1,20 @@
-"""A *task* is one planned run on the way to its verdict, and an *order* is a run that it needs."""
+"""A *task* is one planned run on the way to its verdict."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from math import inf
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.plan.planned_run import PlannedRun
-from conclave.tools.explore.run.kinds import (
-    Creation,
-    FaultRun,
-    PropertyTest,
-    RunKind,
-    Survey,
-    Sweep,
-    Target,
-)
+from conclave.tools.explore.run.kinds import PropertyTest, Survey, Target
 from conclave.tools.explore.verdict.rule import Rule, RunVerdict, Suspect
+
+OF_FAULTS: Final = "faults"
+"""The `Task.share` of all faults."""
 
 
 class Lead(NamedTuple):
@@ -43,6 +39,8 @@ class Task:
     is_first_pass: bool = False
     is_urgent: bool = False
     """It has failed in an earlier search, and gets its verdict even if the time is up."""
+    is_new: bool = False
+    """The report of an earlier search lacks its field or its write."""
     is_swept: bool = False
     """A sweep has injected its fault."""
     lead: Lead | None = None
@@ -79,10 +77,10 @@ class Task:
         """Whether its fault is."""
         return not self.planned.is_of_property and self.target.fault.is_rare
 
-    @property
-    def is_early(self) -> bool:
-        """Whether it comes before the confirmation of a suspect that is no news."""
-        return self.is_first_pass or self.planned.is_of_property
+    @cached_property
+    def share(self) -> str:
+        """The part of the survey that it belongs to: its property, or `OF_FAULTS`."""
+        return self.planned.fault if self.planned.is_of_property else OF_FAULTS
 
     @property
     def has_begun(self) -> bool:
@@ -100,35 +98,6 @@ class Task:
     def result(self) -> RunVerdict | None:
         """Its outcome if the search ends now; None = it is a suspect, or is left."""
         return self.verdict or (None if self.suspect else self.discarded)
-
-
-@dataclass(eq=False)
-class Order:
-    """One run."""
-
-    task: Task
-    """Of a sweep or a batch: its first one."""
-    kind: RunKind
-    alone: bool = False
-    """No other run may be active."""
-    is_early: bool = False
-    """An idle run that begins before the confirmation asks for it."""
-    is_shared: bool = False
-    """A run of a sweep or of a batch."""
-    goes_on: bool = False
-    """A later run of a batch."""
-    has_begun: bool = False
-
-    @property
-    def title(self) -> str:
-        """The run in a progress line."""
-        if isinstance(self.kind, Sweep):
-            return f"a sweep with {sum(map(len, self.kind.targets.values()))} faults"
-        planned = self.task.planned
-        if self.is_shared and isinstance(self.kind, PropertyTest):
-            return f"{planned} and more" + ": a creation" * isinstance(self.kind, Creation)
-        text = f"confirming {planned}" if self.task.suspect else str(planned)
-        return text if isinstance(self.kind, FaultRun | PropertyTest) else f"{text}: a clean run"
 
 
 def open_leads(tasks: Sequence[Task]) -> dict[Task, Lead]:

@@ -89,8 +89,8 @@ def test_fields_of_a_correct_controller_share_their_runs():
     world = World(correct)
 
     assert failed(world.search()) == {}
-    # The first field has its own runs: a change, two creations, and the creation without a change.
-    assert len(world.runs) == 4 + 3
+    # The changes, two creations, and the creation without a change.
+    assert len(world.runs) == 4
 
 
 def ignoring(ignored):

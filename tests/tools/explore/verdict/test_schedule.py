@@ -152,7 +152,7 @@ def test_survey_goes_on_beside_the_long_waits_and_stops_for_the_run_alone():
     played.schedule.start(idle)
 
     played.perform("a-long")
-    assert [*played.wanted()][:2] == ["b", "c"]
+    assert [*played.wanted()] == ["idle", "b", "c", "a-alone"]
     played.schedule.take(idle, RESULTS["no-fault"])
 
     assert played.finish() == "a-alone b c"

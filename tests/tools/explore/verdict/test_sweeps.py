@@ -66,7 +66,7 @@ def test_one_run_crashes_the_controller_after_each_write_of_a_step(search):
         ["crash w #2", "crash x #2", "crash y #2", "crash z #2"],
         ["crash x", "crash y", "crash z"],
     ]
-    assert [(len(run.starts), run.symptom) for run in search.sweeps] == [(5, None), (4, None)]
+    assert [(len(run.starts), run.symptom) for run in search.sweeps] == [(4, None), (5, None)]
 
 
 def test_other_faults_share_a_run_with_one_in_each_step(search):
@@ -91,7 +91,7 @@ def test_point_has_passed_only_after_a_run_of_its_own(search):
 def test_failed_sweep_is_narrowed_to_the_crash_before_the_missing_write(search):
     report = search(LOSES_Z, ["crash"])
 
-    assert short(search.surveyed[:2]) == ["crash w", "crash y #2"]
+    assert short(search.surveyed[:2]) == ["crash w", "crash y"]
     finding = report.findings[0]
     assert (finding.run, finding.failed_runs, finding.fault_runs) == (search.surveyed[1], 3, 3)
 
@@ -112,7 +112,7 @@ def test_resumed_search_begins_with_the_faults_of_a_failed_sweep(search):
     search(LOSES_Z, ["crash", "down"], [it for it in interrupted.runs if it.swept or it.performed])
 
     assert [type(kind) for kind, _ in search.runs[:3]] == [Survey] * 3
-    assert "crash y #2" in short(search.surveyed[:3])
+    assert "crash y" in short(search.surveyed[:3])
 
 
 def test_failed_sweep_that_no_single_fault_explains_is_noted(search):

@@ -11,7 +11,7 @@ their runs come after the others of the first pass.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
 from math import inf
 from typing import Final
@@ -21,48 +21,66 @@ from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.importance import by_importance
 from conclave.tools.explore.run.kinds import Sweep, Target
-from conclave.tools.explore.verdict.task import Lead, Order, Task
+from conclave.tools.explore.verdict.queue.source import Order, Room
+from conclave.tools.explore.verdict.task import Lead, Task
 
-TRIES_MAX: Final = 3
-"""A sweep may end before a fault, or skip its point. The last try has one fault in each step."""
+TRIES_MAX: Final = 2
+"""A sweep may end before a fault, or skip its point."""
 CRASHES_MIN: Final = 3
 CRASHES_MAX: Final = 32
 """Fewer crashes share their sweep with other steps. More have several sweeps."""
 WEAK_LEADS_MAX: Final = 2
 
 
+def fits_sweep(task: Task) -> bool:
+    """Whether a sweep can inject a task's fault sooner than the task's own run."""
+    return task.is_first_pass and not (task.is_urgent or task.is_new)
+
+
 class Sweeps:
-    """The sweeps of some tasks."""
+    """A `Source` of the sweeps of some tasks.
 
-    def __init__(self, tasks: Sequence[Task]) -> None:
+    Args:
+        on_swept: is called with the tasks whose fault a sweep has injected.
+    """
+
+    def __init__(self, tasks: Sequence[Task], on_swept: Callable[[Sequence[Task]], None]) -> None:
         self._tasks = tasks
+        self._on_swept = on_swept
         self._tries = Counter[Task]()
-        self._under_way: dict[Order, list[Task]] = {}
-        self._next: tuple[Order, list[Task]] | None = None
+        self._under_way: list[Order] = []
+        self._crashes = set(filter(_is_crash_at_write, tasks))
+        first_step = min((it.step for it in self._crashes), default=0)
+        self.first_crashes = {it for it in self._crashes if it.step == first_step}
 
-    def orders(self) -> list[Order]:
-        """Return the sweeps that are under way, and the next one."""
-        tasks = self._next_tasks()
-        self._next = (_order_of(tasks), tasks) if tasks[1:] else None
-        return [*self._under_way, *([self._next[0]] if self._next else [])]
+    def orders(self, room: Room) -> list[Order]:
+        """Return the sweeps that are under way, and the next one. It takes about two runs' time."""
+        if len(tasks := self._next_tasks()) <= 1:
+            return self._under_way
+        return [*self._under_way, Order(self, tasks, _sweep_of(tasks), extra_s=room.run_s)]
 
     def covered(self) -> set[Task]:
         """Return the tasks whose fault a sweep has injected, or is about to."""
         swept = {each for each in self._tasks if each.is_swept}
-        return swept.union(*self._under_way.values())
+        return swept.union(*(each.tasks for each in self._under_way))
 
-    def begin(self) -> None:
-        """The next sweep begins."""
-        assert self._next is not None
-        order, tasks = self._next
-        self._under_way[order] = tasks
-        self._tries.update(tasks)
+    def begin(self, order: Order) -> None:
+        """Count a try for each fault of the sweep."""
+        self._under_way.append(order)
+        self._tries.update(order.tasks)
 
-    def take(self, order: Order, run: RunResult) -> list[Task]:
-        """Take the result of a sweep, and return the tasks whose fault it has injected."""
-        by_name = {str(each.planned): each for each in self._under_way.pop(order)}
+    def drop(self, order: Order) -> None:
+        """Forget a sweep."""
+        self._under_way.remove(order)
+
+    def take(self, order: Order, run: RunResult) -> None:
+        """Mark the tasks whose fault the sweep has injected. They are leads if it has failed."""
+        if order not in self._under_way:
+            return
+        self._under_way.remove(order)
         if run.symptom and run.symptom.kind == "unknown":  # it has checked nothing
-            return []
+            return
+        by_name = {str(each.planned): each for each in order.tasks}
         swept = [by_name[name] for name in run.swept]
         for task in swept:
             task.is_swept = True
@@ -71,7 +89,7 @@ class Sweeps:
             most = WEAK_LEADS_MAX if run.symptom.is_weak else None
             for rank, task in enumerate(leads[:most]):
                 task.lead = Lead(run.symptom.subject, rank)
-        return swept
+        self._on_swept(swept)
 
     def _next_tasks(self) -> list[Task]:
         covered, by_step = self.covered(), defaultdict[int, list[Task]](list)
@@ -79,13 +97,12 @@ class Sweeps:
         for task in self._tasks:
             if task.has_begun or task in covered or self._tries[task] >= TRIES_MAX:
                 continue
-            by_step[task.step].append(task)
-            target = task.target
-            is_crash = task.planned.fault == "crash" and target.record and is_change(target.record)
-            if is_crash and self._tries[task] < TRIES_MAX - 1:
+            if not self._tries[task]:  # only a sweep of crashes is worth a second try
+                by_step[task.step].append(task)
+            if task in self._crashes:
                 crashes[task.step, task.planned.point.service].append(task)
         if several := [tasks for tasks in crashes.values() if len(tasks) >= CRASHES_MIN]:
-            return several[0][:CRASHES_MAX]
+            return min(several, key=lambda tasks: tasks[0].step)[:CRASHES_MAX]
         # The remaining crashes come first. Then the faults take turns.
         uses = Counter((it.step, it.planned.fault) for it in self._tries)
 
@@ -95,13 +112,17 @@ class Sweeps:
         return sorted((min(it, key=turn) for it in by_step.values()), key=lambda it: it.place)
 
 
-def _order_of(tasks: Sequence[Task]) -> Order:
+def _is_crash_at_write(task: Task) -> bool:
+    record = task.target.record
+    return task.planned.fault == "crash" and record is not None and is_change(record)
+
+
+def _sweep_of(tasks: Sequence[Task]) -> Sweep:
     targets = defaultdict[int, list[Target]](list)
     for task in sorted(tasks, key=_time_of):
         targets[task.step].append(task.target)
     first = tasks[0]
-    sweep = Sweep(clean=first.survey.clean, target=first.target, targets=dict(targets))
-    return Order(first, sweep, is_shared=True)
+    return Sweep(clean=first.survey.clean, target=first.target, targets=dict(targets))
 
 
 def _most_likely_first(swept: list[Task], planned: Iterable[Task], run: RunResult) -> list[Task]:

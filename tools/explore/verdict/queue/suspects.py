@@ -9,6 +9,8 @@ confirmed themselves.
     finding's subject                    begun. A weak one is repeated with the short wait meanwhile
     one of a rare fault                  waits for all others. So it joins a finding of a common
                                          fault if it can, and its own findings come last
+
+For the suspect of a property, the cases of that property take the place of the first pass.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from typing import Any
 from conclave.tools.explore.model.result import Identity
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.rule import RunVerdict, Suspect
-from conclave.tools.explore.verdict.task import Task
+from conclave.tools.explore.verdict.task import OF_FAULTS, Task
 
 
 class Next(Enum):
@@ -45,14 +47,17 @@ class Suspects:
         self._reported_subjects = set[str]()
         """Of the findings, and of the properties that are unclear."""
         self.has_finding = False
-        self.confirms_rare = False
+        self._confirms_rare = False
 
     def __iter__(self) -> Iterator[tuple[Task, Suspect[Any]]]:
         return ((each, each.suspect) for each in self._tasks if each.suspect)
 
-    def are_all_rare(self) -> bool:
-        """Whether there are suspects, but none of a common fault."""
-        return {task.is_rare for task, _ in self} == {True}
+    def admit_rare(self) -> bool:
+        """Let the suspects of rare faults go on if no other is left. Return whether that is new."""
+        if self._confirms_rare or {task.is_rare for task, _ in self} != {True}:
+            return False
+        self._confirms_rare = True
+        return True
 
     def is_first_of_group(self, suspect: Suspect[Any]) -> bool:
         """Whether no other suspect with its symptom has been decided."""
@@ -75,10 +80,14 @@ class Suspects:
 
     def pop(self) -> tuple[Task, Suspect[Any], Next] | None:
         """Return a waiting suspect that can go on. The caller has to begin its rule."""
-        is_early = any(each.is_early and not each.has_begun for each in self._tasks)
-        is_early |= any(task.rule and task.outlasts_limit for task, _ in self)
+        if not (waiting := list(self._waiting())):
+            return None
+        left = (it for it in self._tasks if not it.has_begun)
+        early_shares = {it.share for it in left if it.is_first_pass or it.share != OF_FAULTS}
+        awaits_news = any(task.rule and task.outlasts_limit for task, _ in self)
         repeated = {suspect.subject for _, suspect in self if suspect.is_repeated}
-        for task, suspect in self._waiting():
+        for task, suspect in waiting:
+            is_early = awaits_news or task.share in early_shares
             waits = is_early and (suspect.is_weak or suspect.subject in self._reported_subjects)
             joins = not task.planned.is_of_property and self._rules.joined(suspect)
             if task.is_urgent or not waits or joins:
@@ -95,14 +104,18 @@ class Suspects:
         return not suspect.is_weak and (suspect.subject, False) not in self._tried_subjects
 
     def _waiting(self) -> Iterator[tuple[Task, Suspect[Any]]]:
-        """No suspect overtakes a task that has begun earlier. So any number of jobs confirms the
-        same runs."""
+        """No suspect overtakes a task of its share that has begun earlier. So any number of jobs
+        confirms the same runs."""
         busy = [suspect for task, suspect in self if task.rule]
-        for task in sorted((it for it in self._tasks if it.has_begun), key=lambda it: it.turn):
+        undecided = (it for it in self._tasks if it.verdict is None and it.has_begun)
+        blocked_shares = set[str]()
+        for task in sorted(undecided, key=lambda it: it.turn):
             suspect = task.suspect
             if suspect is None and task.result is None and task.earlier is None:
-                return
-            may_begin = task.rule is None and (self.confirms_rare or not task.is_rare)
+                blocked_shares.add(task.share)
+            if task.share in blocked_shares:
+                continue
+            may_begin = task.rule is None and (self._confirms_rare or not task.is_rare)
             if suspect and may_begin and not any(self._awaits(suspect, it) for it in busy):
                 yield task, suspect
 
