@@ -391,9 +391,10 @@ class Search:
     def _task_of(self, place: int, planned: PlannedRun, tally: Tally) -> Task:
         catalog, row = tally.catalog, tally.rows[planned]
         is_urgent = place < len(tally.earlier.urgent)
+        is_new = not is_urgent and place < len(tally.earlier.urgent) + len(tally.earlier.new)
         if case := catalog.cases.get(planned):
             test = PropertyTest(clean=self._clean, planned=planned, cases=[case])
-            return Task(place, test, is_urgent=is_urgent)
+            return Task(place, test, is_urgent=is_urgent, is_new=is_new)
         record, match = catalog.record_of(planned), catalog.points.match(planned.point)
         forms = FAULTS[read_fault(planned.fault)].forms(self._scenario.server, self._clean, record)
         first, *later = (
@@ -404,7 +405,8 @@ class Search:
             first,
             later,
             step=catalog.step_of(planned),
-            is_first_pass=row.first_pass and row.outcome == "left",
+            is_first_pass=row.first_pass and row.without_outdated().outcome == "left",
+            is_new=is_new,
             is_urgent=is_urgent,
             is_swept=row.swept,
             lead=Lead(row.sweep_subject) if row.sweep_subject else None,

@@ -146,16 +146,17 @@ class RunCluster:
 
     def cpu_s(self, replicas: Container[str]) -> float:
         """Return the CPU time that the present processes of some replicas have used."""
-        return cpu_seconds(self._pids(replicas))
+        return cpu_seconds(self.pids(replicas))
 
     def held(self) -> set[str]:
         """Return the services' ports and files that another run could use too."""
         owners, rows = self.scenario.owners, self.rows()
         ports = {rows[replica]["port"] for replica in owners}
         own = self._client.status()["directory"], self._variables["TMPDIR"]
-        return set(held_outside(self._pids(owners), ports, [Path(it).resolve() for it in own]))
+        return set(held_outside(self.pids(owners), ports, [Path(it).resolve() for it in own]))
 
-    def _pids(self, replicas: Container[str]) -> list[int]:
+    def pids(self, replicas: Container[str]) -> list[int]:
+        """Return the present processes of some replicas."""
         return [row["pid"] for name, row in self.rows().items() if name in replicas and row["pid"]]
 
     # The trace and the trap.

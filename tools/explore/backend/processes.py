@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -17,6 +18,27 @@ def cpu_seconds(pids: Iterable[int]) -> float:
         with suppress(psutil.Error):
             total_s += sum(process.cpu_times()[:4])
     return total_s
+
+
+class Threads:
+    """The threads of some processes, and of the descendants that they have now."""
+
+    def __init__(self, pids: Iterable[int]) -> None:
+        self._directories = [f"/proc/{each.pid}/task" for each in _with_descendants(pids)]
+
+    def are_running(self) -> bool:
+        """Whether one computes, or waits for a CPU or a disk. CPU time would not show a wait."""
+        for directory in self._directories:
+            with suppress(OSError):  # it has exited
+                if any(_is_running(f"{directory}/{each}/stat") for each in os.listdir(directory)):
+                    return True
+        return False
+
+
+def _is_running(stat: str) -> bool:
+    """The state follows the name in parentheses (proc_pid_stat(5))."""
+    with open(stat, "rb", buffering=0) as file:
+        return file.read(128).rpartition(b") ")[2].startswith((b"R", b"D"))
 
 
 def held_outside(

@@ -105,7 +105,7 @@ class Dispatcher:
             for obsolete in self._active.keys() - wanted:
                 self._active[obsolete].job.control.end()
             waiting = [each for each in wanted if each not in self._active]
-            if schedule.lacks_job and not waiting[0].alone:
+            if schedule.lacks_job and waiting and not waiting[0].alone:
                 self._grow_for_wait(left_s())
             if waiting and (found := self._next_run(waiting, left_s())):
                 order, job = found

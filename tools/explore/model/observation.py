@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.model.records import without_numbers
 from conclave.tools.explore.objects.children import Children
 from conclave.tools.explore.objects.compare import Difference
 
@@ -40,6 +41,10 @@ class Trouble(NamedTuple):
         """Whether the result of a further action would say nothing."""
         return bool(self.pods or self.condition or self.refusal)
 
+    def wordings(self) -> frozenset[str]:
+        """Return the complaints without times and other numbers, and without made-up names."""
+        return frozenset(map(without_numbers, self.complaints))
+
     def after(self, earlier: Trouble) -> Trouble:
         """Return it with the failures of an earlier wait. A backoff may delay their repetition."""
         return self._replace(
@@ -63,6 +68,10 @@ class Observation:
     """Of `updates`: the sample's desired state, as it is stored."""
     edit: int = 0
     """Of `updates`: the index of the field's edit, or `UNDO`."""
+    follows_shortcut: bool = False
+    """This wait of its run, or an earlier one, has ended as soon as the controller was idle."""
+    is_received: bool = True
+    """Of `updates`: the trace shows that a service has got the changed sample."""
 
     wrong: Sequence[Difference] = ()
     """The places that lack their wanted value."""

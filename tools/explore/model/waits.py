@@ -163,9 +163,13 @@ REACTION_QUIET_S: Final = 0.3
 """The survey's quiet time after a change. Controllers react to an event within milliseconds."""
 PENDING_S: Final = 4.0
 """Replaces it while more is to come. The scheduler backs off for 1 s, and then for 2 s."""
+IDLE_S: Final = 0.06
+"""Replaces it for an idle controller. A limit of 20 requests per second causes pauses of 50 ms."""
+PAUSED_CONTROLLERS_S: Final = 25.0
+"""The controller manager takes a node for dead 40 s after the last heartbeat that it has seen."""
 NO_WRITE_S: Final = 6.0
 """The writes have ended after this time without one. Many loops requeue after 5 s."""
-BATCH_S: Final = 20.0
+BATCH_S: Final = 40.0
 """A run begins no further case after this time, so that a time limit loses few results."""
 
 # Intervals of polls. Shorter ones would take the CPU from the program.

@@ -9,6 +9,7 @@ snapshot    all objects at one moment, with names for what is generated
 compare     the differences between two snapshots
 equivalence values that read differently, but are equal
 timers      workloads whose status Kubernetes will still change
+rollouts    the work that awaits a paused controller manager
 whole       all places at which a long value differs, for `accept`
 history     what a step does to the values that masks hide; `certificates` may be renewed
 ignore      the user's masks

@@ -102,6 +102,15 @@ class Health:
         self._new = {each.uid for each in snapshot.created}
         self._definitions = dict(_defined(it.text) for it in snapshot.present if it.is_definition)
 
+    def trace_key(self, stored: Stored) -> str:
+        """Return an object's key in a trace, such as `ingresses/default/web`."""
+        if definition := self._definitions.get(stored.kind):
+            plural = definition.plural
+        else:
+            kind = stored.kind.kind.lower()
+            plural = kind[:-1] + {"y": "ies", "s": "ses"}.get(kind[-1], f"{kind[-1]}s")
+        return "/".join(filter(None, (plural, stored.namespace, stored.name)))
+
     def documents(self, kind: GroupKind) -> list[Document]:
         """Return the objects of a kind."""
         return [each.document for each in self._snapshot.present if each.kind == kind]

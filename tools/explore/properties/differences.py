@@ -10,6 +10,7 @@ That is not a difference.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
@@ -25,6 +26,7 @@ from conclave.tools.explore.objects.children import (
 )
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import A_TIME
+from conclave.tools.explore.properties.desired import MARKED
 
 METADATA: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels|finalizers)\b")
 DIGEST: Final = re.compile(rf"[{{]|{A_TIME}|(?=[A-Za-z]*[0-9])[A-Za-z0-9]{{6}}|[A-Za-z0-9+/]{{32}}")
@@ -32,6 +34,16 @@ DIGEST: Final = re.compile(rf"[{{]|{A_TIME}|(?=[A-Za-z]*[0-9])[A-Za-z0-9]{{6}}|[
 NUMBER: Final = re.compile(r"([0-9]{1,9})")
 CONTEXT: Final = 8
 """So many characters before a number identify it in another version of its text."""
+NEED_OF_POD: Final = re.compile(
+    r"^spec\.(?:template\.spec|volumeClaimTemplates)\b.*(?:"
+    r"(?:secret|claim|serviceAccount|Class|scheduler|node|volume)Name$|(?:Ref|configMap)\.name$"
+    r"|nodeSelector|requiredDuringScheduling)"
+)
+"""Such as `spec.template.spec.volumes[name=tls].secret.secretName`."""
+SEPARATORS: Final = re.compile(r'(?:\\[nrt"]|[\s",:;=\[\]{}])+')
+"""Between the words of a value in JSON, such as `"size = 3\\nport = 80"`."""
+HASH: Final = re.compile(r'sha256:\w+|^"[0-9]{8,}"$|\b(?=[a-f]*[0-9])(?=[0-9]*[a-f])[0-9a-f]{8,}\b')
+"""Such as `5d8f7c9b`. A number counts only if it is the whole value."""
 IMMUTABLE: Final = re.compile(
     r"StatefulSet\S* \S+ spec\.(?:selector|serviceName|podManagementPolicy|volumeClaimTemplates"
     r"|revisionHistoryLimit)\b"
@@ -49,6 +61,21 @@ only in some storage classes."""
 def is_metadata(place: Place) -> bool:
     """Whether a place is where controllers keep hashes, revisions and times."""
     return bool(METADATA.search(place[1]))
+
+
+def is_restored(first: Children, last: Children) -> bool:
+    """Whether the next case can begin. A left-over annotation does not disturb it."""
+    return all(map(is_metadata, changed_places(first, last)))
+
+
+def may_block_pods(place: Place, value: str) -> bool:
+    """Whether a pod template asks for an object or a node with a made-up name."""
+    return bool(NEED_OF_POD.search(place[1]) and MARKED.search(value))
+
+
+def is_opaque(place: Place, value: str | None) -> bool:
+    """Whether a value is a hash, as that of a Secret is. It does not show what has changed it."""
+    return not is_metadata(place) and bool(HASH.search(value or ""))
 
 
 def is_immutable(difference: Difference) -> bool:
@@ -120,9 +147,28 @@ def unexplained(base: Children, created: Children, changed: Sequence[Children]) 
             found.add(place)
         elif not (is_metadata(place) and is_digest(*values, created.get(place))):
             # Several changes may reach one place, such as the text of a configuration file.
-            is_right = place in of_creation if values[1:] else values[0] == created.get(place)
+            is_right = values[0] == created.get(place)
+            if values[1:]:
+                is_right = place in of_creation and _is_sum(
+                    base.get(place), created.get(place), values
+                )
             found.update(() if is_right else [place])
     return found
+
+
+def _is_sum(base: str | None, created: str | None, values: Iterable[str | None]) -> bool:
+    """Whether a single change has also added each word that a creation adds to a text, and removed
+    each that it removes. Otherwise the other changes would hide one that misses this text."""
+    old, new = _words_in(base), _words_in(created)
+    added, removed = new - old, old - new
+    for words in map(_words_in, values):
+        added -= words - old
+        removed -= old - words
+    return not (added or removed)
+
+
+def _words_in(value: str | None) -> Counter[str]:
+    return Counter(filter(None, SEPARATORS.split(HASH.sub("", value or ""))))
 
 
 def has_other_objects(base: Children, changed: Children) -> bool:

@@ -58,6 +58,7 @@ class Actions(Protocol):
         most_s: float | None = None,
         changed: str = "",
         carefully: bool = False,
+        restored: Children | None = None,
     ) -> Observation: ...
 
 

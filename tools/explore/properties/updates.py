@@ -93,6 +93,8 @@ class Updates(Property):
         yield from _undo(run, case, first, last.commands)
 
     def check(self, case: Case, seen: Observation) -> Observation:
+        if not (seen.is_received or seen.wrong):
+            return replace(seen, remark=Remark("stuck", "no service has received the change"))
         if seen.wrong and IMMUTABLE.search(seen.trouble.refusal):
             field = next(map(_place_of, filter(is_immutable, seen.wrong)), None)
             remark = Remark("immutable", field or f"a field: {seen.trouble.refusal}")
@@ -134,7 +136,7 @@ def _undo(
     assert case.field is not None
     places = (each.place for each in chain(*run.differences.values()))
     wanted = {place: first.children.get(place) for place in places}
-    seen = _change(run, case, first.desired, wanted, commands)
+    seen = _change(run, case, first.desired, wanted, commands, first.children)
     if seen is None:  # the last edit has had the first value
         seen = replace(run.observe(wanted), commands=commands, desired=_desired(run, case))
     if _is_rejected(seen):  # some changes are final
@@ -164,7 +166,12 @@ def _keeps_label(first: Observation, last: Observation) -> bool:
 
 
 def _change(
-    run: Actions, case: Case, desired: Document, wanted: Wanted, commands: Sequence[str]
+    run: Actions,
+    case: Case,
+    desired: Document,
+    wanted: Wanted,
+    commands: Sequence[str],
+    restored: Children | None = None,
 ) -> Observation | None:
     """Patch the sample, and return the reaction; None = the stored sample is the same."""
     sample = run.find(case.title)
@@ -177,7 +184,7 @@ def _change(
     except NotApplied as error:  # a webhook may have panicked
         return replace(run.glance(), commands=commands, desired=old, remark=error.remark)
     # A change of labels or annotations is not a new generation, so no status can confirm it.
-    seen = run.observe(wanted, changed="" if "metadata" in patch else case.title)
+    seen = run.observe(wanted, changed="" if "metadata" in patch else case.title, restored=restored)
     return replace(seen, commands=commands, desired=_desired(run, case))
 
 

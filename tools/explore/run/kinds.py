@@ -8,7 +8,7 @@ of a property      PropertyTest, Creation
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any, NamedTuple
@@ -162,6 +162,8 @@ class PropertyTest(RunKind):
     these edits, and waits for those places."""
     remark: Remark | None = None
     """Of that run. It is the result if none of the differences recurs."""
+    may_take_shortcut: bool = False
+    """Of `updates`: see `run.cases.shortcut`."""
 
     @property
     def rules(self) -> Property:
@@ -176,6 +178,8 @@ class Creation(PropertyTest):
     desired: dict[str, Any]
     titles: Sequence[str] = ()
     """The children that it will probably have."""
+    complaints: Collection[str] = ()
+    """Those with which the controller has declined the same change, as `wordings` returns them."""
 
 
 def is_long(kind: RunKind) -> bool:

@@ -1,7 +1,8 @@
 """The rules that turn the runs of a property's cases into verdicts.
 
-The survey performs several cases in one run, with short waits. A case that fails is a suspect. It
-becomes a finding if it fails twice more, each time as the only case of its run.
+The survey performs several cases in one run, with short waits. A field that looks wrong after
+`run.cases.shortcut` is tried again without it. A case that fails is a suspect. It becomes a finding
+if it fails twice more, each time as the only case of its run.
 
 1. For `updates`, the sample is created that way again. So neither chance nor haste has made the
    wanted value.
@@ -14,12 +15,12 @@ A repetition that fails with a doubt (`doubts`) is unclear. A choice is not repe
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
 from conclave.tools.drill.plan.hiding import Hide, hidden_texts
-from conclave.tools.explore.model.observation import Observation
+from conclave.tools.explore.model.observation import UNDO, Observation
 from conclave.tools.explore.model.properties import Remark, Selection
 from conclave.tools.explore.model.result import Identity, Injection, Mismatch, RunResult, Symptom
 from conclave.tools.explore.model.waits import SHORT_WAIT_S
@@ -45,6 +46,8 @@ from conclave.tools.explore.verdict.updates import Comparisons
 Decision = RunVerdict | Suspect[PropertyTest]
 RUNS: Final = 3
 """A finding has failed in this many."""
+MISLED_MAX: Final = 3
+"""A search gives the shortcut up after it has made a right field look wrong in so many batches."""
 
 
 class CaseRules:
@@ -59,6 +62,7 @@ class CaseRules:
         self._selection = selection
         self._long_wait_s = long_wait_s
         self._comparisons = Comparisons()
+        self._misled = 0
         self._unclear = set[Identity]()
         """The symptoms that have stayed unclear after the long wait."""
 
@@ -73,17 +77,50 @@ class CaseRules:
     ) -> Rule[None]:
         """Perform the cases of several tests in one run. Each decision enters `decided` as soon as
         it is known. The first case always gets one, and the others if the run has reached them."""
-        first = tests[0]
-        run = yield Needed(replace(first, cases=[each.cases[0] for each in tests]))
+        doubtful = dict[Case, Decision]()
+        is_quick = tests[0].rules.needs_creations and self._misled < MISLED_MAX
+
+        def take(case: Case, decision: Decision, is_doubtful: bool) -> None:
+            (doubtful if is_doubtful else decided)[case] = decision
+
+        try:
+            yield from self._survey(tests, take, may_take_shortcut=is_quick)
+            while rest := [it for it in tests if it.cases[0] in doubtful.keys() - decided.keys()]:
+                yield from self._survey(rest, take, may_take_shortcut=False)
+        except GeneratorExit:  # the time is up, but a failure must not get lost
+            for case, decision in doubtful.items():
+                if isinstance(decision, Suspect):
+                    decided.setdefault(case, decision)
+            raise
+        accused = (case for case, decision in doubtful.items() if not _has_passed(decision))
+        self._misled += any(_has_passed(decided[each]) for each in accused)
+
+    def _survey(
+        self,
+        tests: Sequence[PropertyTest],
+        on_decided: Callable[[Case, Decision, bool], None],
+        *,
+        may_take_shortcut: bool,
+    ) -> Rule[None]:
+        """`on_decided` also learns whether the shortcut may have spoiled a decision."""
+        first, cases = tests[0], [each.cases[0] for each in tests]
+        run = yield Needed(replace(first, cases=cases, may_take_shortcut=may_take_shortcut))
         if not _observations(first, run):
             run = yield Needed(first)
+        if not (found := _observations(first, run)):
+            on_decided(cases[0], untested(run, "the check"), False)
+            return
+        # A panic or a loop may be the late reaction to the field before the last one.
+        has_broken = run.panics or any(each.panic or each.endless for each in found[-1])
+        blamed = cases[: len(found)][-2:] if has_broken else []
 
         def take(test: PropertyTest, seen: Sequence[Observation]) -> None:
-            decided[test.cases[0]] = self._decide(test, run, seen)
+            case, decision = test.cases[0], self._decide(test, run, seen)
+            may_break = case in blamed or self._comparisons.breaks_operator(case)
+            is_unusual = may_break or _needs_usual_waits(seen, decision)
+            on_decided(case, decision, seen[-1].follows_shortcut and is_unusual)
 
-        if not (found := _observations(first, run)):
-            decided[first.cases[0]] = untested(run, "the check")
-        elif first.rules.needs_creations:
+        if first.rules.needs_creations:
             yield from self._comparisons.compare(tests, found, take)
         else:
             for test, seen in zip(tests, found, strict=False):
@@ -186,6 +223,16 @@ class CaseRules:
         log = tuple(map(hide, seen.panic.log if seen.panic else ()))
         run, action = replace(run, mismatch=mismatch, log=log), Injection("", seen.time_ms)
         return Suspect(test, Evidence(run, action, symptom, RunCounts(1, 1, 0, 0)))
+
+
+def _needs_usual_waits(seen: Sequence[Observation], decision: Decision) -> bool:
+    """An undo that leaves something behind has had them already."""
+    has_failed = isinstance(decision, Suspect) or decision.symptom is not None
+    return has_failed or any(it.trouble.pods or (it.wrong and it.edit != UNDO) for it in seen)
+
+
+def _has_passed(decision: Decision) -> bool:
+    return isinstance(decision, RunVerdict) and decision.outcome == "passed"
 
 
 def _to_repeat(test: PropertyTest, seen: Sequence[Observation], hide: Hide) -> PropertyTest:

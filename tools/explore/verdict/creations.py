@@ -4,57 +4,33 @@ One run has changed several fields, one after the other. One more creates the sa
 these changes. If its children are the sum of the single effects, each change has had its whole
 effect. Otherwise the changes are split, until one is created alone.
 
-Changes without any effect are created apart from the others. So no other change can hide theirs.
+`Change.group` says which changes share a creation. Those without any effect, for example, are
+created apart from the others. So no other change can hide theirs.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import replace
+from typing import Any, Final
 
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.records import without_numbers
 from conclave.tools.explore.objects.children import Children, Place, changed_places, titles_in
-from conclave.tools.explore.properties.desired import MARKED, patch_between, with_change
-from conclave.tools.explore.properties.differences import has_other_objects, rebased, unexplained
+from conclave.tools.explore.properties.desired import MARKED
+from conclave.tools.explore.properties.differences import (
+    rebased,
+    unexplained,
+)
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
+from conclave.tools.explore.verdict.change import Change
 from conclave.tools.explore.verdict.rule import ATTEMPTS, Needed, Rule
 
-
-@dataclass(eq=False)
-class Change:
-    """One value of one field."""
-
-    before: Observation
-    """The unchanged sample, just before the field's first change."""
-    after: Observation
-    mark: str
-    """As in its field."""
-    wanted: Children | None = None
-    """The children that it should have had; None = they are unknown."""
-    remark: Remark | None = None
-    """Why no creation could show them."""
-    complaints: tuple[str, ...] = ()
-    """Of a creation that lacks children. The controller may have stopped before them."""
-
-    @property
-    def patch(self) -> dict[str, Any]:
-        """It as a merge patch of the unchanged sample."""
-        return patch_between(self.before.desired, self.after.desired)
-
-    @property
-    def effect(self) -> set[Place]:
-        """The places that it has changed."""
-        return changed_places(self.before.children, self.after.children)
-
-    @property
-    def is_special(self) -> bool:
-        """Whether it would spoil the creation of others."""
-        is_troubled = self.after.trouble.has_stopped or self.after.trouble.complaints
-        return bool(is_troubled) or has_other_objects(self.before.children, self.after.children)
+FEW: Final = 3
+"""So many likely causes are created one by one. More are halved."""
 
 
 class Creations:
@@ -65,11 +41,13 @@ class Creations:
         self._unchanged = unchanged
         self._plain: Observation | None = None
         """A creation without any change. It shows what differs between the two kinds of runs."""
+        self._alone: dict[str, Observation] = {}
+        """The creations with one change, by their desired state. A field may be tried twice."""
         self.secrets = Secrets()
         """Those of its runs."""
 
     def explain(self, changes: Sequence[Change]) -> Rule[None]:
-        """Give each change its wanted children, or a remark. Their fields are different."""
+        """Give each change its wanted children, or a remark. They are one group."""
         plain = self._plain or (yield from self.create([]))
         if remark := _remark_of(plain):
             if plain.remark:  # the user's own step has created the same sample
@@ -80,15 +58,16 @@ class Creations:
                 change.remark = remark
             return
         self._plain = plain
-        usual = [each for each in changes if not each.is_special]
-        groups = [[it for it in usual if it.effect], [it for it in usual if not it.effect]]
-        for group in filter(None, [*groups, *([it] for it in changes if it.is_special)]):
-            yield from self._narrow(group, plain.children)
+        known = [each for each in changes if self._key_of(each) in self._alone]
+        for part in (*([each] for each in known), [it for it in changes if it not in known]):
+            if part:
+                yield from self._narrow(part, plain.children)
 
     def create(self, changes: Sequence[Change], wait: Wait = Wait.SHORTEST) -> Rule[Observation]:
         """Ask for a run that creates the sample with some changes."""
         states = [each.after.children for each in changes] or [self._unchanged.children]
         titles = set.intersection(*map(titles_in, states))
+        is_declined = wait is Wait.SHORTEST and any(each.is_declined for each in changes)
         kind = Creation(
             clean=self._test.clean,
             planned=self._test.planned,
@@ -96,6 +75,7 @@ class Creations:
             wait=wait,
             desired=self._desired_with(changes),
             titles=sorted(titles),
+            complaints=changes[0].after.trouble.wordings() if is_declined else (),
         )
         for _ in range(ATTEMPTS):
             run = yield Needed(kind)
@@ -133,33 +113,55 @@ class Creations:
     def _desired_with(self, changes: Sequence[Change]) -> dict[str, Any]:
         desired = self._unchanged.desired
         for each in changes:
-            desired = with_change(desired, each.before.desired, each.after.desired)
+            desired = each.applied_to(desired)
         return desired
+
+    def _key_of(self, change: Change) -> str:
+        return repr(self._desired_with([change]))
 
     def _narrow(self, changes: Sequence[Change], plain: Children) -> Rule[None]:
         desired = self._desired_with(changes)
-        if overwritten := [
-            it for it in changes[:-1] if self._desired_with([*changes, it]) != desired
-        ]:
+        if overwritten := [it for it in changes[:-1] if it.applied_to(desired) != desired]:
             yield from self._narrow(overwritten, plain)
             changes = [each for each in changes if each not in overwritten]
-        created = yield from self.create(changes)
-        remark, of_creation = _remark_of(created), changed_places(plain, created.children)
         if len(changes) == 1:
-            (only,) = changes
-            self.assess(only, created)
-            if only.remark is None:
-                only.wanted = rebased(only.before.children, plain, created.children, of_creation)
+            yield from self._create_alone(changes[0], plain)
             return
-        alone = [rebased(plain, it.before.children, it.after.children, it.effect) for it in changes]
-        places = unexplained(plain, created.children, alone)
-        if not (remark or places):
+        created = yield from self.create(changes)
+        if all(each.may_block_pods for each in changes) and created.trouble.pods:
+            created = replace(created, trouble=created.trouble._replace(pods="", condition=""))
+        if remark := _remark_of(created):
+            parts = _parts(changes, (), " ".join([remark.text, *_complaints_of(created)]))
+        elif places := _unexplained(created.children, changes, plain):
+            texts = (f"{' '.join(each)} {created.children.get(each)}" for each in places)
+            parts = _parts(changes, places, " ".join(texts))
+        else:
+            of_creation = changed_places(plain, created.children)
             for each in changes:  # an effect that no creation has is a record of the change
                 before, after = each.before.children, each.after.children
                 each.wanted = rebased(before, before, after, each.effect & of_creation)
             return
-        for part in _parts(changes, () if remark else places, created.children):
+        for part in parts:
             yield from self._narrow(part, plain)
+
+    def _create_alone(self, change: Change, plain: Children) -> Rule[None]:
+        key = self._key_of(change)
+        created = self._alone.get(key) or (yield from self.create([change]))
+        self.assess(change, created)
+        change.breaks_operator = bool(created.panic or created.endless)
+        if change.remark is None:
+            self._alone[key], found = created, created.children
+            change.is_surprise = bool(_unexplained(found, [change], plain))
+            change.wanted = rebased(
+                change.before.children, plain, found, changed_places(plain, found)
+            )
+
+
+def _unexplained(created: Children, changes: Sequence[Change], plain: Children) -> set[Place]:
+    """A place says nothing if the two runs differ there without any change."""
+    places = unexplained(plain, created, [each.alone(plain) for each in changes])
+    starts = [each.before.children for each in changes]
+    return {it for it in places if any(each.get(it) == plain.get(it) for each in starts)}
 
 
 def _complaints_of(created: Observation) -> list[str]:
@@ -175,20 +177,23 @@ def _remark_of(created: Observation) -> Remark | None:
         return Remark("rejected", f"also after a creation, {created.trouble.refusal}")
     if created.panic:
         return Remark("stuck", f"{created.panic.replica} {created.panic.text} after a creation")
+    if created.endless:
+        return Remark("stuck", f"the writes to {created.endless.key} do not end after a creation")
     sign = created.trouble.pods or created.trouble.condition
     return Remark("stuck", f"after a creation, {sign}") if sign else None
 
 
 def _parts(
-    changes: Sequence[Change], places: Collection[Place], created: Children
+    changes: Sequence[Change], places: Collection[Place], text: str
 ) -> Iterator[Sequence[Change]]:
-    """Yield each change that the places point to, and then the others. Or else yield two halves."""
-    text = " ".join(f"{title} {field} {created.get((title, field))}" for title, field in places)
+    """Yield the changes that some places or a text point to, and then the others."""
     text = text.lower().replace("_", "-")
-    named = [it for it in changes if it.mark in text or not it.effect.isdisjoint(places)]
-    if not named:
-        yield from (changes[: len(changes) // 2], changes[len(changes) // 2 :])
-        return
-    yield from ([each] for each in named)
-    if others := [each for each in changes if each not in named]:
+    named = [it for it in changes if re.search(rf"{it.mark}(?!-?[a-z])", text)]
+    near = [it for it in changes if not it.effect.isdisjoint(places)]
+    likely = min(filter(None, (named, near, changes)), key=len)
+    if len(likely) > FEW:
+        yield (likely := likely[: len(likely) // 2])
+    else:
+        yield from ([each] for each in likely)
+    if others := [each for each in changes if each not in likely]:
         yield others

@@ -132,7 +132,7 @@ class Schedule:
 
         def rank(order: Order) -> tuple[float, ...]:
             row = rows[order]
-            turn = turns[order.task.share] if order.purpose is Purpose.SURVEY else -1
+            turn = -1 if order.confirms else turns[order.task.share]
             return order in later, TABLE[row].tier, turn, row, *place_in_row(order, facts)
 
         return sorted(due, key=rank)

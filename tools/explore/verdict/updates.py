@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise, product, takewhile
+from typing import NamedTuple
 
 from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import UNDO, Observation, Trouble
@@ -23,8 +25,23 @@ from conclave.tools.explore.properties.differences import (
 )
 from conclave.tools.explore.properties.kept import is_earlier_version, without_kept
 from conclave.tools.explore.run.kinds import PropertyTest, Wait
-from conclave.tools.explore.verdict.creations import Change, Creations
+from conclave.tools.explore.verdict.change import Change
+from conclave.tools.explore.verdict.creations import Creations
 from conclave.tools.explore.verdict.rule import Rule
+
+
+class _Tried(NamedTuple):
+    """A field that a run has changed."""
+
+    test: PropertyTest
+    seen: Sequence[Observation]
+    changes: list[Change]
+
+    @property
+    def next_change(self) -> Change | None:
+        """The first change that awaits its creation. None is compared after one with a remark."""
+        change = next((each for each in self.changes if each.wanted is None), None)
+        return None if change is None or change.remark else change
 
 
 class Comparisons:
@@ -70,17 +87,22 @@ class Comparisons:
         creations = self._creations.setdefault(tests[0].cases[0].title, own)
         self._following.update(*map(following_children, observations))
         fields = [
-            (test, seen, list(_changes_in(test.cases[0], seen)))
+            _Tried(test, seen, list(_changes_in(test.cases[0], seen)))
             for test, seen in zip(tests, observations, strict=False)
         ]
-        for number in range(max(len(changes) for *_, changes in fields) + 1):
-            for test, seen, changes in (each for each in fields if len(each[2]) == number):
+        while True:
+            for test, seen, changes in (each for each in fields if not each.next_change):
                 compared = _compared(seen, changes)
-                if any(each.wrong for each in compared):
+                if any(it.wrong for it in compared) or any(it.breaks_operator for it in changes):
                     self._changes[test.cases[0]] = changes
                 take(test, compared)
-            if due := [changes[number] for *_, changes in fields if changes[number:]]:
-                yield from creations.explain(due)
+            if not (fields := [each for each in fields if each.next_change]):
+                return
+            yield from creations.explain(_next_group(fields))
+
+    def breaks_operator(self, case: Case) -> bool:
+        """Whether a creation with one of a field's values has a panic, or writes without end."""
+        return any(each.breaks_operator for each in self._changes.get(case, ()))
 
     def create_again(self, test: PropertyTest) -> Rule[PropertyTest | Remark]:
         """Return a test with only the differences that a second creation supports."""
@@ -104,6 +126,16 @@ class Comparisons:
         return replace(test, differences=wrong)
 
 
+def _next_group(fields: Sequence[_Tried]) -> list[Change]:
+    """A likely failure comes first, and then the largest group. So a time limit loses little."""
+    groups = defaultdict[object, list[Change]](list)
+    for change in filter(None, (each.next_change for each in fields)):
+        groups[change.group].append(change)
+    return max(
+        groups.values(), key=lambda it: (it[0].follows_surprise, len(it), not it[0].is_declined)
+    )
+
+
 def _successors(seen: Observation, created: Sequence[Children]) -> Iterator[str]:
     """A child that no creation has may take the place of another, as in a blue-green deployment."""
     new = titles_in(seen.children).difference(*map(titles_in, created))
@@ -120,7 +152,9 @@ def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:
         is_stuck = each.trouble.pods and not each.trouble.refusal
         return not (each.edit == UNDO or each.remark or each.panic or each.endless or is_stuck)
 
-    return (Change(seen[0], each, case.field.mark) for each in takewhile(is_comparable, seen[1:]))
+    change = None
+    for each in takewhile(is_comparable, seen[1:]):
+        yield (change := Change(seen[0], each, case.field.mark, previous=change))
 
 
 def _compared(seen: Sequence[Observation], changes: Sequence[Change]) -> list[Observation]:

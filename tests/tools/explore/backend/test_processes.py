@@ -1,6 +1,18 @@
 import subprocess
 
-from conclave.tools.explore.backend.processes import cpu_seconds
+from conclave.tools.explore.backend.processes import Threads, cpu_seconds
+
+
+def test_process_is_running_only_while_it_computes():
+    script = "read line; while :; do :; done"
+    with subprocess.Popen(["sh", "-c", script], stdin=subprocess.PIPE) as program:
+        try:
+            threads = Threads([program.pid])
+            assert any(not threads.are_running() for _ in range(100_000))
+            program.stdin.close()
+            assert any(threads.are_running() for _ in range(100_000))
+        finally:
+            program.kill()
 
 
 def test_cpu_time_stays_while_descendants_exit():

@@ -7,6 +7,7 @@ sample is new. A pair as a key is a place in another child, and the key `TROUBLE
 from contextlib import suppress
 from dataclasses import replace
 from math import inf
+from zlib import crc32
 
 import pytest
 
@@ -19,8 +20,9 @@ from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.schema.fields import Edit, Field
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
+from conclave.tools.explore.verdict.change import Change
 from conclave.tools.explore.verdict.confirm import Rules
-from conclave.tools.explore.verdict.creations import Change, Creations
+from conclave.tools.explore.verdict.creations import Creations
 from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Task
 
@@ -223,6 +225,80 @@ def test_change_of_a_list_does_not_hide_another_one_from_the_creation(items, cre
             seen.append(rule.send(RunResult(observations=[[first]])).kind.desired["users"])
 
     assert seen == created
+
+
+@pytest.mark.parametrize("show", [str, lambda text: f"sha256:{crc32(text.encode()):010}"])
+@pytest.mark.parametrize("missed", [(1, 2), (2,)])
+def test_other_fields_do_not_hide_one_that_misses_their_shared_value(show, missed):
+    def controller(spec, old):
+        is_missed = old and spec.get("c") in [f"test-c-{n}" for n in missed]
+        text = old["data.file"] if is_missed else show(" ".join(spec.values()))
+        return correct(spec, old) | {"data.file": text}
+
+    assert list(failed(World(controller).search())) == ["c"]
+
+
+def test_ignored_fields_do_not_hide_each_other_behind_a_hash():
+    def controller(spec, old):
+        return old or {"data.file": f"sha256:{crc32(str(spec).encode()):010}"}
+
+    assert list(failed(World(controller).search())) == list(NAMES)
+
+
+def test_fields_that_name_missing_objects_share_a_creation_whose_pods_do_not_start():
+    def controller(spec, old):
+        volumes = {f"spec.template.spec.volumes[{it}].secret.secretName": spec[it] for it in spec}
+        return volumes | ({TROUBLE: Trouble(pods="Pending")} if spec and old is None else {})
+
+    world = World(controller)
+
+    assert (failed(world.search()), len(world.runs)) == ({}, 4)
+
+
+# The shortcut.
+
+
+class Hasty(World):
+    """A run with the shortcut sees another controller."""
+
+    def __init__(self, controller, at_first):
+        super().__init__(controller)
+        self.at_first = World(at_first)
+
+    def change(self, kind, case):
+        if not kind.may_take_shortcut:
+            return super().change(kind, case)
+        return (replace(it, follows_shortcut=True) for it in self.at_first.change(kind, case))
+
+
+@pytest.mark.parametrize(("controller", "suspects"), [(correct, ""), (ignoring("e"), "e")])
+def test_reaction_that_the_shortcut_has_missed_is_not_suspected(controller, suspects):
+    world = Hasty(controller, ignoring("be"))
+
+    assert list(failed(world.search())) == list(suspects)
+    assert {it.cases[0].field.name for it in world.runs if it.wait is Wait.LONG} == set(suspects)
+
+
+def test_failure_after_the_shortcut_is_confirmed_if_the_time_is_up_before_its_second_try():
+    world = Hasty(ignoring("e"), ignoring("e"))
+    tasks = [Task(place, case_of(name)) for place, name in enumerate(NAMES)]
+    schedule, left_s = Schedule(world.rules, tasks, lambda _: None, is_parallel=False), inf
+
+    while wanted := schedule.wanted(left_s):
+        if left_s > 0 and world.runs and not isinstance(wanted[0].kind, Creation):
+            left_s = -1
+        else:
+            schedule.take(wanted[0], world.perform(schedule.start(wanted[0])))
+
+    assert (left_s, tasks[4].verdict.outcome) == (-1, "failed")
+
+
+def test_change_that_no_service_has_received_does_not_pass():
+    class Deaf(World):
+        def seen(self, spec, old, **fields):
+            return super().seen(spec, old, is_received=old is None, **fields)
+
+    assert Deaf(lambda *_: {}).search("a")["a"].outcome == "skipped"
 
 
 # Doubts.

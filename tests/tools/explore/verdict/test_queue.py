@@ -20,7 +20,6 @@ from conclave.tools.explore.model.result import RunResult, Symptom
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.run.kinds import Creation, FaultRun, PropertyTest, Sweep, is_long
-from conclave.tools.explore.verdict.queue import batches
 from conclave.tools.explore.verdict.queue.shares import WEIGHTS
 from conclave.tools.explore.verdict.queue.source import Purpose
 from conclave.tools.explore.verdict.schedule import Schedule
@@ -33,11 +32,6 @@ RUN_S, SWEEP_S, LONG_S, CREATION_S, GRACE_S = 15, 50, 85, 10, 15
 CASES_PER_RUN = 20
 """Each takes a second."""
 OPERATOR = "alive quiet cleanup updates*200 repair*40 crash1*9 crash1z? crash2*5 lost1*9 lost2*5"
-
-
-@pytest.fixture(autouse=True)
-def large_batches(monkeypatch):
-    monkeypatch.setattr(batches, "CASES_MAX", 64)
 
 
 def words_of(plan):
@@ -130,11 +124,11 @@ class Timed:
         ("delay2a+ delay2b+ alive crash1*3", 1, 99, "delay2a delay2b alive crash1a*3"),
         ("updates8+ updates9+ lost2a+ updates*3", 1, inf, "updates8*2 lost2a updates0*3"),
         # A batch hands back the cases that it has not reached, and leaves some for other jobs.
-        ("updates*30", 1, inf, "updates0*30 updates20*10"),
+        ("updates*46", 1, inf, "updates0*16 updates16*30 updates36*10"),
         ("updates*30", 3, inf, "updates0*10 updates10*10 updates20*10"),
         ("updates*6", 3, inf, "updates0*6"),
         # Near the limit, a batch is smaller.
-        ("repair*99", 1, 60, "repair0*22 repair20*10"),
+        ("repair*99", 1, 60, "repair0*16 repair16*11"),
         ("updates*30", 1, -99, "updates0"),
     ],
 )
@@ -158,7 +152,7 @@ def test_time_limit_covers_each_property_and_the_crashes_of_the_first_step(jobs,
     assert all(it.is_swept or it.verdict for it in crashes)
     assert all(map(search.decided, PROPERTIES))
     assert search.decided("updates") >= fields
-    assert search.now_s <= 215 + GRACE_S
+    assert all(began_s < 215 + GRACE_S for began_s, _ in search.runs.values())
 
 
 @pytest.mark.parametrize("jobs", [2, 3])

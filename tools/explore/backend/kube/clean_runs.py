@@ -7,7 +7,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from threading import RLock
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, LACKS_RULE, Record
 from conclave.tools.explore.model.records import LOOP_MIN, grouped, is_routine, real_changes
@@ -33,6 +33,8 @@ from conclave.tools.explore.properties.cleanup import Cleanup
 from conclave.tools.explore.properties.quiet import Quiet
 
 INTO_CONTAINER: Final = re.compile(r"/pods/[^/]+/(exec|attach|portforward)$")
+Written: TypeAlias = frozenset[tuple[GroupKind, str]]
+"""The kinds and names of the objects that the change of a field has reached."""
 
 
 class Watch(NamedTuple):
@@ -43,6 +45,17 @@ class Watch(NamedTuple):
     group: str
     scope: str | None = None
     """Its namespace and its selectors; None = any watch of the resource."""
+
+
+class Habits:
+    """How the operator reacts to a change. `run.cases.shortcut` learns and uses that."""
+
+    def __init__(self) -> None:
+        self.checked_changes = 0
+        self.pauses = False
+        """It has changed a child after it had been idle."""
+        self.awaits_rollout: dict[Written, bool] = {}
+        """Whether it changes a child again during or after the rollout of such a change."""
 
 
 class CleanRuns:
@@ -56,6 +69,7 @@ class CleanRuns:
         """The values of `Health.unfinished` that have outlasted a wait."""
         self._early: list[str] = []
         """The states because of which the clean runs were repeated."""
+        self.habits = Habits()
         self.forget()
 
     def forget(self) -> None:

@@ -34,7 +34,7 @@ from conclave.tools.explore.objects.fields import INJECTED_FINALIZERS
 from conclave.tools.explore.objects.store import Store
 from conclave.tools.kube.client import MERGE, Document, KubeClient
 from conclave.tools.kube.control_plane.files import CUT_OFF, PlaneFiles
-from conclave.tools.kube.control_plane.part import APISERVER
+from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
 from conclave.tools.kube.errors import KubeError, Refused
 from conclave.tools.kube.images import stand_in_name
 from conclave.tools.kube.kubeconfig import load_kubeconfig
@@ -73,6 +73,7 @@ class KubeCluster(RunCluster):
         self.clean_runs = clean_runs
         self.own_values = own_values
         self.user = User(plane.kube.kubeconfig)
+        self._exits.callback(self.user.close)
         self._plane = plane
         self._kv = KeyValues(client)
         self._store: Store | None = None
@@ -210,6 +211,21 @@ class KubeCluster(RunCluster):
     def is_at_rest(self) -> bool:
         """Whether Kubernetes' own controllers have no pending work."""
         return self._plane.kube.is_at_rest()
+
+    @cached_property
+    def has_controllers(self) -> bool:
+        """Whether the control plane has a controller manager."""
+        return CONTROLLER_MANAGER.name in self.rows()
+
+    def pause_controllers(self, most_s: float) -> None:
+        """Pause the controller manager. It resumes in time even if the search is killed."""
+        if self.has_controllers:
+            self._client.pause([CONTROLLER_MANAGER.name], for_ms=round(1e3 * most_s))
+
+    def resume_controllers(self) -> None:
+        """End that pause."""
+        if self.has_controllers:
+            self._client.resume([CONTROLLER_MANAGER.name])
 
     def discover_kinds(self) -> None:
         """Let the garbage collector notice new kinds now. By itself, it needs 30 s."""

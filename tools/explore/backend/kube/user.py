@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import closing
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final
@@ -24,6 +23,14 @@ class User:
     def __init__(self, kubeconfig: Path) -> None:
         self._kubeconfig = kubeconfig
         self._resources: dict[tuple[str, str], str] = {}
+        self._api: KubeClient | None = None
+        self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+
+    def close(self) -> None:
+        """Close the connection, which stays open between requests."""
+        if self._api:
+            self._api.close()
+        self._runner.close()
 
     def create(self, document: Document) -> None:
         """Create an object."""
@@ -33,6 +40,11 @@ class User:
         """Apply a merge patch, or a list as a JSON patch. Returns the stored object."""
         kind = JSON_PATCH if isinstance(patch, list) else MERGE
         return self._request("PATCH", self._path(document) + AS_USER, patch, kind)
+
+    def observe_generation(self, workload: Document) -> None:
+        """Let a workload's status say that its controller has seen its generation."""
+        status = {"observedGeneration": workload["metadata"]["generation"]}
+        self._request("PATCH", f"{self._path(workload)}/status", {"status": status}, MERGE)
 
     def delete(self, document: Document) -> None:
         """Begin to delete an object. The garbage collector then deletes those that it owns."""
@@ -61,8 +73,5 @@ class User:
         content: Document | list[Document] | None = None,
         kind: str = "application/json",
     ) -> Document:
-        async def send() -> Document:
-            with closing(KubeClient(load_kubeconfig(self._kubeconfig))) as api:
-                return await api.request(method, path, content, kind)
-
-        return asyncio.run(send())
+        self._api = self._api or KubeClient(load_kubeconfig(self._kubeconfig))
+        return self._runner.run(self._api.request(method, path, content, kind))

@@ -27,6 +27,11 @@ class Pace(NamedTuple):
     """While a status says that more is to come."""
 
     @property
+    def is_of_polls(self) -> bool:
+        """Whether the controller takes as long as one without a watch."""
+        return self.quiet_s >= POLLING_QUIET_S
+
+    @property
     def careful(self) -> Pace:
         """The pace of a clean run, for a result that counts as evidence."""
         return Pace(max(self.quiet_s, LEARN_QUIET_S), max(self.unfinished_s, UNFINISHED_QUIET_S))

@@ -31,17 +31,22 @@ from conclave.tools.explore.model.waits import (
     SHORT_WAIT_S,
     WRITES_POLL_S,
 )
-from conclave.tools.explore.objects.children import Children, flat, only_children, unmet
+from conclave.tools.explore.objects.children import Children, flat, kind_in, only_children, unmet
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.history import replacements
+from conclave.tools.explore.objects.rollouts import may_be_recreated
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
+from conclave.tools.explore.properties.desired import desired_of
+from conclave.tools.explore.properties.differences import is_restored
 from conclave.tools.explore.properties.masked import made_up_parts, secret_values
 from conclave.tools.explore.properties.property import NotApplied, Wanted
 from conclave.tools.explore.run.activity import Activity
+from conclave.tools.explore.run.cases.delivery import Version, awaits_event, has_received
 from conclave.tools.explore.run.cases.pace import Pace, pace_of
 from conclave.tools.explore.run.cases.reach import reached_objects
+from conclave.tools.explore.run.cases.shortcut import Shortcut
 from conclave.tools.explore.run.cases.troubles import Troubles
 from conclave.tools.explore.run.kinds import PropertyTest, confirms
 from conclave.tools.explore.run.services import Services
@@ -70,6 +75,10 @@ class Reactions:
         self._after = kind.cases[0].after
         self._observer = Observer(cluster)
         self._troubles: Troubles | None = None
+        self._shortcut: Shortcut | None = None
+        self._patched: Version | None = None
+        """The result of a patch since the last observation."""
+        self._last_children: tuple[Sequence[Stored], Children] = (), {}
         self._usual_loops = loops_in(cluster.scenario, kind.clean)
         self._log_sizes = dict.fromkeys(cluster.scenario.owners, 0)
         self._clean_health = self._clean.health_after(self._after)
@@ -87,6 +96,14 @@ class Reactions:
         self._troubles = Troubles(self.kind.clean, self._after, usual, self._clean_health)
         self.services.timeline.begin_fault()
         self.services.timeline.end_fault()
+        is_ever_idle = not (self._pace.is_of_polls or self._after in self._clean.restless)
+        if self.kind.may_take_shortcut and is_ever_idle:
+            self._shortcut = Shortcut(self.cluster, self.services.timeline, self._pace.quiet_s)
+
+    def close(self) -> None:
+        """The actions have ended."""
+        if self._shortcut:
+            self._shortcut.resume()
 
     @property
     def differences(self) -> Mapping[int, Sequence[Difference]]:
@@ -119,7 +136,13 @@ class Reactions:
 
     def patch(self, stored: Stored, patch: Document | list[Document]) -> Document:
         """Patch an object, and return it as it is stored."""
-        return self._send(partial(self.cluster.user.patch, stored.document, patch))
+        if self._shortcut:
+            self._shortcut.before_change()
+        patched = self._send(partial(self.cluster.user.patch, stored.document, patch))
+        if desired_of(patched) != desired_of(stored.document):
+            key = Health(self.snapshot()).trace_key(stored)
+            self._patched = Version(key, int(patched["metadata"]["resourceVersion"]))
+        return patched
 
     def delete(self, stored: Stored) -> None:
         """Begin to delete an object."""
@@ -155,17 +178,24 @@ class Reactions:
             Failed: there is none.
         """
         snapshot = self.snapshot()
-        title_of = self.titles(snapshot)
-        for stored in snapshot.present:
-            if title_of(stored) == title:
-                return stored
+        for stored in self._with_title(title, snapshot):
+            return stored
         raise Failed("unknown", f"{title} does not exist after step {self._after}")
+
+    def _with_title(self, title: str, snapshot: Snapshot) -> list[Stored]:
+        kind, title_of = kind_in(title), self.titles(snapshot)
+        return [it for it in snapshot.present if it.kind.kind == kind and title_of(it) == title]
 
     def children(self, snapshot: Snapshot | None = None) -> Children:
         """Return the objects other than the run's sample, without their masked fields."""
         snapshot = snapshot or self.snapshot()
+        if snapshot.present != self._last_children[0]:
+            self._last_children = snapshot.present, self._children_in(snapshot)
+        return self._last_children[1]
+
+    def _children_in(self, snapshot: Snapshot) -> Children:
         sample, title_of = self.kind.cases[0].sample, self.titles(snapshot)
-        own = [it.uid for it in snapshot.present if sample and title_of(it) == sample.title]
+        own = [each.uid for each in self._with_title(sample.title, snapshot)] if sample else []
         with self._clean.lock:
             found = flat(self._clean.objects.objects_of(only_children(snapshot, own)))
             masked = {place for place in found if self._clean.is_masked(*place)}
@@ -204,6 +234,7 @@ class Reactions:
         most_s: float | None = None,
         changed: str = "",
         carefully: bool = False,
+        restored: Children | None = None,
     ) -> Observation:
         """Wait for the reaction to an action that has just been sent.
 
@@ -213,9 +244,10 @@ class Reactions:
             changed: the title of a sample with a new generation. No long wait is needed if its
                 status says that the controller has finished.
             carefully: with the pace of a repetition.
+            restored: the children that the action should bring back.
         """
         view, seen = view or self.children, self._follow()
-        is_at_rest = self._await_rest(seen, carefully=carefully)
+        is_at_rest = self._await_reaction(seen, restored, carefully=carefully)
         compared, wrong = seen.snapshot, unmet(wanted, view(seen.snapshot)) if wanted else []
         while wanted and wrong and is_at_rest and not self._is_late(seen, most_s, changed):
             self._look(seen)
@@ -236,14 +268,24 @@ class Reactions:
         began_ms = began_ms or self.cluster.clock.now_ms()
         facts = self._observer.facts(self._after)
         self.cluster.store.begin_step(self.snapshot())
+        trouble, patched, self._patched = self._troubles.of(facts), self._patched, None
+        if self._shortcut and self._shortcut.skips_rollout:
+            trouble = trouble._replace(condition="", complaints=())
         return Observation(
+            follows_shortcut=self._shortcut is not None and self._shortcut.is_taken,
+            is_received=patched is None or has_received(patched, facts.records),
             time_ms=began_ms,
             waited_s=self.cluster.clock.now_s() - began_ms / 1e3,
             children=self.children(),
             panic=self._new_panic(),
-            trouble=self._troubles.of(facts),
+            trouble=trouble,
             reached=self._reached(facts.records),
         )
+
+    def await_quiet(self, began_ms: float) -> Observation:
+        """Wait for a quiet time, even if a status says that more is to come."""
+        self._await_rest(self._follow(), self._pace._replace(unfinished_s=0.0))
+        return self.glance(began_ms)
 
     def await_silence(self, silence_s: float) -> Observation:
         """Wait until the services have changed nothing for a time, or have done so for too long."""
@@ -259,20 +301,26 @@ class Reactions:
             if changes[2:] and self.services.exceeds((last_ms - began_ms) / 1e3, limit_s):
                 return replace(self.glance(began_ms), endless=changes[-1])
 
-    def rest(self, titles: Sequence[str] = ()) -> None:
-        """Wait for the end of a step that a run performs in its own way.
+    def rest(self, titles: Sequence[str] = ()) -> Record | None:
+        """Wait for the end of a step that a run performs in its own way. Returns the last write if
+        the writes do not end.
 
         Args:
             titles: the objects for which it waits as long as a clean run has needed.
         """
         seen = self._follow()
         usual_s = self.kind.clean.steps_s + max(self._clean.took_s.values(), default=0.0)
-        self._await_rest(seen)
-        while titles and seen.waited_s < min(usual_s + self._pace.quiet_s, 2 * CLEAN_S):
-            if set(map(self.titles(seen.snapshot), seen.snapshot.present)).issuperset(titles):
-                self._await_rest(seen)
-                return
+        if not self._await_rest(seen):
+            return self._endless_write(seen, self._pace.careful)
+        limit_s = min(usual_s + self._pace.quiet_s, 2 * CLEAN_S)
+        while seen.waited_s < limit_s and not self._has_all(titles, seen.snapshot):
             self._look(seen)
+            if self._has_all(titles, seen.snapshot):
+                self._await_rest(seen)
+        return None
+
+    def _has_all(self, titles: Sequence[str], snapshot: Snapshot) -> bool:
+        return set(map(self.titles(snapshot), snapshot.present)).issuperset(titles)
 
     def restart(self) -> None:
         """Kill the services that use the API server, and wait until they have started again."""
@@ -305,9 +353,26 @@ class Reactions:
         if seen.changed_s != changed_s:
             self._observer.note_change()
 
-    def _await_rest(self, seen: Activity, *, carefully: bool = False) -> bool:
+    def _await_reaction(
+        self, seen: Activity, restored: Children | None, *, carefully: bool
+    ) -> bool:
+        """As `_await_rest`, by the shortcut if the run has one."""
+        shortcut = self._shortcut
+        if shortcut is None or carefully:
+            self.close()
+            return self._await_rest(seen, self._pace.careful if carefully else None)
+
+        def is_complete() -> bool:
+            if shortcut.skips_rollout:
+                return restored is None  # the next field needs pods that are up to date
+            is_right = restored is None or is_restored(restored, self.children())
+            return is_right and not self._is_unfinished(self.snapshot())
+
+        return shortcut.wait(is_complete, partial(self._await_rest, seen))
+
+    def _await_rest(self, seen: Activity, pace: Pace | None = None) -> bool:
         """Return whether the objects have come to rest."""
-        pace, clock = self._pace.careful if carefully else self._pace, self.cluster.clock
+        pace, clock = pace or self._pace, self.cluster.clock
         is_restless = self._after in self._clean.restless  # `quiet` has a case for that
         end_s = clock.now_s() + (pace.careful.quiet_s if is_restless else CLEAN_S)
         while clock.now_s() < end_s:
@@ -316,7 +381,7 @@ class Reactions:
             if unchanged_s < pace.quiet_s:
                 continue
             may_go_on = seen.is_pending or unchanged_s < pace.unfinished_s
-            if may_go_on and self._is_unfinished(seen.snapshot):
+            if may_go_on and (self._is_unfinished(seen.snapshot) or self._awaits_event()):
                 continue
             # A loop that only renews a time changes nothing that is compared.
             is_overdue = unchanged_s >= QUIET_TIMES_MAX * max(pace.quiet_s, LEARN_QUIET_S / 2)
@@ -325,7 +390,12 @@ class Reactions:
                 return True
         return is_restless
 
+    def _awaits_event(self) -> bool:
+        return self._patched is not None and awaits_event(self._patched, self.cluster.records())
+
     def _is_unfinished(self, snapshot: Snapshot) -> bool:
+        if self._patched and may_be_recreated(snapshot.dropped, snapshot.present):
+            return True
         health = Health(snapshot)
         found = health.unfinished(has_programs=bool(self.cluster.scenario.images))
         return bool(set(found) - self._clean.stalled) or any(health.unready_workloads())

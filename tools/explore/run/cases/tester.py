@@ -7,17 +7,17 @@ the remaining cases get another run.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.scenario import is_wait
 from conclave.tools.explore.model.waits import BATCH_S, POLL_MAX_S, POLLING_QUIET_S
-from conclave.tools.explore.objects.children import changed_places
+from conclave.tools.explore.objects.children import titles_in
 from conclave.tools.explore.properties.cases import Case, Sample
 from conclave.tools.explore.properties.desired import copy_of, to_create
-from conclave.tools.explore.properties.differences import is_metadata
+from conclave.tools.explore.properties.differences import is_restored
 from conclave.tools.explore.properties.property import NotApplied
 from conclave.tools.explore.run.cases.reach import has_reacted
 from conclave.tools.explore.run.cases.reactions import Reactions
@@ -57,11 +57,12 @@ class Tester:
             self._perform_steps(kind.cases[0].after)
         run.begin()
         end_s = clock.now_s() + BATCH_S
-        for case in kind.cases:
-            seen = self._act(case)
-            self.observations.append(seen)
-            if not _is_intact(seen) or clock.now_s() > end_s:
-                return
+        with closing(run):
+            for case in kind.cases:
+                seen = self._act(case)
+                self.observations.append(seen)
+                if not _is_intact(seen) or clock.now_s() > end_s:
+                    return
 
     def _act(self, case: Case) -> list[Observation]:
         kind, seen = self._run.kind, list[Observation]()
@@ -114,8 +115,19 @@ class Tester:
             if not is_wait(steps[number - 1]):
                 run.rest()
                 self._perform(number)
-        run.rest(kind.titles)
-        return run.glance(began_ms)
+        early = run.await_quiet(began_ms) if kind.complaints else Observation()
+        if _is_declined(early, kind):
+            return early
+        endless, seen = run.rest(kind.titles), run.glance(began_ms)
+        trouble = seen.trouble.after(early.trouble)
+        return replace(seen, endless=endless, panic=early.panic or seen.panic, trouble=trouble)
+
+
+def _is_declined(seen: Observation, kind: Creation) -> bool:
+    """Whether the controller has stopped with the same complaints as after the change."""
+    lacks_child = not titles_in(seen.children).issuperset(kind.titles)
+    is_same = seen.trouble.wordings().issuperset(kind.complaints)
+    return bool(kind.complaints) and is_same and lacks_child and not seen.trouble.pods
 
 
 def _create_sample(run: Reactions, sample: Sample, desired: Document) -> Remark | None:
@@ -132,9 +144,9 @@ def _create_sample(run: Reactions, sample: Sample, desired: Document) -> Remark 
 
 
 def _is_intact(seen: Sequence[Observation]) -> bool:
-    """Whether the next case finds the usual objects. A left-over annotation does not disturb it."""
+    """Whether the next case finds the usual objects."""
     first, last = seen[0], seen[-1]
     if last.wrong or last.panic or last.endless or last.trouble.has_stopped:
         return False
-    is_restored = all(map(is_metadata, changed_places(first.children, last.children)))
-    return is_restored and (first.desired == last.desired or not last.desired)
+    is_undone = first.desired == last.desired or not last.desired
+    return is_undone and is_restored(first.children, last.children)

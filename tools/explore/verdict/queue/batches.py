@@ -9,10 +9,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from math import ceil
-from statistics import fmean
+from statistics import fmean, median
 from typing import Final
 
 from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.waits import BATCH_S
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.run.kinds import PropertyTest
@@ -21,7 +22,9 @@ from conclave.tools.explore.verdict.queue.source import Order, Purpose, Room
 from conclave.tools.explore.verdict.rule import Rule, Suspect
 from conclave.tools.explore.verdict.task import Task
 
-CASES_MAX: Final = 12
+CASES_FIRST: Final = 16
+CASES_MAX: Final = 64
+"""The first batches are small, because the cases that a run does not reach lose their turn."""
 SPREAD_CASES_MIN: Final = 8
 """Each batch has runs of its own, so a smaller one is not worth another job."""
 CASE_S: Final = 2.0
@@ -59,6 +62,8 @@ class Batches:
         self._under_way: dict[Order, _Batch] = {}
         self._case_times_s = defaultdict[str, list[float]](list)
         """By property."""
+        self._reach = defaultdict[str, float](lambda: CASES_FIRST)
+        """By property: how many cases a run performs in `BATCH_S`, at the last run's pace."""
         self._enqueue(tasks)
 
     def orders(self, room: Room) -> list[Order]:
@@ -73,8 +78,10 @@ class Batches:
             self._waiting[_state_of(order.task)].difference_update(order.tasks)
 
     def drop(self, order: Order) -> None:
-        """Forget a batch. Its undecided tasks are left."""
-        del self._under_way[order]
+        """End a batch. Its rule hands over its suspects, and the other undecided tasks are left."""
+        batch = self._under_way.pop(order)
+        batch.rule.close()
+        self._on_decided(self._pop_decided(batch))
 
     def take(self, order: Order, run: RunResult) -> None:
         """Pass a result to the batch's rule. A case waits for another batch if the first run has
@@ -85,6 +92,9 @@ class Batches:
             reached = max(1, len(run.observations))
             self._enqueue(batch.tasks[reached:])
             batch.tasks = batch.tasks[:reached]
+            waits_s = [sum(it.waited_s for it in seen) for seen in run.observations]
+            case_s = max(median(waits_s or [0.0]), BATCH_S / CASES_MAX)
+            self._reach[order.task.share] = BATCH_S / case_s
         for task in batch.tasks:
             task.spent_s += run.took_s / len(batch.tasks)
         try:
@@ -119,7 +129,8 @@ class Batches:
         case_s = fmean(self._case_times_s[waiting[0].share] or [0.0]) or CASE_S
         in_time = (room.left_s - room.run_s) / case_s
         per_job = ceil(len(waiting) / max(1, room.jobs - len(self._under_way)))
-        size = int(max(1, min(CASES_MAX, in_time, max(per_job, SPREAD_CASES_MIN))))
+        reach = self._reach[waiting[0].share]
+        size = int(max(1, min(in_time, max(min(per_job, reach), SPREAD_CASES_MIN))))
         tasks, decided = waiting[:size], dict[Case, Decision]()
         rule = self._rules.survey_all(list(map(_test_of, tasks)), decided)
         return Order(self, tasks, next(rule).kind, extra_s=case_s), _Batch(tasks, rule, decided)

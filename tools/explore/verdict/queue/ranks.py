@@ -75,14 +75,20 @@ TABLE: Final = (
     Row(
         4,
         Limit.GRACE,
-        "a task, batch or confirmation that has begun is worth nothing until it is decided",
-        lambda it, _: it.purpose is Purpose.FOLLOW_UP or it.confirms,
+        "a suspect, or a new field or write that has begun, is worth nothing until it is decided",
+        lambda it, _: it.confirms or (it.purpose is Purpose.FOLLOW_UP and it.task.is_new),
     ),
     Row(
         5,
         Limit.MUST_FIT,
         "a field or write that the earlier report lacks comes from the latest change",
         lambda it, _: it.task.is_new,
+    ),
+    Row(
+        6,
+        Limit.GRACE,
+        "a share decides the tasks and batches that it has begun before it begins others",
+        lambda it, _: it.purpose is Purpose.FOLLOW_UP,
     ),
     Row(
         6,

@@ -15,7 +15,7 @@ from conclave.tools.explore.verdict.queue.source import Order, Room
 from conclave.tools.explore.verdict.task import OF_FAULTS
 
 WEIGHTS: Final[Mapping[str, int]] = {
-    **{name: 2 for name, each in BY_NAME.items() if not each.shares_runs},  # they have few cases
+    **{name: 1 for name, each in BY_NAME.items() if not each.shares_runs},  # they have few cases
     OF_FAULTS: 10,
     "updates": 10,
     "repair": 1,

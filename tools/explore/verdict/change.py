@@ -1,0 +1,90 @@
+"""A *change* gives one field one value. Its *effect* is what the children have changed after it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from conclave.tools.explore.model.observation import Observation
+from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.objects.children import Children, Place, changed_places
+from conclave.tools.explore.properties.desired import patch_between, with_change
+from conclave.tools.explore.properties.differences import (
+    has_other_objects,
+    is_opaque,
+    may_block_pods,
+    rebased,
+)
+
+
+@dataclass(eq=False)
+class Change:
+    """One value of one field."""
+
+    before: Observation
+    """The unchanged sample, just before the field's first change."""
+    after: Observation
+    mark: str
+    """As in its field."""
+    previous: Change | None = None
+    """The field's value before this one."""
+    wanted: Children | None = None
+    """The children that it should have had; None = they are unknown."""
+    remark: Remark | None = None
+    """Why no creation could show them."""
+    complaints: tuple[str, ...] = ()
+    """Of a creation that lacks children. The controller may have stopped before them."""
+    is_surprise: bool = False
+    """Its own creation has other children."""
+    breaks_operator: bool = False
+    """Its own creation has a panic, or writes without end."""
+
+    def applied_to(self, desired: dict[str, Any]) -> dict[str, Any]:
+        """Return a desired state with this change."""
+        return dict(with_change(desired, self.before.desired, self.after.desired))
+
+    def alone(self, plain: Children) -> Children:
+        """Return the children that a creation with only this change should have."""
+        return rebased(plain, self.before.children, self.after.children, self.effect)
+
+    @property
+    def may_block_pods(self) -> bool:
+        """Whether pods that do not start would be no news."""
+        return any(may_block_pods(it, self.after.children.get(it, "")) for it in self.effect)
+
+    @property
+    def patch(self) -> dict[str, Any]:
+        """It as a merge patch of the unchanged sample."""
+        return patch_between(self.before.desired, self.after.desired)
+
+    @cached_property
+    def effect(self) -> set[Place]:
+        """The places that it has changed."""
+        return changed_places(self.before.children, self.after.children)
+
+    @property
+    def is_special(self) -> bool:
+        """Whether it would spoil the creation of others."""
+        is_troubled = self.after.trouble.has_stopped or self.is_declined
+        return is_troubled or has_other_objects(self.before.children, self.after.children)
+
+    @property
+    def follows_surprise(self) -> bool:
+        """Whether its field is already known to differ from a creation."""
+        return self.previous is not None and self.previous.is_surprise
+
+    @property
+    def is_declined(self) -> bool:
+        """Whether the controller has only complained."""
+        return bool(self.after.trouble.complaints) and not self.effect
+
+    @property
+    def group(self) -> object:
+        """The same for changes that can share a creation, because none can hide another."""
+        hashes = frozenset(it for it in self.effect if is_opaque(it, self.after.children.get(it)))
+        last = self.previous.after.children if self.previous else self.before.children
+        is_stale = not hashes <= changed_places(last, self.after.children)
+        if self.is_special or is_stale or self.follows_surprise:
+            return self
+        return bool(self.effect), hashes, self.may_block_pods, self.after.trouble.wordings()
