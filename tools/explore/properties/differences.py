@@ -74,8 +74,11 @@ def may_block_pods(place: Place, value: str) -> bool:
 
 
 def is_opaque(place: Place, value: str | None) -> bool:
-    """Whether a value is a hash, as that of a Secret is. It does not show what has changed it."""
-    return not is_metadata(place) and bool(HASH.search(value or ""))
+    """Whether a value is a hash, as that of a Secret is. It does not show what has changed it.
+
+    A hash in an object's own metadata is only a record. In a pod template, it restarts the pods.
+    """
+    return not place[1].startswith("metadata.") and bool(HASH.search(value or ""))
 
 
 def is_immutable(difference: Difference) -> bool:

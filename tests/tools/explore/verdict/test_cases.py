@@ -238,6 +238,16 @@ def test_other_fields_do_not_hide_one_that_misses_their_shared_value(show, misse
     assert list(failed(World(controller).search())) == ["c"]
 
 
+def test_other_fields_do_not_hide_one_that_restarts_no_pod():
+    field = "spec.template.metadata.annotations.checksum"
+
+    def controller(spec, old):
+        checksum = old[field] if old and "c" in spec else f"a{crc32(str(spec).encode()):010}"
+        return correct(spec, old) | {field: checksum}
+
+    assert list(failed(World(controller).search())) == ["c"]
+
+
 def test_ignored_fields_do_not_hide_each_other_behind_a_hash():
     def controller(spec, old):
         return old or {"data.file": f"sha256:{crc32(str(spec).encode()):010}"}

@@ -164,6 +164,13 @@ def test_survey_keeps_a_job_beside_several_confirmations(jobs):
     assert [it.verdict.finding for it in search.tasks[:3]] == [1, 2, 3]
 
 
+def test_creations_of_a_batch_count_for_its_share():
+    runs = Timed("lost1*9 updates*16", 1, 300, sweeps=False).runs
+
+    shares = "".join(it.task.share[0] for it in runs)
+    assert "f" in shares.strip("f")
+
+
 def test_run_alone_leaves_no_job_idle_for_a_sweep():
     search = Timed("lost1x! lost1*20 lost2*20", jobs=3)
 

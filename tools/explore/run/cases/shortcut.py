@@ -63,10 +63,8 @@ class Shortcut:
         """Pause the controller manager."""
         if self._paused is None:
             self._cluster.pause_controllers(PAUSED_CONTROLLERS_S)
-            self._paused, self._paused_s = (
-                self._cluster.store.snapshot(),
-                self._cluster.clock.now_s(),
-            )
+            self._paused = self._cluster.store.snapshot()
+            self._paused_s = self._cluster.clock.now_s()
         self._changed_ms = self._cluster.clock.now_ms()
 
     def resume(self) -> None:
