@@ -68,6 +68,8 @@ class Creations:
         states = [each.after.children for each in changes] or [self._unchanged.children]
         titles = set.intersection(*map(titles_in, states))
         is_declined = wait is Wait.SHORTEST and any(each.is_declined for each in changes)
+        if changes and not (is_declined or any(each.effect for each in changes)):
+            wait = Wait.SHORT  # the effect may only be late, and must not be missed twice
         kind = Creation(
             clean=self._test.clean,
             planned=self._test.planned,

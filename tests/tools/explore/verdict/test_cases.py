@@ -303,6 +303,15 @@ def test_failure_after_the_shortcut_is_confirmed_if_the_time_is_up_before_its_se
     assert (left_s, tasks[4].verdict.outcome) == (-1, "failed")
 
 
+def test_field_whose_only_effect_is_late_does_not_pass_without_an_effect():
+    class Late(World):
+        def perform(self, kind):
+            self.controller = (lambda *_: {}) if kind.wait is Wait.SHORTEST else ignoring("a")
+            return super().perform(kind)
+
+    assert Late(None).search("a")["a"].outcome == "failed"
+
+
 def test_change_that_no_service_has_received_does_not_pass():
     class Deaf(World):
         def seen(self, spec, old, **fields):
