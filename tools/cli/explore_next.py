@@ -20,7 +20,8 @@ def next_steps(report: SearchReport, file: str | None, options: Mapping[str, Any
     if report.outcome == "inconclusive":  # the error's hint follows
         return []
     selecting = " and ".join(f"--{key}" for key in SELECTING if options[key])
-    if report.count("left") or any(each.outcome == "left" for each in report.tests):
+    unfinished = report.count("left") + report.count("suspect")
+    if unfinished or any(each.outcome == "left" for each in report.tests):
         more, change = _for_the_rest(report, options)
         more = [*_given(options, *SELECTING), *more]
     elif selecting and partial_text(report):
@@ -42,7 +43,8 @@ def _for_the_rest(report: SearchReport, options: Mapping[str, Any]) -> tuple[lis
         return [], "without --resume"
     if options["report"]:
         more = [*_given(options, "period", "report"), "--resume", str(options["report"])]
-        return more, "with its report in --resume"
+        is_resumed = str(options["report"]) in map(str, options["resume"])
+        return more, "to go on" if is_resumed else f"with --resume {options['report']}"
     return [], "with more time in --for" if has_limit else "to its end"
 
 

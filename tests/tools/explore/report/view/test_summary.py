@@ -22,6 +22,16 @@ def summary_of(report, arguments="", paint=PLAIN):
     return last_lines(shown, paint, next_steps(shown, "a.yaml", options))
 
 
+def test_next_command_repeats_an_interrupted_suspect():
+    report = found("a")
+    runs = (replace(report.runs[0], outcome="suspect"),)
+    report = replace(report, outcome="interrupted", findings=(), runs=runs)
+
+    last = summary_of(report, "--faults crash --report a.json")[-1]
+
+    assert last == "next: conclave explore a.yaml --faults crash --report a.json --resume a.json"
+
+
 def worst_case():
     report = found(HOSTILE * 20)
     outcomes = "unclear", "suspect", "accepted", "choice", "skipped", "injected-error"
