@@ -85,7 +85,8 @@ class CaseRules:
 
         try:
             yield from self._survey(tests, take, may_take_shortcut=is_quick)
-            while rest := [it for it in tests if it.cases[0] in doubtful.keys() - decided.keys()]:
+            while undecided := doubtful.keys() - decided.keys():
+                rest = [each for each in tests if each.cases[0] in undecided]
                 yield from self._survey(rest, take, may_take_shortcut=False)
         except GeneratorExit:  # the time is up, but a failure must not get lost
             for case, decision in doubtful.items():

@@ -177,9 +177,8 @@ class Reactions:
         Raises:
             Failed: there is none.
         """
-        snapshot = self.snapshot()
-        for stored in self._with_title(title, snapshot):
-            return stored
+        if found := self._with_title(title, self.snapshot()):
+            return found[0]
         raise Failed("unknown", f"{title} does not exist after step {self._after}")
 
     def _with_title(self, title: str, snapshot: Snapshot) -> list[Stored]:
