@@ -99,6 +99,8 @@ def uncovered_lines(cells: Sequence[CoveredRuns]) -> list[str]:
 
 def origin_text(row: RunRow) -> str | None:
     """Return where a result comes from; None = from this search."""
+    if row.is_outdated and row.outcome == "left":
+        return f"not counted, because the program has changed since {row.performed[:10]}"
     return f"taken over from {row.performed[:10]}; {change_text(row)}" if row.taken_over else None
 
 

@@ -54,13 +54,15 @@ def annotation_lines(report: SearchReport, file: str | None) -> Iterator[str]:
 
 def job_summary(report: SearchReport) -> str:
     """Return the text to append to the file `$GITHUB_STEP_SUMMARY`."""
-    tone = tone_of(report)
-    blocks = [f"## {tone.glyph} {plain(report.name)}: {tone.word.lower()}", count_line(report)]
+    tone, counts = tone_of(report), count_line(report)
+    blocks = [f"## {tone.glyph} {plain(report.name)}: {tone.word.lower()}", counts]
     for finding in report.findings[:FINDINGS_MAX]:
         blocks += [f"### {plain(finding.title)}", _block(finding_lines(finding)[1:])]
     if more := len(report.findings[FINDINGS_MAX:]):
         blocks.append(f"The job's log has {more} more.")
-    return "\n\n".join([*blocks, "### Summary", _block(summary_lines(report, whole=False)), ""])
+    if rest := [line for line in summary_lines(report, whole=False) if line != counts]:
+        blocks += ["### Summary", _block(rest)]
+    return "\n\n".join([*blocks, ""])
 
 
 def _block(lines: Iterable[str]) -> str:

@@ -150,7 +150,7 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = T
             lines += (f"  {printable(row.title)}", *indented(row.output, "    "))
     masks = mask_lines(report.masks) if whole else grouped_mask_lines(report.masks)
     lines += (f"{paint('MASK', 'yellow')}  {each}" for each in masks)
-    left = [row.title for row in report.runs if row.outcome == "left"]
+    left = [row.title for row in report.runs if row.outcome == "left" and not row.is_outdated]
     if left and report.outcome != "inconclusive":
         lines += [f"{counted(len(left), 'run')} not started:", *_some(left)]
     notes = list(report.notes) if whole else report.main_notes
@@ -267,12 +267,14 @@ def count_line(report: SearchReport) -> str:
     for outcome, words in COUNTED.items():
         if count := report.count(outcome):
             line += f", {counted(count, words)}" if outcome == "suspect" else f", {count} {words}"
-    if earlier := sum(row.taken_over for row in report.runs):
-        line += f"; {earlier} taken over"
-        if changed := sum(row.program_changed for row in report.runs):
+    if earlier := [row for row in report.runs if row.taken_over and row.outcome != "left"]:
+        line += f"; {len(earlier)} taken over"
+        if changed := sum(row.program_changed for row in earlier):
             line += f", {changed} of them from before a change of the program"
-    if left:
-        line += f"; {left} not started"
+    if outdated := sum(row.is_outdated for row in report.runs if row.outcome == "left"):
+        line += f"; {outdated} with only another build's result"
+    if left > outdated:
+        line += f"; {left - outdated} not started"
     if partial := partial_text(report):
         line += f"; {partial}"
     if stuck := stuck_clause(report.stuck):
