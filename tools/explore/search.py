@@ -286,9 +286,7 @@ class Search:
         require_selections(tally)
         self._notes.take_plan(catalog, list(tally.rows))
         if not tally.rows and self._choice.shard[1] == 1:
-            raise NothingToTest(
-                "the selected faults do not apply to any point in the scenario", LIST
-            )
+            raise NothingToTest("the selected faults do not apply to any request or step", LIST)
         return tally
 
     def _property_runs(self, choice: Choice) -> dict[PlannedRun, Case]:

@@ -56,7 +56,7 @@ def search_of(tmp_path):
         (
             {"choice": Choice(only=[read_name("app put a in step 2")])},
             12,
-            "the clean runs have no point 'app put a in step 2'",
+            "the clean runs do not have 'app put a in step 2'",
         ),
     ],
 )

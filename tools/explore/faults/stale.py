@@ -68,7 +68,7 @@ class Stale(Fault):
         if not streamed:
             return None
         return (
-            f"stale has no point at {', '.join(first_few(sorted(streamed)))}, because streaming"
+            f"stale does not apply to {', '.join(first_few(sorted(streamed)))}, because streaming"
             " lists always show the current state; with client-go, give the service the variable"
             " KUBE_FEATURE_WatchListClient=false to turn them off"
         )

@@ -113,7 +113,7 @@ def read_name(text: str) -> tuple[RunType | None, Point]:
     fault = read_fault(found["fault"]) if found["fault"] else None
     if before and fault not in faults_at(point):
         raise BadRequest(
-            "only a crash can be injected before a point, and only before a write such as a put",
+            "only a crash can be injected before a request, and only before a write such as a put",
             hint=f"write '{fault} at {point}'",
         )
     if fault is not None and fault not in faults_at(point):

@@ -295,12 +295,12 @@ class Notes:
     def _of_unread(self) -> Iterator[str]:
         for (name, verb), record in self._unread.items():
             if verb == DROPPED:
-                yield f"the trace of {name} is incomplete, and may lack points: {record.response}"
+                yield f"the trace of {name} is incomplete, and may lack requests: {record.response}"
             else:
                 example = " ".join(
                     filter(None, (verb, record.key, record.request or record.response))
                 )
-                yield f"traffic of {name} could not be decoded, so it may lack points: {example}"
+                yield f"traffic of {name} could not be decoded, and may be untested: {example}"
 
     def _of_leaders(self) -> Iterator[str]:
         for name, rows in self._two_leaders.items():

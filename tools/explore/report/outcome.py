@@ -55,8 +55,8 @@ def require_selections(tally: Tally) -> None:
             lines = [f"a similar run: {each}" for each in similar]
             raise Inconclusive(f"the scenario has no run '{name}'", LIST, lines)
         similar = get_close_matches(str(point), [str(it.point) for it in catalog.points.seen], n=3)
-        lines = [f"a similar point: {each}" for each in similar]
-        raise NothingToTest(f"the clean runs have no point '{point}'", LIST, lines)
+        lines = [f"a similar name: {each}" for each in similar]
+        raise NothingToTest(f"the clean runs do not have '{point}'", LIST, lines)
 
 
 def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -> SearchOutcome:
@@ -99,7 +99,7 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
     for row in earlier.vanished:
         if outcome == "passed" and not row.program_changed:
             raise Inconclusive(
-                f"cannot repeat an earlier failure: the clean runs have no point '{row.point}'",
+                f"cannot repeat an earlier failure: the clean runs do not have '{row.point}'",
                 "if the bug is fixed, start a new search without --resume",
             )
     return outcome

@@ -275,13 +275,13 @@ class Rules:
             )
         reference = self._references[place]
         if confirms and reference.symptom and not _is_test(reference):
-            note = f"{run.symptom.text}, but in its reference run, {reference.symptom.text}"
+            note = f"{run.symptom.text}, but with the controller down, {reference.symptom.text}"
             return RunVerdict("flaky", note, is_tested=False, hint=reference.symptom.hint)
         if _explains(reference, run):
             return RunVerdict("passed", passed=[run])
         if reference.injection and reference.injection.lacked_webhook:
             del self._references[place]
-            note = f"{run.symptom.text}, but the steps of its reference run need a webhook"
+            note = f"{run.symptom.text}, but the steps need a webhook while the controller is down"
             return RunVerdict("not-reached", note, is_tested=False)
         return None
 

@@ -84,7 +84,7 @@ def test_default_search_names_the_faults_that_it_has_not_tried(scripted):
 
     assert summary_lines(report)[-2:] == [
         "faults not tried: late (select them with --faults all);"
-        " gap, pause, cut (no point in this scenario)",
+        " gap, pause, cut (not applicable to this scenario)",
         "12 runs: 0 failed, 12 passed, 0 flaky, 0 not reached",
     ]
 

@@ -117,8 +117,8 @@ def _omitted(report: SearchReport, mask_lines: int, notes: int) -> Iterator[str]
     if also := sum(len(each.also) for each in report.findings):
         yield counted(also, "more failed run")
     if len(report.masks) > mask_lines:
-        count = counted(len(report.masks), "mask")
-        yield f"the full list of {count}" if mask_lines else f"{count} (not compared)"
+        count = counted(len(report.masks), "ignored value")
+        yield f"the full list of {count}" if mask_lines else count
     slow = [row for row in report.runs if row.outcome == "passed" and row.note]
     if report.findings and slow:
         yield counted(len(slow), "slow run")

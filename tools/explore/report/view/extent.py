@@ -83,7 +83,7 @@ def untried_lines(faults: Mapping[FaultName, int]) -> Iterator[str]:
     if with_runs := [name for name, runs in faults.items() if runs]:
         parts.append(f"{', '.join(with_runs)} (select them with --faults all)")
     if without_runs := [name for name, runs in faults.items() if not runs]:
-        parts.append(f"{', '.join(without_runs)} (no point in this scenario)")
+        parts.append(f"{', '.join(without_runs)} (not applicable to this scenario)")
     if parts:
         yield f"faults not tried: {'; '.join(parts)}"
 

@@ -68,7 +68,7 @@ def _bugs(report: SearchReport) -> Iterator[str]:
     if accepted := report.count("accepted"):
         yield counted(accepted, "accepted run")
     if choices := report.count("choice"):
-        yield f"{counted(choices, 'run')} by choice"
+        yield f"{counted(choices, 'run')} whose result may be intended"
 
 
 def _unclear(report: SearchReport) -> Iterator[str]:
@@ -94,7 +94,7 @@ def _covered(report: SearchReport) -> Iterator[str]:
     if fields := whole[Updates.name]:
         yield f"{sum(row.fault == Updates.name for row in rows)} of {counted(fields, 'field')}"
     if earlier := sum(row.taken_over for row in rows):
-        yield f"{earlier} taken over"
+        yield f"{earlier} from --resume"
     if errors := report.count("injected-error"):
         yield f"{errors} showed only the injected error"
     if idle := sum(row.remark.kind == "no-effect" for row in rows if row.remark):

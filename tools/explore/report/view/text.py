@@ -69,7 +69,7 @@ def plan_line(report: SearchReport) -> str:
     """Return what the clean runs have shown."""
     return (
         f"{report.clean_runs} clean runs passed: {counted(report.requests, 'request')},"
-        f" {counted(report.points, 'point')}, {counted(len(report.runs), 'run')}"
+        f" {counted(report.points, 'place')} for a fault, {counted(len(report.runs), 'run')}"
     )
 
 
@@ -77,7 +77,7 @@ def coverage_lines(report: SearchReport) -> Iterator[str]:
     """Yield how many requests and events are points, and why the others are not."""
     if total := report.points + sum(each.count for each in report.left_out):
         yield f"requests and events in the clean runs: {total}"
-        yield f"{report.points:>6}  points"
+        yield f"{report.points:>6}  places for a fault"
         yield from (f"{each.count:>6}  left out: {each.text}" for each in report.left_out)
 
 

@@ -17,8 +17,8 @@ from conclave.tools.kube.stand_in.pod_network.records import selected_by
 
 THROUGH_API: Final = re.compile(r"^(?:pods|services)/[^/]+/[^/]+/(exec|attach|portforward|proxy)")
 OUTSIDE_HINT: Final = (
-    "a stand-in reaches no other machine; start a mock as another service, and point the operator"
-    " at it with the service's 'env'"
+    "the operator reaches no other machine; start a mock as another service, and pass its address"
+    " in the operator's 'env'"
 )
 LATE_HINT: Final = "if the operator only needs more time, wait for its result with an `expect`"
 

@@ -68,7 +68,7 @@ class Order:
     def title(self) -> str:
         """The run in a progress line."""
         if isinstance(self.kind, Sweep):
-            return f"a sweep with {len(self.tasks)} faults"
+            return f"a run with {len(self.tasks)} faults"
         planned = self.task.planned
         if len(self.tasks) > 1:
             return f"{planned} and more" + ": a creation" * isinstance(self.kind, Creation)

@@ -76,9 +76,7 @@ def test_finding_is_first_and_the_rest_is_counted():
 
     assert shown.startswith("FOUND step 2 fails")
     assert "PANIC bank panics in 1 run" in shown
-    assert (
-        "not shown: 1 more failed run, 8 masks (not compared), 1 slow run, 1 note; see -v" in shown
-    )
+    assert "not shown: 1 more failed run, 8 ignored values, 1 slow run, 1 note; see -v" in shown
     assert shown.endswith("not tested: 1 run not started; 1 run not reached")
 
 
