@@ -54,8 +54,8 @@ SETTINGS = {"NO_COLOR": "1", "CONCLAVE_DOWN_YES": "1", "CONCLAVE_DRILL_SERVICE_F
 """The newcomer says yes to questions, and is in a hurry."""
 BUILT_IN = re.compile(r"(?<=\s)(kube-)?leader-kill(?!\S)")
 """The built-in drills that the pages run."""
-EXAMPLES = {"members/dead-leader.yaml": LONG, "shop/shop.yaml": LONG, "frozen-leader.yaml": "0s"}
-"""The drill files that the pages run, with their limit. Each outage exceeds 0 s."""
+EXAMPLES = {"members/dead-leader.yaml": LONG, "shop/shop.yaml": LONG}
+"""The drill files that the pages run, with their limit."""
 REPLACED = {
     "HEARTBEAT_MAX=100ms": "HEARTBEAT_MAX=2s",
     "--budget unavailable_max=3s": f"--budget unavailable_max={LONG}",

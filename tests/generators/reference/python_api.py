@@ -85,7 +85,7 @@ to completion. `only` and `faults` take one or more names. `service_keys` are th
 `Cluster.service`. The report has the fields of `conclave explore --json` as attributes.
 """,
     PytestKube: """\
-It has all methods of a [control plane](../guide/kubernetes.md#test-suites-envtest). The controller
+It has all methods of a [control plane](control-plane.md#python). The controller
 is the service `app`. `scenario` and `setup` take one or more steps. A step is a shell command,
 or a function that optionally takes the control plane and the [ServiceHandle](#servicehandle).
 `ignore` and `recovery` work as in a [scenario file](kubernetes-searches.md). The other

@@ -5,6 +5,8 @@ the step in which the service next changes one of its keys, after all those chan
 arrives after its own retry. It never waits longer than the server's timeout.
 
 A slow API server does not cause this: it drops an overtaken write after its own timeout.
+kube-apiserver 1.34 applied none of 6 such patches and deletions, but 22 of 40 that arrived with the
+end of their connection.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ A fault with a `Reference` run passes if that run fails in the same way.
 
 If the retries of a step fail, a clean run first shows whether that step can be repeated at all.
 
-"Outcomes" in docs/reference/searches.md has the same rules in words.
+"Phases" in docs/reference/searches.md summarizes these rules for users.
 """
 
 from __future__ import annotations

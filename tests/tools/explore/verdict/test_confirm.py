@@ -1,4 +1,4 @@
-"""Scripted results go in, and verdicts come out. The cases follow "Outcomes" in searches.md."""
+"""Scripted results go in, and verdicts come out. The cases follow "Phases" in searches.md."""
 
 from dataclasses import replace
 

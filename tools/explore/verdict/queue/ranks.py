@@ -3,7 +3,7 @@
 A run belongs to the first row of `TABLE` that applies. Runs are sorted by their row's tier, then by
 their turn in `shares`, then by their row, and last by the plan.
 
-"Order of the runs" in docs/reference/searches.md has the same table in words.
+"Order of the runs" in docs/reference/searches.md says what users can rely on.
 """
 
 from __future__ import annotations
