@@ -32,12 +32,12 @@ if TYPE_CHECKING:
     from conclave.tools.api.async_cluster import AsyncCluster as AsyncCluster
     from conclave.tools.api.cluster import Cluster as Cluster
     from conclave.tools.api.cluster import recover as recover
-    from conclave.tools.drill.errors import BadDrill as BadDrill
     from conclave.tools.drill.errors import NoLoad as NoLoad
     from conclave.tools.drill.errors import NotSteady as NotSteady
-    from conclave.tools.drill.errors import StepFailed as StepFailed
     from conclave.tools.drill.load import DrillCluster as DrillCluster
     from conclave.tools.drill.run.script import drill as drill
+    from conclave.tools.scenario.errors import BadDrill as BadDrill
+    from conclave.tools.scenario.errors import StepFailed as StepFailed
 
 _MODULES = {
     "conclave.tools.api.cluster": "Cluster recover",
@@ -48,7 +48,8 @@ _MODULES = {
         "NotRunning OutcomeUnknown PartlyDone PortHeld StartFailed Stopping WaitTimeout"
     ),
     "conclave.cluster.settings.tls": "ClusterTls",
-    "conclave.tools.drill.errors": "BadDrill NoLoad NotSteady StepFailed",
+    "conclave.tools.drill.errors": "NoLoad NotSteady",
+    "conclave.tools.scenario.errors": "BadDrill StepFailed",
     "conclave.tools.drill.load": "DrillCluster",
     "conclave.tools.drill.run.script": "drill",
 }

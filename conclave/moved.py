@@ -133,12 +133,25 @@ _PACKAGES = {
     ("tools.drill", "tools.drill.judge"): (
         "failover judge measure price=budget remains=final_state settle=resolve_unknown"
     ),
-    ("tools.drill", "tools.drill.plan"): (
-        "chaos file foresight=validate notation place=yaml_value plan=drill schema step"
+    ("tools.drill", "tools.drill.plan"): "chaos",
+    ("tools.drill", "tools.scenario.plan"): (
+        "file foresight=validate notation place=yaml_value plan=drill schema step"
     ),
+    ("tools.drill", "tools.scenario.run"): "chance=selectors perform",
+    ("tools.drill.plan", "tools.scenario"): "secret",
+    ("tools.drill.plan", "tools.scenario.plan"): (
+        "data_loss drill file jobs notation position schema service step toml_lines toml_tree "
+        "validate variable yaml_value"
+    ),
+    ("tools.drill.plan", "tools.scenario.secret"): "hiding",
+    ("tools.drill.run", "tools.scenario.run"): (
+        "cluster_secrets data_steps execute images manifests perform selectors"
+    ),
+    ("tools.drill.view", "tools.report"): "markup",
+    ("tools.drill.plan.secret", "tools.scenario.secret"): "fields keys names",
     ("tools.drill", "tools.drill.report"): "archive document",
     ("tools.drill", "tools.drill.run"): (
-        "campaign=batch chance=selectors gate leak=footprint ledger=injections perform "
+        "campaign=batch gate leak=footprint ledger=injections "
         "recorded=rejudge runner script site=cluster surroundings=environment undo"
     ),
     ("tools.drill.run", "tools.drill.run"): "target=cluster",
@@ -200,6 +213,43 @@ _PACKAGES = {
     ("transport", "transport.shared_memory"): "board=document page region",
     ("transport.tls", "transport.tls"): "rehearsal=check",
 }
+_SPLIT_MODULES = {
+    ("tools.drill.errors", "tools.scenario.errors"): "BadDrill ExecFailed ExecKilled StepFailed",
+    ("tools.drill.judge.budget", "tools.scenario.measure.leaders"): "TWO_LEADERS_MS",
+    ("tools.drill.judge.disaster.epoch", "tools.scenario.measure.rollback"): "READER Rollback",
+    ("tools.drill.judge.promise", "tools.scenario.measure.events"): "PauseSpan",
+    ("tools.drill.judge.promise", "tools.scenario.measure.leaders"): (
+        "MOMENT_MS PromiseRun Reign SILENCE_MS leader_spans reigns_of silent_leader without_pauses"
+    ),
+    ("tools.drill.judge.service", "tools.scenario.measure.events"): "is_death pauses_of",
+    ("tools.drill.report.document", "tools.scenario.measure.span"): "ServiceSpan SpanKind",
+    ("tools.drill.run.cluster", "tools.scenario.run.cluster"): (
+        "CALL_MS LAUNCH_S cluster_config own_cluster"
+    ),
+    ("tools.drill.run.injections", "tools.scenario.run.done_step"): "DoneStep done_step text_of",
+    ("tools.drill.run.kubernetes", "tools.scenario.run.kube_programs"): (
+        "bin_directory require_bin_directory require_programs"
+    ),
+    ("tools.drill.run.secret", "tools.scenario.run.secret"): (
+        "hiding_secrets naming_variables secrets_of"
+    ),
+    ("tools.drill.run.service_trace", "tools.scenario.run.secret"): "hidden",
+    ("tools.drill.run.services", "tools.scenario.run.environment"): "exec_variables",
+    ("tools.drill.view.block", "tools.report.verdict"): "Highlight Tone Verdict",
+    ("tools.drill.view.junit", "tools.report.junit"): (
+        "Case Result Suite case_element seconds suite_element suites_xml"
+    ),
+    ("tools.drill.view.markdown", "tools.report.markdown"): (
+        "FINDINGS_MAX MARKS bullets fenced plain"
+    ),
+    ("tools.drill.view.page", "tools.report.page"): (
+        "FINDINGS_MAX asset badge head header tile tiles whole_page"
+    ),
+    ("tools.drill.view.word", "tools.report.word"): (
+        "DIRECTION LINES NONE T TEXT_MAX UNFIT clipped first fit listed plural short"
+    ),
+}
+"""Rows of `MOVED_NAMES` in short form: the old and the present module, and the names."""
 MOVED = {
     "conclave_pytest": "tools.pytest.plugin",
     "node.raft.reconfiguration": "node.raft.core",
@@ -222,3 +272,5 @@ for (_before, _now), _names in _PACKAGES.items():
     for _name in _names.split():
         _old, _, _new = _name.partition("=")
         MOVED[f"{_before}.{_old}"] = f"{_now}.{_new or _old}"
+for (_before, _now), _names in _SPLIT_MODULES.items():
+    MOVED_NAMES.update({f"{_before}.{_name}": _now for _name in _names.split()})

@@ -2,7 +2,7 @@
 
     {"method": "kill", "params": {"nodes": ["n2"], "power_loss": true}}  ──►  Kill
 
-Unknown parameters are refused. The steps of drills (`tools.drill.plan.step`) derive from these
+Unknown parameters are refused. The steps of drills (`tools.scenario.plan.step`) derive from these
 classes, and the pages of `docs/reference` show their docstrings. Tests compare the methods of
 `Cluster` and the options of the command line with them.
 """

@@ -16,7 +16,6 @@ import psutil
 import pytest
 
 from conclave.cluster.model.trace import CONNECT, DISCONNECT
-from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.result import RunResult, StepBegin
@@ -27,6 +26,7 @@ from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.explore.run.kinds import Survey, Wait
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.search import CLEAN_RUNS, Search
+from conclave.tools.scenario.plan.file import read_drill
 from tests.cluster.traffic.test_connection import wait_until
 from tests.support import explored_program
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome

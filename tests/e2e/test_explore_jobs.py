@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.waits import STEP_MS
@@ -17,6 +16,7 @@ from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.report.view.text import summary_lines
 from conclave.tools.explore.search import Search
+from conclave.tools.scenario.plan.file import read_drill
 
 pytestmark = pytest.mark.e2e
 

@@ -6,8 +6,8 @@ import yaml
 
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.drill.library import built_in
-from conclave.tools.drill.plan.file import write_drill
 from conclave.tools.drill.report.archive import load_report
+from conclave.tools.scenario.plan.file import write_drill
 from tests.support.conclave_process import ConclaveHome
 from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
 

@@ -9,10 +9,10 @@ import pytest
 from conclave import Cluster
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.tools.api.kube import KubeControlPlane, start_parts
-from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.run.runner import run_drill
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.programs import require
+from conclave.tools.scenario.plan.file import read_drill
 from tests.support.control_plane import DEADLINE_S, NEEDS_ALL, PLACES, SEARCH_PATH
 from tests.support.kube_client import KubeClient, Refused
 

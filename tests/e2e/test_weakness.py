@@ -15,10 +15,10 @@ from random import Random
 import pytest
 
 from conclave.tools.cli.framework.exit import Exit
-from conclave.tools.drill.errors import StepFailed
 from conclave.tools.drill.judge.symptom import CAMPAIGN, RESUME
-from conclave.tools.drill.plan.step import Compact, Heal, Partition, Wait
-from conclave.tools.drill.run.perform import Performer
+from conclave.tools.scenario.errors import StepFailed
+from conclave.tools.scenario.plan.step import Compact, Heal, Partition, Wait
+from conclave.tools.scenario.run.perform import Performer
 from tests.support.live_cluster import LiveCluster, running_cluster
 from tests.support.weakness import (
     CASES,

@@ -20,7 +20,7 @@ SLOW_GROUPS = {
     "simulations": ("slow", ""),
     "pages": ("e2e", "^tests/docs/"),
     "searches": ("e2e", "explore"),
-    "drills": ("e2e", "drill|/test_(target|weakness|planted_bugs)"),
+    "drills": ("e2e", "drill|/scenario/|/test_(target|weakness|planted_bugs)"),
     "clusters": ("e2e", ""),
 }
 """Each group with the mark of its tests, and a pattern for the paths of their files."""

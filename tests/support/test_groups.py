@@ -102,6 +102,7 @@ def test_groups_divide_the_tests(tmp_path: Path) -> None:
         ("tests/docs/test_guides.py", "pages"),
         ("tests/e2e/test_explore_ci.py", "searches"),
         ("tests/tools/drill/run/test_runner.py", "drills"),
+        ("tests/tools/scenario/run/test_perform.py", "drills"),
         ("tests/e2e/test_failover.py", "clusters"),
     ],
 )

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.explain.excerpt import explained
 from conclave.tools.drill.judge.judge import Run, judge_run
-from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun
-from conclave.tools.drill.plan.drill import Steady
 from conclave.tools.drill.report.document import Injection, Report, ServiceTrace
+from conclave.tools.scenario.measure.leaders import PromiseRun
+from conclave.tools.scenario.plan.drill import Steady
 from tests.tools.drill.judge.test_judge import play
 
 END_S = 30

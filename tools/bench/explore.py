@@ -29,7 +29,6 @@ from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.explore_kube import measure_kubernetes
 from conclave.tools.bench.explore_timing import Result, Timed, result_of, timed
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.faults.table import FAULTS, read_fault
@@ -38,6 +37,7 @@ from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.scenario import PROGRAM, from_program
 from conclave.tools.explore.run.kinds import CleanRun, FirstRun, RunKind, Survey, Target
 from conclave.tools.kube.control_plane.programs import NoProgram
+from conclave.tools.scenario.plan.service import ServicePlan
 
 SCHEMA: Final = "conclave/bench-explore.v1"
 RUN_MS_MAX: Final = 500.0

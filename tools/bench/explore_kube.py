@@ -14,14 +14,14 @@ from typing import Final
 
 from conclave.start import python_command
 from conclave.tools.bench.explore_timing import Result, result_of, timed
-from conclave.tools.drill.plan.drill import KubernetesPlan
-from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.plan.step import Exec, Step
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.plan.scenario import from_program
 from conclave.tools.explore.run.kinds import CleanRun, FirstRun
 from conclave.tools.kube.control_plane.programs import folders, require
+from conclave.tools.scenario.plan.drill import KubernetesPlan
+from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.plan.step import Exec, Step
 
 RUN_MS_MAX: Final = 1_500.0
 CONTROLLER: Final = "conclave.tools.bench.explored_controller"

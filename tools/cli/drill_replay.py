@@ -18,12 +18,12 @@ from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.drill_run import run_all
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.drill.library.weakness import fault_of
-from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.report.archive import load_own, load_report
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.run.rejudge import load_trial
 from conclave.tools.drill.run.script import load_script, script_file
+from conclave.tools.scenario.plan.file import read_drill
 from conclave.tools.terminal.view.table import printable
 
 

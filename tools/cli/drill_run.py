@@ -27,10 +27,10 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
     from conclave.tools.drill.judge.symptom import Trial
-    from conclave.tools.drill.plan.drill import Drill
     from conclave.tools.drill.report.document import Report
     from conclave.tools.drill.run.footprint import Footprint
     from conclave.tools.drill.run.runner import OnProgress
+    from conclave.tools.scenario.plan.drill import Drill
 
 
 FILES = (".yaml", ".yml", ".json", ".toml", ".py")
@@ -50,8 +50,8 @@ def find_drill(session: Session, name: str, *, found: bool = False, kube: bool =
     """
     from conclave.tools.drill.library import NAMES, built_in
     from conclave.tools.drill.library.own import load_found
-    from conclave.tools.drill.plan.file import load_drill
     from conclave.tools.drill.plan.source import read_source
+    from conclave.tools.scenario.plan.file import load_drill
 
     if name.lower().endswith(".py"):
         drill = read_source(
@@ -84,7 +84,7 @@ def with_kubernetes(drill: Drill, wanted: bool) -> Drill:
     """Return a drill with a control plane if one is wanted, and otherwise as it is."""
     import msgspec
 
-    from conclave.tools.drill.plan.drill import KubernetesPlan
+    from conclave.tools.scenario.plan.drill import KubernetesPlan
 
     if drill.kubernetes or not wanted:
         return drill
@@ -106,8 +106,8 @@ def run_all(
     from conclave.tools.drill.run.batch import run_drills, with_seed
     from conclave.tools.drill.run.cluster import open_cluster
     from conclave.tools.drill.run.footprint import footprint, growth_lines
-    from conclave.tools.drill.run.secret import naming_variables
     from conclave.tools.drill.run.weakness import with_checks_of
+    from conclave.tools.scenario.run.secret import naming_variables
 
     drills = [
         with_services(with_seed(drill, options["seed"]), options["services"], options["more"])
@@ -166,7 +166,7 @@ def cluster_for(session: Session, drill: Drill, options: Mapping[str, Any]) -> C
     Raises:
         Failure: the drill loses data without consent, and needs a service of the running cluster.
     """
-    from conclave.tools.drill.plan.data_loss import has_data_loss
+    from conclave.tools.scenario.plan.data_loss import has_data_loss
 
     running = None if options["own"] else running_cluster(session)
     if not running or drill.cluster or options.get("allow_data_loss") or not has_data_loss(drill):
@@ -188,7 +188,7 @@ def with_services(drill: Drill, names: Sequence[str], more: str) -> Drill:
     `more` is JSON from `conclave run`, in the format of `services` in drill files."""
     import msgspec
 
-    from conclave.tools.drill.plan.service import ServicePlan
+    from conclave.tools.scenario.plan.service import ServicePlan
 
     added = dict.fromkeys(names, ServicePlan()) | msgspec.json.decode(
         more, type=dict[str, ServicePlan]
@@ -243,7 +243,7 @@ def running_cluster(session: Session) -> ClusterClient | None:
 
 def show_plans(session: Session, drills: Sequence[Drill]) -> None:
     """Print the plans of drills as YAML."""
-    from conclave.tools.drill.plan.file import write_drill
+    from conclave.tools.scenario.plan.file import write_drill
 
     texts = [write_drill(drill).rstrip() for drill in drills]
     documents = [document_of(drill) for drill in drills]
@@ -352,7 +352,7 @@ def writing(path: Path | str) -> Iterator[None]:
 
 def document_of(drill: Drill) -> dict[str, Any]:
     """A drill as JSON, with the keys of drill files."""
-    from conclave.tools.drill.plan.file import drill_document
+    from conclave.tools.scenario.plan.file import drill_document
 
     return drill_document(drill)
 

@@ -14,7 +14,6 @@ import click
 import msgspec
 
 from conclave.tools.cli.drill_run import append_job_summary, writing
-from conclave.tools.drill.run.cluster import cluster_config
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.origin import (
@@ -27,6 +26,7 @@ from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.view.github import job_summary
 from conclave.tools.explore.report.view.junit import junit_xml
 from conclave.tools.explore.report.view.page import html_page
+from conclave.tools.scenario.run.cluster import cluster_config
 
 FORMATS: Final = {"html": html_page, "junit": junit_xml}
 """By the option that names their file."""

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from conclave.tools.cli.explore_scenario import command_line
-from conclave.tools.drill.plan.notation import DURATION
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.view.extent import partial_text
+from conclave.tools.scenario.plan.notation import DURATION
 
 SELECTING: Final = ("only", "faults", "shard")
 

@@ -26,7 +26,6 @@ from conclave.tools.cli.explore_next import next_steps
 from conclave.tools.cli.explore_scenario import command_line, scenario_of
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session, write, write_error
-from conclave.tools.drill.run.secret import naming_variables, secrets_of
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import Workspace, open_workspace
 from conclave.tools.explore.model.properties import NONE
@@ -53,6 +52,7 @@ from conclave.tools.explore.report.view.text import (
 )
 from conclave.tools.explore.search import Search
 from conclave.tools.explore.suite import Suite
+from conclave.tools.scenario.run.secret import naming_variables, secrets_of
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable

@@ -16,15 +16,7 @@ from conclave.cluster.model.file_mistake import as_argument
 from conclave.cluster.model.service_settings import PORT
 from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.library import NAMES
-from conclave.tools.drill.plan.drill import KubernetesPlan
-from conclave.tools.drill.plan.file import load_drill
-from conclave.tools.drill.plan.notation import DURATION
-from conclave.tools.drill.plan.position import naming_lines
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
-from conclave.tools.drill.plan.step import Exec, Expect, Step, Test
-from conclave.tools.drill.run.secret import naming_variables
 from conclave.tools.explore.backend.choose import check_settings
 from conclave.tools.explore.backend.workspace import OF_CLUSTER, Workspace
 from conclave.tools.explore.model.scenario import Scenario
@@ -36,6 +28,14 @@ from conclave.tools.explore.plan.scenario import (
     from_program,
     from_test,
 )
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.drill import KubernetesPlan
+from conclave.tools.scenario.plan.file import load_drill
+from conclave.tools.scenario.plan.notation import DURATION
+from conclave.tools.scenario.plan.position import naming_lines
+from conclave.tools.scenario.plan.service import ReadyPlan, ServicePlan
+from conclave.tools.scenario.plan.step import Exec, Expect, Step, Test
+from conclave.tools.scenario.run.secret import naming_variables
 from conclave.tools.settings.service_declaration import check_keys
 from conclave.tools.settings.shell_command import shell_command
 from conclave.tools.terminal.shell_words import shell_line, shell_word

@@ -19,12 +19,12 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.drill.judge.weakness import Finding, not_testable
 from conclave.tools.drill.library.weakness import ROLLS_BACK, USUAL, WEAKNESSES, service_drill
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.batch import with_seed
 from conclave.tools.drill.run.cluster import lock_cluster
 from conclave.tools.drill.run.service_trace import how_to_trace
 from conclave.tools.drill.run.weakness import find_weaknesses, subject_of
-from conclave.tools.drill.view.word import short
+from conclave.tools.report.word import short
+from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.view.colour import Paint

@@ -21,12 +21,7 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import Abort, Drill
 from conclave.tools.drill.plan.program import programs_of
-from conclave.tools.drill.plan.step import Heal, Resume, Start
-from conclave.tools.drill.plan.validate import validate_drill
-from conclave.tools.drill.plan.variable import as_written
 from conclave.tools.drill.report.document import TargetState
 from conclave.tools.drill.run.script import Script
 from conclave.tools.drill.target.ability import (
@@ -44,6 +39,11 @@ from conclave.tools.drill.target.room import history_text, lack_of_room
 from conclave.tools.drill.target.survey import LiveMember, survey, troubles, warnings
 from conclave.tools.drill.target.trial import Trial, failures_of, obstacles_of, try_commands
 from conclave.tools.drill.view.target import state_lines
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.drill import Abort, Drill
+from conclave.tools.scenario.plan.step import Heal, Resume, Start
+from conclave.tools.scenario.plan.validate import validate_drill
+from conclave.tools.scenario.plan.variable import as_written
 from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.table import columns, printable
 

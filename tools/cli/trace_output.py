@@ -20,12 +20,12 @@ from conclave.cluster.model.document import Event
 from conclave.cluster.model.trace import Record
 from conclave.cluster.settings.variables import KUBE_FOLDER
 from conclave.tools.cli.framework.session import Session, encode, write, write_error
-from conclave.tools.drill.run.cluster_secrets import (
+from conclave.tools.scenario.run.cluster_secrets import (
     credentials_of,
     inherited_credentials,
     read_secrets,
 )
-from conclave.tools.drill.run.service_trace import hidden
+from conclave.tools.scenario.run.secret import hidden
 from conclave.tools.terminal.view.log_view import Tail
 from conclave.tools.terminal.view.trace_lines import (
     Item,

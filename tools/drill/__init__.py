@@ -1,6 +1,6 @@
 """Drills: break the cluster on purpose, under load, and judge what its clients saw.
 
-    plan/      drills as values: steps, YAML files, checks before the run, random drills
+    plan/      random drills, and drills in Python
     library/   the drills that come with conclave
     run/       carries out the steps and undoes them, whatever happens
     probe/     the clients that put load on the cluster, in a process of their own
@@ -9,7 +9,8 @@
     report/    the report, and the folders that keep it
     view/      the report as text, Markdown, HTML, JUnit XML and GitHub annotations
 
-`load` offers the same load and verdict to Python programs and tests.
+`load` offers the same load and verdict to Python programs and tests. Drills share their files and
+steps (`tools.scenario`) and their output formats (`tools.report`) with searches.
 """
 
 from __future__ import annotations

@@ -1,54 +1,10 @@
-"""Errors of drills. They derive from `ClusterError`, so commands report them like all others."""
+"""Errors that keep a drill from measuring. `tools.scenario.errors` has those of files and steps."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 from conclave.cluster.model.errors import ClusterError
-
-
-class BadDrill(ClusterError):
-    """The drill file is invalid, or a step cannot work on this cluster."""
-
-    code: ClassVar[str] = "bad-drill"
-    exit_code: ClassVar[int] = 2
-
-
-class StepFailed(ClusterError):
-    """A step failed or had no effect. The drill is aborted."""
-
-    code: ClassVar[str] = "step-failed"
-    exit_code: ClassVar[int] = 13
-
-
-class ExecFailed(ClusterError):
-    """A command of the drill failed. The message has the end of its output.
-
-    Args:
-        ending: such as `exit code 1`; "" = the message says no more than that.
-        output: all its lines.
-        is_cut: the first lines were dropped, because there are too many.
-    """
-
-    code: ClassVar[str] = "exec-failed"
-    exit_code: ClassVar[int] = 11
-
-    def __init__(
-        self,
-        message: str,
-        *,
-        ending: str = "",
-        output: Sequence[str] = (),
-        is_cut: bool = False,
-        **more: Any,
-    ) -> None:
-        super().__init__(message, **more)
-        self.ending, self.output, self.is_cut = ending or message, output, is_cut
-
-
-class ExecKilled(ExecFailed):
-    """A command of the drill timed out."""
 
 
 class NotSteady(ClusterError):
@@ -63,3 +19,12 @@ class NoLoad(ClusterError):
 
     code: ClassVar[str] = "no-load"
     exit_code: ClassVar[int] = 12
+
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Serve the old names of classes and functions that have moved."""
+        from conclave.old_names import moved_name
+
+        return moved_name(__name__, name)

@@ -26,23 +26,23 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.document import service_rows
 from conclave.tools.api.cluster import Cluster
-from conclave.tools.drill.plan.drill import (
+from conclave.tools.drill.probe import Live
+from conclave.tools.drill.report.document import Report
+from conclave.tools.drill.run.leases import await_restored_leases
+from conclave.tools.drill.run.recorded_run import RecordedRun, RunResult
+from conclave.tools.drill.run.rejudge import judge_recorded
+from conclave.tools.drill.run.runner import await_steady
+from conclave.tools.drill.run.script import RecordingClient
+from conclave.tools.drill.run.service_health import silent_services
+from conclave.tools.scenario.plan.drill import (
     OPERATIONS_PER_SECOND_MIN,
     RECOVERY_MS,
     Drill,
     Steady,
     Workload,
 )
-from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.probe import Live
-from conclave.tools.drill.report.document import Report
-from conclave.tools.drill.run.leases import await_restored_leases
-from conclave.tools.drill.run.perform import Performer
-from conclave.tools.drill.run.recorded_run import RecordedRun, RunResult
-from conclave.tools.drill.run.rejudge import judge_recorded
-from conclave.tools.drill.run.runner import await_steady
-from conclave.tools.drill.run.script import RecordingClient
-from conclave.tools.drill.run.service_health import silent_services
+from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.run.perform import Performer
 
 FAULTS_MS = 3_600_000.0
 """The supervisor ends a fault after an hour if the program does not end it."""

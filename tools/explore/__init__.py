@@ -20,5 +20,5 @@ the API server of Kubernetes.
     guesses/   reads a meaning from words. It can make a result unclear, but decides none. Pure
 
 Each part imports only those below it. The proxy holds the request at a point
-(`cluster.traffic.chain.trap`). Services and steps are those of `tools.drill`.
+(`cluster.traffic.chain.trap`). Services and steps are those of `tools.scenario`.
 """

@@ -17,7 +17,6 @@ from typing import Any, Final, TypeVar, cast
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
-from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.faults.table import FAULTS, read_fault
 from conclave.tools.explore.jobs.capacity import Capacity
@@ -57,6 +56,7 @@ from conclave.tools.explore.verdict.queue.source import Order
 from conclave.tools.explore.verdict.rule import Rule, RunVerdict
 from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Lead, Task
+from conclave.tools.scenario.run.secret import secrets_of
 
 CLEAN_RUNS: Final = 3
 TRIAL_RUNS: Final = 3

@@ -20,10 +20,6 @@ from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.handle import Duration, seconds
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.api.service_handle import ServiceHandle
-from conclave.tools.drill.errors import ExecFailed
-from conclave.tools.drill.plan.drill import KubernetesPlan
-from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.plan.step import Exec, Expect, Step, Test
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.scenario import ExpectFunction, Function, FunctionTest, Scenario
@@ -42,6 +38,10 @@ from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.view.progress import stuck_lines
 from conclave.tools.explore.report.view.text import finding_lines, obsolete_texts, summary_lines
 from conclave.tools.explore.search import Search
+from conclave.tools.scenario.errors import ExecFailed
+from conclave.tools.scenario.plan.drill import KubernetesPlan
+from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.plan.step import Exec, Expect, Step, Test
 from conclave.tools.settings.service_declaration import plan_of
 
 Words: TypeAlias = str | Sequence[str | os.PathLike[str]]

@@ -6,8 +6,8 @@ from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.errors import StartFailed
 from conclave.tools.cli.framework.errors import failure_from
 from conclave.tools.cli.framework.session import Session, error_lines
-from conclave.tools.drill.errors import ExecFailed
-from conclave.tools.drill.run.execute import execute
+from conclave.tools.scenario.errors import ExecFailed
+from conclave.tools.scenario.run.execute import execute
 from conclave.tools.terminal.view.colour import PLAIN
 from conclave.tools.terminal.view.log_view import read_log
 

@@ -20,8 +20,8 @@ import pytest
 from conclave.cluster.client.interruption import report_of
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.tools.api.threads import in_thread
-from conclave.tools.drill.plan.step import Kill
-from conclave.tools.drill.run.perform import Performer, Stopped
+from conclave.tools.scenario.plan.step import Kill
+from conclave.tools.scenario.run.perform import Performer, Stopped
 from tests.support.cluster_daemon import PATIENCE_S, Daemon
 
 LONG_MS = 600_000

@@ -17,8 +17,8 @@ from conclave import BadRequest, Cluster, ClusterError
 from conclave.cluster.services.compose import NUMBER, compose_containers
 from conclave.cluster.services.container import find_container
 from conclave.cluster.services.published_port import DIRECTORY, FILES, SERVICE
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.services import end_services
+from conclave.tools.scenario.plan.service import ServicePlan
 from tests.support.containers import BASE, Podman, need_podman
 from tests.support.home import at_home
 from tests.support.other_host import own_network

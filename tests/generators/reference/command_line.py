@@ -21,9 +21,9 @@ from conclave.tools.cli.options.connection import endpoints_option
 from conclave.tools.cli.options.tls_options import client_tls_options
 from conclave.tools.cli.options.user_options import user_options
 from conclave.tools.cli.program import conclave
-from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.report.document import Report as DrillReport
 from conclave.tools.drill.view.compare import Comparison
+from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.settings.cluster_options.config import up_options
 from tests.generators.reference.markdown import code, table
 

@@ -7,7 +7,7 @@ from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
-from conclave.tools.drill.plan.drill import (
+from conclave.tools.scenario.plan.drill import (
     Abort,
     AcceptEntry,
     Budget,
@@ -17,8 +17,8 @@ from conclave.tools.drill.plan.drill import (
     Steady,
     Workload,
 )
-from conclave.tools.drill.plan.file import STEP_LISTS
-from conclave.tools.drill.plan.notation import (
+from conclave.tools.scenario.plan.file import STEP_LISTS
+from conclave.tools.scenario.plan.notation import (
     PLAIN,
     fields_of,
     options_of,
@@ -26,13 +26,21 @@ from conclave.tools.drill.plan.notation import (
     quantity_of,
     write_value,
 )
-from conclave.tools.drill.plan.service import (
+from conclave.tools.scenario.plan.service import (
     ProbePlan,
     ReadyPlan,
     ServiceBudget,
     ServicePlan,
 )
-from conclave.tools.drill.plan.step import STEP_TYPES, At, Every, Parallel, Repeat, Step, step_name
+from conclave.tools.scenario.plan.step import (
+    STEP_TYPES,
+    At,
+    Every,
+    Parallel,
+    Repeat,
+    Step,
+    step_name,
+)
 from conclave.tools.settings.service_declaration import FreshPlan, WritesPlan
 from tests.generators.reference.markdown import code, field_texts, table
 

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from typing import get_type_hints
 
 from conclave.tools.drill.report import document
-from conclave.tools.drill.report.document import Report
+from conclave.tools.drill.report.document import Report, ServiceWrites
+from conclave.tools.scenario.measure.span import ServiceSpan
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
 
@@ -148,6 +149,8 @@ def page() -> str:
         for each in vars(document).values()
         if isinstance(each, type) and hasattr(each, "__struct_fields__")
     ]
+    kinds.remove(ServiceSpan)  # an imported class would come first
+    kinds.insert(kinds.index(ServiceWrites), ServiceSpan)
     ordered = sorted(kinds, key=lambda kind: kind is not Report)
     return "\n".join([HEAD, *(part for kind in ordered for part in section(kind))])
 

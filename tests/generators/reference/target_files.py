@@ -6,8 +6,8 @@ import inspect
 
 import msgspec
 
-from conclave.tools.drill.plan.drill import Abort
 from conclave.tools.drill.target.file import Kubernetes, Member, Target, Tls
+from conclave.tools.scenario.plan.drill import Abort
 from tests.generators.reference.drill_files import key_table
 
 SECTIONS: dict[str, type[msgspec.Struct]] = {

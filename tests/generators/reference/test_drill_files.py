@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from conclave.tools.drill.plan.file import COMPOUND, read_drill, write_drill
-from conclave.tools.drill.plan.step import STEP_TYPES, step_name
+from conclave.tools.scenario.plan.file import COMPOUND, read_drill, write_drill
+from conclave.tools.scenario.plan.step import STEP_TYPES, step_name
 from tests.generators.reference.drill_files import EXAMPLES, HEAD
 
 

@@ -22,9 +22,9 @@ from conclave.tools.check.history import (
     WatchRecord,
     WatchResponse,
 )
-from conclave.tools.drill.plan.drill import Workload
 from conclave.tools.drill.probe.message import REPLAY
 from conclave.tools.drill.probe.operations import RequestGenerator
+from conclave.tools.scenario.plan.drill import Workload
 from tests.support.model_store import ModelStore
 
 MS = 1_000_000

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.load import DrillCluster
+from conclave.tools.scenario.errors import BadDrill
 from tests.support.home import at_home
 
 pytestmark = pytest.mark.e2e

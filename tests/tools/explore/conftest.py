@@ -5,7 +5,6 @@ from math import inf
 
 import pytest
 
-from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.backend.etcd import EtcdBackend
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
@@ -16,6 +15,7 @@ from conclave.tools.explore.report.origin import origin_from
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.run.kinds import FaultRun
 from conclave.tools.explore.search import Search
+from conclave.tools.scenario.secret.hiding import Secrets
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 

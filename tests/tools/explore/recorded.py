@@ -1,12 +1,12 @@
 """Scenarios, and the results of runs, for tests without a cluster."""
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.result import RunResult, StepBegin, Symptom
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.explore.run.kinds import Target
+from conclave.tools.scenario.plan.file import read_drill
 
 SECRET = "tok-12345-secret"
 APP = "services: {app: {run: ./app}}\n"

@@ -36,15 +36,15 @@ from msgspec.structs import replace
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
-from conclave.tools.drill.errors import ExecFailed, ExecKilled
-from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.drill.plan.step import Stop
 from conclave.tools.explore.backend.cluster import Lease, RunCluster
 from conclave.tools.explore.backend.etcd import EtcdBackend
 from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.objects.store import Store
+from conclave.tools.scenario.errors import ExecFailed, ExecKilled
+from conclave.tools.scenario.plan.step import Stop
+from conclave.tools.scenario.secret.hiding import Secrets
 
 EPOCH_S = 1e9
 TICK_S = 0.1

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.explore.scaffold.draft import Draft
 from conclave.tools.explore.scaffold.project import find_project
+from conclave.tools.scenario.plan.file import read_drill
 from conclave.tools.settings.stand_in import FileOptions
 
 SHOP = Path(__file__).parents[2] / "support" / "explored" / "shop"

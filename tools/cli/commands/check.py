@@ -38,10 +38,10 @@ def check_command(session: Session, /, **options: Any) -> None:
 
     from conclave.cluster.client.permission import check_owned
     from conclave.tools.drill.errors import NoLoad
-    from conclave.tools.drill.plan.drill import Drill
     from conclave.tools.drill.run.batch import with_seed
     from conclave.tools.drill.run.runner import observe_etcd
     from conclave.tools.drill.view.text import report_lines
+    from conclave.tools.scenario.plan.drill import Drill
 
     hint = status_command(options)
     client = None if options["endpoints"] else connect(session)

@@ -100,7 +100,7 @@ def ls_command(session: Session, folder: Path | None, found: bool) -> None:
 @pass_session
 def show_command(session: Session, name: str) -> None:
     """Print a drill as YAML, as a starting point for your own."""
-    from conclave.tools.drill.plan.file import write_drill
+    from conclave.tools.scenario.plan.file import write_drill
 
     drill = find_drill(session, name)
     session.source(document_of(drill), [write_drill(drill).rstrip()])
@@ -119,7 +119,7 @@ def show_command(session: Session, name: str) -> None:
 @pass_session
 def new_command(session: Session, path: Path, origin: str) -> None:
     """Copy a drill to FILE, where you can edit it."""
-    from conclave.tools.drill.plan.file import write_drill
+    from conclave.tools.scenario.plan.file import write_drill
 
     if path.suffix.lower() in (".toml", ".py"):
         raise Failure(
@@ -156,13 +156,15 @@ def new_command(session: Session, path: Path, origin: str) -> None:
 @pass_session
 def validate_command(session: Session, name: str, nodes: int) -> None:
     """Check a drill's syntax and whether its steps can work, without running it."""
-    from conclave.tools.drill.plan.drill import ClusterPlan
-    from conclave.tools.drill.plan.position import naming_lines
-    from conclave.tools.drill.plan.validate import validate_drill, validate_new_cluster
-    from conclave.tools.drill.run.cluster import cluster_config, unique_cluster_name
-    from conclave.tools.drill.run.kubernetes import plane_of, require_programs
+    from conclave.tools.drill.run.cluster import unique_cluster_name
+    from conclave.tools.drill.run.kubernetes import plane_of
     from conclave.tools.drill.run.requirements import require_kubernetes
-    from conclave.tools.drill.run.secret import naming_variables
+    from conclave.tools.scenario.plan.drill import ClusterPlan
+    from conclave.tools.scenario.plan.position import naming_lines
+    from conclave.tools.scenario.plan.validate import validate_drill, validate_new_cluster
+    from conclave.tools.scenario.run.cluster import cluster_config
+    from conclave.tools.scenario.run.kube_programs import require_programs
+    from conclave.tools.scenario.run.secret import naming_variables
 
     drill = find_drill(session, name)
     plan, judges = (
@@ -186,7 +188,7 @@ def schema_command(session: Session) -> None:
     """Print the JSON Schema of drill files, for editors."""
     import json
 
-    from conclave.tools.drill.plan.schema import drill_schema
+    from conclave.tools.scenario.plan.schema import drill_schema
 
     document = drill_schema()
     session.result(document, [json.dumps(document, indent=2)])
@@ -376,8 +378,8 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     usage is compared with that at the start.
     """
     from conclave.tools.drill.plan.chaos import KINDS, windows
-    from conclave.tools.drill.plan.notation import read_range
     from conclave.tools.drill.run.batch import draw_seed
+    from conclave.tools.scenario.plan.notation import read_range
 
     try:
         every_ms = read_range(options["every"])

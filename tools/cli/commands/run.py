@@ -46,7 +46,7 @@ from conclave.tools.terminal.view.table import printable
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
     from conclave.cluster.settings.config import ClusterConfig
-    from conclave.tools.drill.plan.drill import Drill
+    from conclave.tools.scenario.plan.drill import Drill
 
 SERVICE = "cmd"
 """The name that CMD has in its trace, and in the drill if it runs as a service."""
@@ -204,8 +204,9 @@ def kubernetes_of(
     session: Session, client: ClusterClient, drill: Drill | None
 ) -> contextlib.AbstractContextManager[bool]:
     """The context with the control plane of CMD. A drill then uses it too."""
-    from conclave.tools.drill.plan.drill import KubernetesPlan
-    from conclave.tools.drill.run.kubernetes import control_plane, plane_of, require_programs
+    from conclave.tools.drill.run.kubernetes import control_plane, plane_of
+    from conclave.tools.scenario.plan.drill import KubernetesPlan
+    from conclave.tools.scenario.run.kube_programs import require_programs
 
     plan = KubernetesPlan() if drill is None else plane_of(drill)
     require_programs(plan, client)
@@ -224,11 +225,11 @@ def installer(
     Raises:
         ClusterError: they cannot be read, or lack the Deployment.
     """
-    from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
-    from conclave.tools.drill.plan.service import ServicePlan
-    from conclave.tools.drill.run.images import images_of, offering
     from conclave.tools.drill.run.kubernetes import discover_kinds
-    from conclave.tools.drill.run.manifests import installing, read_manifests
+    from conclave.tools.scenario.plan.drill import Drill, KubernetesPlan
+    from conclave.tools.scenario.plan.service import ServicePlan
+    from conclave.tools.scenario.run.images import images_of, offering
+    from conclave.tools.scenario.run.manifests import installing, read_manifests
 
     session = ctx.ensure_object(Session)
     others = drill.services if drill else {}
@@ -300,7 +301,7 @@ def service_text(
     Raises:
         BadRequest, click.BadParameter: the probe or a limit of its budget cannot be read.
     """
-    from conclave.tools.drill.plan.service import ServicePlan, settings_of
+    from conclave.tools.scenario.plan.service import ServicePlan, settings_of
 
     if not probes and has_port(command):
         probes = {"": f"tcp://127.0.0.1:{PORT}"}
@@ -336,7 +337,7 @@ def data_loss_options(drill: Drill | None, *, is_own: bool) -> list[str]:
     """
     if drill is None or is_own:
         return ["--allow-data-loss"] * is_own
-    from conclave.tools.drill.plan.data_loss import has_data_loss
+    from conclave.tools.scenario.plan.data_loss import has_data_loss
 
     if has_data_loss(drill):
         raise Failure(
@@ -367,9 +368,9 @@ def drill_command(name: str, drill: Drill, *options: str) -> list[str]:
 
 def announce_control_plane(drill: Drill, status: StatusDocument) -> None:
     """If a drill starts Kubernetes, write the kubeconfig now: CMD starts at the same time."""
-    from conclave.tools.drill.plan.service import part_of
     from conclave.tools.kube.control_plane.part import APISERVER
     from conclave.tools.kube.control_plane.plane import announce
+    from conclave.tools.scenario.plan.service import part_of
 
     if any(part_of(plan) == APISERVER.name for plan in drill.services.values()):
         announce(status)

@@ -38,12 +38,12 @@ def check_command(session: Session, path: Path) -> None:
 
     from conclave.tools.cli.target_run import member_rows
     from conclave.tools.drill.library import NAMES, built_in
-    from conclave.tools.drill.plan.drill import Workload
     from conclave.tools.drill.target.ability import objection_to
     from conclave.tools.drill.target.file import load_target
     from conclave.tools.drill.target.room import lack_of_room
     from conclave.tools.drill.target.survey import survey, troubles, warnings
     from conclave.tools.drill.target.trial import failures_of, obstacles_of, try_commands
+    from conclave.tools.scenario.plan.drill import Workload
 
     target = load_target(path)
     members, trials = survey(target), try_commands(target)

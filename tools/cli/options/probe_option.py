@@ -60,8 +60,8 @@ def budget_of(limits: Sequence[str]) -> dict[str, float]:
     Raises:
         click.BadParameter: there is no such limit, or its value cannot be read.
     """
-    from conclave.tools.drill.plan.notation import fields_of, quantity_of
-    from conclave.tools.drill.plan.service import ServiceBudget
+    from conclave.tools.scenario.plan.notation import fields_of, quantity_of
+    from conclave.tools.scenario.plan.service import ServiceBudget
 
     known, found = fields_of(ServiceBudget), dict[str, float]()
     for text in limits:

@@ -11,7 +11,6 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, get_args
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
 from conclave.tools.drill.judge.service import ServiceRun, death_of
 from conclave.tools.drill.judge.symptom import Observation, Trial, symptoms
 from conclave.tools.drill.judge.users import ProbeResult
@@ -22,8 +21,9 @@ from conclave.tools.drill.report.document import (
     ServiceFinding,
     ServiceOutage,
     ServiceResult,
-    ServiceSpan,
 )
+from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
+from conclave.tools.scenario.measure.span import ServiceSpan
 
 EACH_MAX: Final = 3
 """Findings of one kind."""

@@ -18,8 +18,8 @@ from msgspec.structs import replace
 from conclave.cluster.model.trace import CUT, Record
 from conclave.tools.drill.explain.finding import Recorded
 from conclave.tools.drill.judge.excerpt import NUMBER
-from conclave.tools.drill.plan.step import SHELL_STEPS
 from conclave.tools.drill.report.document import RowKind, TraceRow
+from conclave.tools.scenario.plan.step import SHELL_STEPS
 from conclave.tools.terminal.view.table import ESCAPE
 from conclave.tools.terminal.view.trace_view import Repeated, folded, request_text, summary
 

@@ -8,14 +8,12 @@ from statistics import median
 from typing import Final
 
 from conclave.tools.drill.judge.service import ServiceRun
-from conclave.tools.drill.plan.drill import Budget
-from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Report, write_gaps
+from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
+from conclave.tools.scenario.plan.drill import Budget
+from conclave.tools.scenario.plan.service import ServiceBudget
 
 INFINITE: Final = inf
-TWO_LEADERS_MS: Final = 1_000.0
-"""Default limit of the time with two leaders. A leader that was suspended needs a moment to notice
-that its lease has ended."""
 
 
 def budget_lines(budget: Budget, report: Report) -> Iterator[BudgetLine]:

@@ -37,7 +37,7 @@ from conclave.tools.drill.judge.cause import (
     stalled_disks,
 )
 from conclave.tools.drill.judge.disaster.cost import Disasters
-from conclave.tools.drill.judge.disaster.epoch import Rollback, check_epochs
+from conclave.tools.drill.judge.disaster.epoch import check_epochs
 from conclave.tools.drill.judge.disaster.kept import check_kept
 from conclave.tools.drill.judge.failover import failovers_of
 from conclave.tools.drill.judge.final_state import count_operations
@@ -61,8 +61,6 @@ from conclave.tools.drill.judge.resolve_unknown import compaction_gap
 from conclave.tools.drill.judge.service import ServiceRun, service_results, writes_check
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import with_finding
-from conclave.tools.drill.plan.drill import Budget, Steady
-from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.probe.message import Recording
 from conclave.tools.drill.report.document import (
     UNKNOWN,
@@ -75,6 +73,9 @@ from conclave.tools.drill.report.document import (
     ScriptFile,
     TargetState,
 )
+from conclave.tools.scenario.measure.rollback import Rollback
+from conclave.tools.scenario.plan.drill import Budget, Steady
+from conclave.tools.scenario.plan.service import ServiceBudget
 
 STEPS_MAX: Final = 20_000
 """Search steps in addition to one for each revision. Only writes without a known outcome need

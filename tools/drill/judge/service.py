@@ -21,16 +21,7 @@ import msgspec
 from conclave.cluster.model.document import Exit, ending
 from conclave.percentile import percentile
 from conclave.tools.drill.judge.excerpt import LogLine, excerpt
-from conclave.tools.drill.judge.promise import (
-    PauseSpan,
-    PromiseRun,
-    leader_spans,
-    listed_stale,
-    silent_leader,
-    stale_spans,
-    without_pauses,
-    writes_of,
-)
+from conclave.tools.drill.judge.promise import listed_stale, stale_spans, writes_of
 from conclave.tools.drill.judge.users import (
     ProbeResult,
     by_probe,
@@ -41,17 +32,23 @@ from conclave.tools.drill.judge.users import (
     waits,
     worst_second,
 )
-from conclave.tools.drill.plan.drill import RECOVERY_MS
-from conclave.tools.drill.plan.service import ServiceBudget
-from conclave.tools.drill.plan.step import Pause
 from conclave.tools.drill.report.document import (
     CheckResult,
     Injection,
     ServiceOutage,
     ServiceResult,
-    ServiceSpan,
     ServiceTrace,
 )
+from conclave.tools.scenario.measure.events import is_death, pauses_of
+from conclave.tools.scenario.measure.leaders import (
+    PromiseRun,
+    leader_spans,
+    silent_leader,
+    without_pauses,
+)
+from conclave.tools.scenario.measure.span import ServiceSpan
+from conclave.tools.scenario.plan.drill import RECOVERY_MS
+from conclave.tools.scenario.plan.service import ServiceBudget
 
 IDS_SHOWN: Final = 10
 CAUSE_MS: Final = 500.0
@@ -155,18 +152,6 @@ def death_of(
             del deaths[name]
             restarts += 1
     return next(iter(deaths.values()), None), restarts
-
-
-def pauses_of(events: Iterable[Mapping[str, Any]]) -> list[PauseSpan]:
-    """Return the times in which services were paused. The events have `at_ms`."""
-    pauses, since_ms = [], dict[str, float]()
-    for event in events:
-        name = event.get("node", "")
-        if event["type"] == "service.paused":
-            since_ms.setdefault(name, event["at_ms"])
-        elif event["type"] in Pause.end_events and name in since_ms:
-            pauses.append(PauseSpan(name, since_ms.pop(name), event["at_ms"]))
-    return [*pauses, *(PauseSpan(name, at_ms, inf) for name, at_ms in since_ms.items())]
 
 
 def _with_promises(
@@ -309,11 +294,6 @@ def _cause(injections: Iterable[Injection], at_ms: float) -> int | None:
     """Return the last fault before a moment."""
     causes = [each.number for each in injections if each.harmful and each.at_ms <= at_ms]
     return causes[-1] if causes else None
-
-
-def is_death(event: Mapping[str, Any]) -> bool:
-    """Return whether a service has ended by itself."""
-    return event["type"] == "service.exited" and not event["expected"]
 
 
 def _reason(death: Mapping[str, Any], service: str) -> str:

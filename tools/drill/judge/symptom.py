@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
 from conclave.tools.drill.judge.leader_loss import times_without_leader
 from conclave.tools.drill.library.weakness import WEAKNESSES, Subject
 from conclave.tools.drill.report.document import (
@@ -22,10 +21,11 @@ from conclave.tools.drill.report.document import (
     Report,
     ServiceOutage,
     ServicePhase,
-    ServiceSpan,
     Window,
     write_gaps,
 )
+from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
+from conclave.tools.scenario.measure.span import ServiceSpan
 from conclave.tools.settings.quantity import format_measured
 
 FAILED_MAX: Final = 0.1

@@ -25,8 +25,8 @@ from conclave.tools.drill.library.weakness import (
     WEAKNESSES,
     Subject,
 )
-from conclave.tools.drill.plan.validate import TOLERANT_SIZE
 from conclave.tools.drill.report.document import Injection, Outcome, Report
+from conclave.tools.scenario.plan.validate import TOLERANT_SIZE
 from conclave.tools.settings.quantity import format_measured
 
 LEASE_MS_MAX: Final = 60_000.0

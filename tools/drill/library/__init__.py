@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Final
 
 from conclave.spelling import meant
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.file import load_drill
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.file import load_drill
 
 FOLDER: Final = Path(__file__).parent
 NAMES: Final = tuple(sorted(path.stem for path in FOLDER.glob("*.yaml")))

@@ -10,9 +10,9 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.host.ownership import read_found
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.file import load_drill
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.file import load_drill
 from conclave.transport.text_file import BYTES_MAX, decode_text
 
 FOLDER: Final = "drills"

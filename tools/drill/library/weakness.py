@@ -13,9 +13,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from shlex import quote
 from typing import Final, NamedTuple
 
-from conclave.tools.drill.plan.drill import Drill, Steady, Workload
-from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.plan.step import (
+from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
+from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.plan.step import (
     COMPACTED,
     NEW_LEADER,
     Compact,
@@ -32,7 +32,7 @@ from conclave.tools.drill.plan.step import (
     Transfer,
     Wait,
 )
-from conclave.tools.drill.plan.validate import TOLERANT_SIZE
+from conclave.tools.scenario.plan.validate import TOLERANT_SIZE
 
 ALLOWED_MS: Final = 5_000.0
 """A client has to give up a request before it tries another member."""

@@ -1,1 +1,4 @@
-"""Drills as values: steps, YAML files, checks before the run, and random drills."""
+"""Draws random drills, reads drills in Python, and lists a drill's programs.
+
+The file format and the steps are in `tools.scenario.plan`.
+"""

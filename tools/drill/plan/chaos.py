@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final
 
-from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.step import (
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.step import (
     Kill,
     Link,
     Partition,

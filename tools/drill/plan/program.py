@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.service import commands_of
-from conclave.tools.drill.plan.step import At, Every, Parallel, Repeat, Shell, Step
-from conclave.tools.drill.plan.variable import as_written
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.service import commands_of
+from conclave.tools.scenario.plan.step import At, Every, Parallel, Repeat, Shell, Step
+from conclave.tools.scenario.plan.variable import as_written
 
 
 def programs_of(drill: Drill) -> list[str]:

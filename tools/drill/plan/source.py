@@ -21,10 +21,10 @@ import msgspec
 import yaml
 
 from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.file import read_drill
-from conclave.tools.drill.plan.step import STEP_TYPES
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.file import read_drill
+from conclave.tools.scenario.plan.step import STEP_TYPES
 from conclave.transport.text_file import BadText, decode_text
 
 DECORATOR: Final = "drill"

@@ -26,7 +26,6 @@ from conclave.node.proto import rpc
 from conclave.tools.check.convert import message_of
 from conclave.tools.check.history import Baseline, Range, Request
 from conclave.tools.drill.errors import NoLoad
-from conclave.tools.drill.plan.drill import Workload
 from conclave.tools.drill.probe.connection import CONNECT_S, Login, ProbeConnection
 from conclave.tools.drill.probe.final_read import FinalRead
 from conclave.tools.drill.probe.lease import LeaseClient
@@ -35,6 +34,7 @@ from conclave.tools.drill.probe.rate import OpenLoopClient
 from conclave.tools.drill.probe.recorder import PATHS, Recorder
 from conclave.tools.drill.probe.watcher import Watcher
 from conclave.tools.drill.report.document import FAILOVER
+from conclave.tools.scenario.plan.drill import Workload
 
 PATIENCE_S: Final = 10.0
 """Time limit of the first connections."""

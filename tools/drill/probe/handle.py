@@ -13,7 +13,6 @@ import msgspec
 
 from conclave.start import python_command
 from conclave.tools.drill.errors import NoLoad
-from conclave.tools.drill.plan.drill import Workload
 from conclave.tools.drill.probe.message import (
     AskLive,
     Live,
@@ -27,6 +26,7 @@ from conclave.tools.drill.probe.message import (
     decode_reply,
     encode,
 )
+from conclave.tools.scenario.plan.drill import Workload
 from conclave.transport.tls import ClientFiles
 
 HISTORY: Final = "ops.jsonl"

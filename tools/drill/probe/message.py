@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from conclave.tools.drill.plan.drill import Workload
+from conclave.tools.scenario.plan.drill import Workload
 from conclave.transport.tls import ClientFiles
 
 REPLAY: Final = "replay"

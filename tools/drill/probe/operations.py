@@ -21,7 +21,7 @@ from conclave.tools.check.history import (
     Txn,
     TxnResponse,
 )
-from conclave.tools.drill.plan.drill import Workload
+from conclave.tools.scenario.plan.drill import Workload
 
 NEIGHBOURS: Final = 4
 

@@ -23,8 +23,8 @@ from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.ownership import Untrusted, make_folder, read_found
 from conclave.cluster.host.places import data_root
 from conclave.cluster.host.reports import DRILLS, REPORT, REPORT_BYTES_MAX, RUN
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.report.document import Report, decode_report
+from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.terminal.view.event_view import parse_time
 
 UNFINISHED_S: Final = 3_600.0

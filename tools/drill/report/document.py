@@ -12,6 +12,8 @@ from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 
+from conclave.tools.scenario.measure.span import ServiceSpan, SpanKind
+
 REPORT_SCHEMA: Final = "conclave/drill-report.v1"
 UNKNOWN: Final = "unknown"
 """Stands for a figure of the budget that could not be measured. Such a line is neither kept nor
@@ -21,7 +23,6 @@ FAILOVER: Final = "failover"
 
 Phase: TypeAlias = Literal["before", "during", "after"]
 """Before the first fault, until the end of the last fault, or after it."""
-SpanKind: TypeAlias = Literal["leader", "two-leaders", "no-leader", "stale"]
 FindingKind: TypeAlias = Literal[
     "two-leaders",
     "lost",
@@ -308,27 +309,6 @@ class ServicePhase(msgspec.Struct, frozen=True, kw_only=True):
     """Median latency, including failed requests."""
     p99_ms: float
     """99th percentile of the same latency."""
-
-
-class ServiceSpan(msgspec.Struct, frozen=True, kw_only=True):
-    """A period with one leader, two leaders (split brain), no leader, or stale data."""
-
-    kind: SpanKind
-    """The state during the period."""
-    replicas: tuple[str, ...] = ()
-    """The replicas that were leaders or served stale data."""
-    began_ms: float
-    """Start time. For stale data, the time of the first commit that the responses lacked."""
-    ended_ms: float | None
-    """None = it lasted until the end of the run."""
-    injection: int | None = None
-    """The fault that caused it: the last one before it."""
-    log: tuple[str, ...] = ()
-    """The unusual lines of the service's log since that fault."""
-
-    def length_ms(self, run_ended_ms: float) -> float:
-        """Return its duration. One that lasts counts until the end of the run."""
-        return (run_ended_ms if self.ended_ms is None else self.ended_ms) - self.began_ms
 
 
 class ServiceWrites(msgspec.Struct, frozen=True, kw_only=True):

@@ -11,11 +11,11 @@ from secrets import randbelow
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.report.archive import new_folder
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.rejudge import save_run
 from conclave.tools.drill.run.runner import OnProgress, objection_of, run_drill
+from conclave.tools.scenario.plan.drill import Drill
 
 SEEDS = 1 << 31
 

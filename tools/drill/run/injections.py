@@ -7,26 +7,24 @@ later step, its own duration, or another user who starts the node.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Collection, Iterable, Sequence
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from conclave.cluster.model.document import NOT_CUT, Event
+from conclave.cluster.model.document import Event
 from conclave.tools.check.history import ClockRate
-from conclave.tools.drill.plan.file import describe_step
-from conclave.tools.drill.plan.step import (
+from conclave.tools.drill.report.document import Injection
+from conclave.tools.scenario.plan.step import (
     Command,
     InjectFault,
     Link,
     Partition,
     Pause,
     Slow,
-    Step,
-    Transfer,
     step_name,
 )
-from conclave.tools.drill.report.document import Injection
+from conclave.tools.scenario.run.done_step import DoneStep, text_of
 
 CLOCK_SET_MS: Final = 100.0
 """A running member corrects its clock within this time after the fault."""
@@ -34,42 +32,6 @@ COUNTED: Final = frozenset({"link", "disk", "point"})
 """Kinds of faults that have an effect only if a message, a write or a failpoint is reached. The
 events `fault.hit` show that."""
 FOR_EVER_NS: Final = 1 << 62
-
-
-class DoneStep(msgspec.Struct, frozen=True, kw_only=True):
-    """A step that was executed. Times as in the report."""
-
-    step: Step
-    nodes: tuple[str, ...]
-    faults: tuple[int, ...] = ()
-    """The IDs that the supervisor gave to the faults."""
-    at_ms: float
-    returned_ms: float
-    output: str = ""
-    """The last line that a command of the user has printed."""
-    warning: str = ""
-    request: str = ""
-
-
-def done_step(
-    step: Step, answer: Mapping[str, Any], at_ms: float, returned_ms: float, request: str = ""
-) -> DoneStep:
-    """Combine a step with the supervisor's answer."""
-    nodes = answer.get("done", answer.get("resolved"))
-    if nodes is None:
-        nodes = [answer[name] for name in ("node", "from", "to") if answer.get(name)]
-    faults = tuple(fault["id"] for fault in answer.get("faults", ()))
-    names = tuple(dict.fromkeys(nodes))
-    return DoneStep(
-        step=step,
-        nodes=names,
-        faults=faults,
-        at_ms=at_ms,
-        returned_ms=returned_ms,
-        output=answer.get("output", ""),
-        warning=answer.get("warning", "").partition(NOT_CUT)[2],
-        request=request,
-    )
 
 
 def injections(
@@ -122,17 +84,6 @@ def _is_between_members(done: DoneStep, events: Sequence[Event], members: Collec
         if event["type"] == "fault.set" and event.get("fault") in done.faults
     ]
     return bool(links) and all(len(ends) > 1 and {*ends} <= {*members} for ends in links)
-
-
-def text_of(done: DoneStep) -> str:
-    """Return a text such as `kill leader → n1`, or `transfer → n2` with the new leader. Names that
-    the step already has are not repeated."""
-    text = describe_step(done.step)
-    if done.output:
-        return f"{text} → {done.output}"
-    nodes = done.nodes[-1:] if isinstance(done.step, Transfer) else done.nodes
-    named = ",".join(nodes)
-    return text if not named or named in text.split() else f"{text} → {' '.join(nodes)}"
 
 
 def _began_ms(done: DoneStep, events: Sequence[Event]) -> float:
@@ -207,3 +158,12 @@ def clock_rates(events: Iterable[Event], began_ns: int) -> tuple[ClockRate, ...]
             for each in waiting.pop(node, ()):
                 end(each, at_ms)
     return tuple(rates.values())
+
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Serve the old names of classes and functions that have moved."""
+        from conclave.old_names import moved_name
+
+        return moved_name(__name__, name)

@@ -6,53 +6,24 @@ lists parts among its services (`conclave kube exec`).
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
-from conclave.tools.drill.plan.service import ServicePlan, part_of
 from conclave.tools.drill.run.services import end_services
 from conclave.tools.kube.control_plane import plane
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN
-from conclave.tools.kube.control_plane.programs import find_with_preset
+from conclave.tools.scenario.plan.drill import Drill, KubernetesPlan
+from conclave.tools.scenario.plan.service import ServicePlan, part_of
+from conclave.tools.scenario.run.kube_programs import bin_directory
 
 
 def plane_of(drill: Drill) -> KubernetesPlan | None:
     """Return the control plane that a drill needs besides its services."""
     has_own = any(part_of(plan) == APISERVER.name for plan in drill.services.values())
     return None if has_own else drill.kubernetes
-
-
-def require_programs(plan: KubernetesPlan | None, running: ClusterClient | None) -> None:
-    """Check that a control plane can start, before anything is started for it.
-
-    Raises:
-        ClusterError: a program of Kubernetes is missing, or does not work.
-    """
-    if plan is None or (running and APISERVER.name in plane.part_names(running.status())):
-        return
-    find_with_preset(require_bin_directory(plan))
-
-
-def require_bin_directory(plan: KubernetesPlan) -> Path | None:
-    """Return the directory of the programs; None = the usual ones.
-
-    Raises:
-        BadDrill: it does not exist.
-    """
-    folder = bin_directory(plan)
-    if folder is not None and not os.path.isdir(folder):
-        raise BadDrill(
-            f"kubernetes.bin: {folder!r} is not a directory",
-            hint="specify the directory that contains kube-apiserver, or remove 'bin'",
-            data={"key": "kubernetes.bin"},
-        )
-    return None if folder is None else Path(folder).resolve()
 
 
 @contextmanager
@@ -123,6 +94,10 @@ def _start(plan: KubernetesPlan, client: ClusterClient) -> None:
     KubeControlPlane(Nodes(client), parts, plan.fake_nodes)  # waits until pods can run
 
 
-def bin_directory(plan: KubernetesPlan) -> str | None:
-    """Return the directory that `bin` names; None = the default of `conclave kube up`."""
-    return os.path.expanduser(plan.bin) if plan.bin else None
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Serve the old names of classes and functions that have moved."""
+        from conclave.old_names import moved_name
+
+        return moved_name(__name__, name)

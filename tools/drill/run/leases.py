@@ -15,9 +15,9 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.drill.errors import NotSteady
-from conclave.tools.drill.judge.disaster.epoch import Rollback
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.services import rows_of
+from conclave.tools.scenario.measure.rollback import Rollback
+from conclave.tools.scenario.plan.service import ServicePlan
 
 LEASES_MAX: Final = 100
 """Leases that are examined."""

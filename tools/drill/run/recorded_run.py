@@ -29,21 +29,23 @@ from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.settings.tls import files_of
 from conclave.tools.check import HistoryWriter, Operation
-from conclave.tools.drill.judge.disaster.epoch import Rollback
 from conclave.tools.drill.judge.judge import Run
-from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun
-from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.file import write_drill
-from conclave.tools.drill.plan.hiding import Hide, Secrets
-from conclave.tools.drill.plan.step import At, Step
 from conclave.tools.drill.probe import Probe, Recording
-from conclave.tools.drill.run.cluster_secrets import SecretWatch
 from conclave.tools.drill.run.environment import Logs, engine_of, environment, leader_loss_of
-from conclave.tools.drill.run.injections import DoneStep, clock_rates, injections
-from conclave.tools.drill.run.secret import secrets_of, without_secrets
+from conclave.tools.drill.run.injections import clock_rates, injections
+from conclave.tools.drill.run.secret import without_secrets
 from conclave.tools.drill.run.service_trace import TraceCopy
 from conclave.tools.drill.run.services import budget_of, recording_promises, rows_of, service_run
+from conclave.tools.scenario.measure.leaders import PromiseRun
+from conclave.tools.scenario.measure.rollback import Rollback
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.file import write_drill
+from conclave.tools.scenario.plan.step import At, Step
+from conclave.tools.scenario.run.cluster_secrets import SecretWatch
+from conclave.tools.scenario.run.done_step import DoneStep
+from conclave.tools.scenario.run.secret import secrets_of
+from conclave.tools.scenario.secret.hiding import Hide, Secrets
 from conclave.transport.tls import ClientFiles
 
 LAST_LOOK_S = 30.0

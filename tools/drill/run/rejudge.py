@@ -21,7 +21,6 @@ from conclave.cluster.host.ownership import read_found
 from conclave.cluster.host.reports import REPORT_BYTES_MAX
 from conclave.cluster.host.trace_file import TRACE, read_trace
 from conclave.tools.check import load_history
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.explain.excerpt import explained
 from conclave.tools.drill.judge.judge import Run, judge_run
 from conclave.tools.drill.judge.symptom import Trial
@@ -30,6 +29,7 @@ from conclave.tools.drill.library.weakness import fault_of
 from conclave.tools.drill.probe.handle import HISTORY
 from conclave.tools.drill.report.document import SEVERITY, Report
 from conclave.tools.drill.view.directory import write_report
+from conclave.tools.scenario.errors import BadDrill
 
 RUN: Final = "run.json"
 COMPRESSED: Final = f"{HISTORY}.gz"

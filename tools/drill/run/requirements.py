@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from conclave.tools.drill.plan.service import ServicePlan, part_of
 from conclave.tools.kube.control_plane.part import APISERVER, PARTS
 from conclave.tools.kube.control_plane.programs import folders, require
+from conclave.tools.scenario.plan.service import ServicePlan, part_of
 
 
 def require_kubernetes(plans: Mapping[str, ServicePlan]) -> None:

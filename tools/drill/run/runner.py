@@ -29,36 +29,38 @@ from msgspec.structs import replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning, Unsafe
-from conclave.tools.drill.errors import BadDrill, ExecFailed, NotSteady, StepFailed
+from conclave.tools.drill.errors import NotSteady
 from conclave.tools.drill.judge.judge import INTERRUPTED
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR
-from conclave.tools.drill.plan.data_loss import CONSENT_HINT, has_data_loss
-from conclave.tools.drill.plan.drill import Drill, Steady, Workload
-from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.plan.step import Repeat, Step, longest_ms
-from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.command_exit import exited_ns
-from conclave.tools.drill.run.images import images_of, offering
 from conclave.tools.drill.run.kubernetes import control_plane, discover_kinds, plane_of
 from conclave.tools.drill.run.leases import await_restored_leases
-from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
-from conclave.tools.drill.run.perform import Performer, all_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
 from conclave.tools.drill.run.script import Script, act_out
-from conclave.tools.drill.run.secret import hiding_secrets, secrets_of
 from conclave.tools.drill.run.service_health import (
     ended_service,
     service_trouble,
     silent_services,
     unsteady_service,
 )
-from conclave.tools.drill.run.services import exec_variables, running_services
+from conclave.tools.drill.run.services import running_services
 from conclave.tools.drill.run.undo import Guardian, undo
 from conclave.tools.drill.run.watchdog import Watchdog
 from conclave.tools.kube.control_plane.plane import part_names
+from conclave.tools.scenario.errors import BadDrill, ExecFailed, StepFailed
+from conclave.tools.scenario.plan.data_loss import CONSENT_HINT, has_data_loss
+from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
+from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.plan.step import Repeat, Step, longest_ms
+from conclave.tools.scenario.plan.validate import validate_drill
+from conclave.tools.scenario.run.environment import exec_variables
+from conclave.tools.scenario.run.images import images_of, offering
+from conclave.tools.scenario.run.manifests import installing, read_manifests, stand_in_notes
+from conclave.tools.scenario.run.perform import Performer, all_running
+from conclave.tools.scenario.run.secret import hiding_secrets, secrets_of
 from conclave.tools.terminal.view.health_view import state_text
 from conclave.transport.tls import ClientFiles
 

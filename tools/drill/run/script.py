@@ -33,9 +33,6 @@ from conclave.cluster.management.params import parse_params
 from conclave.cluster.model.errors import Unsafe
 from conclave.cluster.model.recovery import Recovery
 from conclave.tools.api.cluster import Cluster
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.data_loss import CONSENT_HINT
-from conclave.tools.drill.plan.drill import Drill
 from conclave.tools.drill.plan.source import (
     HINT,
     check_encoding,
@@ -43,11 +40,14 @@ from conclave.tools.drill.plan.source import (
     drill_of,
     not_python,
 )
-from conclave.tools.drill.plan.step import STEP_TYPES, Command, DataStep, Recover
 from conclave.tools.drill.probe import Probe
 from conclave.tools.drill.report.document import ScriptFile
-from conclave.tools.drill.run.perform import Performer
-from conclave.tools.drill.run.selectors import (
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.data_loss import CONSENT_HINT
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.step import STEP_TYPES, Command, DataStep, Recover
+from conclave.tools.scenario.run.perform import Performer
+from conclave.tools.scenario.run.selectors import (
     SELECTORS,
     candidates,
     has_choices,

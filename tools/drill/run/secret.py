@@ -1,46 +1,24 @@
-"""Collects the secrets of a drill or a search, and keeps them out of a drill's report.
+"""Keeps secrets out of the recording of a drill, from which its report is made.
 
-A variable is a `${NAME}` in a drill file. The plan in the report already shows the names
-(`tools.drill.plan.variable`). The output of programs is searched for the values
-(`tools.drill.plan.hiding`): logs of services, their traces, errors of probes, output of commands.
+The plan in the report already shows `${NAME}` for a variable. This module searches events, logs and
+the output of commands for the values.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
-from typing import Any
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.judge.judge import Run
-from conclave.tools.drill.plan.drill import ClusterPlan, Drill
-from conclave.tools.drill.plan.hiding import (
-    Hide,
-    Secrets,
-    hidden_values,
-    hide_variables,
-)
-from conclave.tools.drill.plan.step import SHELL_STEPS, Command, Wait
-from conclave.tools.drill.plan.variable import variables_in
-from conclave.tools.drill.run.cluster_secrets import (
-    credentials_of,
-    inherited_credentials,
-    read_secrets,
-)
-from conclave.tools.kube.control_plane.plane import part_names
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.step import SHELL_STEPS
+from conclave.tools.scenario.plan.variable import variables_in
+from conclave.tools.scenario.secret.hiding import Hide, hidden_values, hide_variables
 
 NAMES = ("type", "node", "ts")
 """Fields of events that do not come from programs, and are not searched."""
-
-
-def secrets_of(drill: Drill) -> Secrets:
-    """Return the variables that programs were given, and the credentials that they inherit. Names
-    of nodes and settings of the cluster are no secrets, and stay readable."""
-    variables = variables_in(drill, without=(Command, Wait, ClusterPlan))
-    return Secrets(tuple(variables.items())) | inherited_credentials()
 
 
 def without_secrets(run: Run, drill: Drill, hide: Hide) -> Run:
@@ -68,34 +46,10 @@ def _hidden_event(event: Mapping[str, Any], hide: Hide) -> dict[str, Any]:
     return dict(hidden_values(event, hide, event.keys() - {"reason", "detail"}))
 
 
-@contextmanager
-def naming_variables(*drills: Drill) -> Iterator[None]:
-    """Let errors name the variables of these drills instead of their values. The name of the
-    file stays readable."""
-    try:
-        yield
-    except ClusterError as error:
-        _hide_in(error, Secrets(tuple(variables_in(drills).items())) | inherited_credentials())
-        raise
+if not TYPE_CHECKING:
 
+    def __getattr__(name: str) -> object:
+        """Serve the old names of classes and functions that have moved."""
+        from conclave.old_names import moved_name
 
-@contextmanager
-def hiding_secrets(client: ClusterClient, known: Secrets) -> Iterator[None]:
-    """Keep a cluster's secrets out of errors, which may quote the log of a program."""
-    try:
-        yield
-    except ClusterError as error:
-        secrets = known | credentials_of(client)
-        with suppress(ClusterError):  # the cluster has ended
-            if part_names(client.status()):
-                secrets |= read_secrets(client)
-        _hide_in(error, secrets)
-        raise
-
-
-def _hide_in(error: ClusterError, secrets: Secrets) -> None:
-    hide = secrets.hide
-    position = f"{error.data['file']}:" if "file" in error.data else ""
-    kept = position if error.message.startswith(position) else ""
-    error.message, error.hint = kept + hide(error.message.removeprefix(kept)), hide(error.hint)
-    error.data, error.args = hidden_values(error.data, hide, ["file"]), (error.message,)
+        return moved_name(__name__, name)

@@ -21,8 +21,8 @@ from conclave.cluster.model.document import (
 )
 from conclave.cluster.model.state import State
 from conclave.tools.drill.judge.users import SILENCE_MS, USUAL_FACTOR
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.services import budget_of, rows_of
+from conclave.tools.scenario.plan.service import ServicePlan
 
 RECENT_MS: Final = 5_000.0
 FAILED_MAX: Final = 1 / 3

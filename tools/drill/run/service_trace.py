@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.ownership import FILE_MODE
 from conclave.cluster.host.trace_file import TRACE, read_trace
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.explain.timeline import attaches
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.report.document import ServiceTrace
+from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.run.secret import hidden
 from conclave.tools.terminal.view.trace_lines import record_document
 
 EARLIER_MS: Final = 30_000.0
@@ -85,18 +85,6 @@ class TraceCopy:
         own = [each for each in read_trace(path) if each.time_ms >= self._began_at_ms + added_ms]
         kept = with_origins(own, self._began_at_ms - EARLIER_MS)
         return [hidden(each, self._hide) for each in kept]
-
-
-def hidden(record: Record, hide: Callable[[str], str]) -> Record:
-    """Return a record without secrets. Pure."""
-    return replace(
-        record,
-        key=hide(record.key),
-        request=hide(record.request),
-        response=hide(record.response),
-        changes=hide(record.changes),
-        ranges=(),  # the end of a range may be almost a secret
-    )
 
 
 def with_origins(records: Sequence[Record], since_ms: float) -> list[Record]:

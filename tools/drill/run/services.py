@@ -6,12 +6,11 @@ command belongs to the cluster. If a step has stopped it, it is started again.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from math import inf
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
@@ -20,17 +19,20 @@ from conclave.cluster.model.document import ServiceDocument, StatusDocument, ser
 from conclave.cluster.model.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.settings.variables import (
-    TLS_VARIABLES,
     kube_variables,
-    port_variables,
-    program_variables,
-    with_cluster,
 )
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.judge.promise import PromiseRun
-from conclave.tools.drill.judge.service import ServiceRun, is_death
+from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.judge.users import ProbeResult
-from conclave.tools.drill.plan.service import (
+from conclave.tools.drill.run.requirements import in_order
+from conclave.tools.drill.run.service_log import lines_around, timed_lines
+from conclave.tools.kube.control_plane.files import PlaneFiles
+from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN
+from conclave.tools.kube.control_plane.plane import last_port
+from conclave.tools.kube.stand_in.report import read_report
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.measure.events import is_death
+from conclave.tools.scenario.measure.leaders import PromiseRun
+from conclave.tools.scenario.plan.service import (
     ServiceBudget,
     ServicePlan,
     is_traced,
@@ -38,12 +40,6 @@ from conclave.tools.drill.plan.service import (
     service_order,
     settings_of,
 )
-from conclave.tools.drill.run.requirements import in_order
-from conclave.tools.drill.run.service_log import lines_around, timed_lines
-from conclave.tools.kube.control_plane.files import PlaneFiles
-from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN
-from conclave.tools.kube.control_plane.plane import last_port
-from conclave.tools.kube.stand_in.report import read_report
 
 RECORD_MS: Final = 24 * 3_600_000
 """The supervisor ends a recording after a day if neither the drill nor its guardian does."""
@@ -267,10 +263,10 @@ def _promises(
     )
 
 
-def exec_variables(status: StatusDocument) -> dict[str, str]:
-    """Return the environment of a drill's commands: where the cluster and its services are."""
-    ports = port_variables(
-        (row["name"], row["port"], row.get("ports", {})) for row in status["services"]
-    )
-    kept = {name: text for name, text in os.environ.items() if name not in TLS_VARIABLES}
-    return with_cluster(kept, program_variables(status)) | ports
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Serve the old names of classes and functions that have moved."""
+        from conclave.old_names import moved_name
+
+        return moved_name(__name__, name)

@@ -24,13 +24,13 @@ import msgspec
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.start import python_command
-from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.file import read_drill, write_drill
-from conclave.tools.drill.plan.step import Remove, Step
-from conclave.tools.drill.run.injections import DoneStep
 from conclave.tools.drill.run.kubernetes import leave_control_plane, plane_of
-from conclave.tools.drill.run.perform import Performer
 from conclave.tools.drill.run.services import end_services
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.file import read_drill, write_drill
+from conclave.tools.scenario.plan.step import Remove, Step
+from conclave.tools.scenario.run.done_step import DoneStep
+from conclave.tools.scenario.run.perform import Performer
 
 DONE: Final = b"."
 

@@ -16,10 +16,10 @@ from collections.abc import Callable, Mapping
 from threading import Event, Thread
 from typing import Final, Self
 
-from conclave.tools.drill.errors import ExecFailed, StepFailed
-from conclave.tools.drill.plan.drill import Abort
-from conclave.tools.drill.plan.variable import as_written, for_shell, variables_in
-from conclave.tools.drill.run.execute import execute
+from conclave.tools.scenario.errors import ExecFailed, StepFailed
+from conclave.tools.scenario.plan.drill import Abort
+from conclave.tools.scenario.plan.variable import as_written, for_shell, variables_in
+from conclave.tools.scenario.run.execute import execute
 from conclave.tools.settings.quantity import format_duration
 from conclave.tools.settings.shell_command import shell_command
 

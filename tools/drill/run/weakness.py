@@ -20,8 +20,6 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import Finding, verdict
 from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject, cut_off
-from conclave.tools.drill.plan.drill import Drill
-from conclave.tools.drill.plan.step import Link, Step
 from conclave.tools.drill.report.archive import handle
 from conclave.tools.drill.report.document import Report, ServiceResult
 from conclave.tools.drill.run.batch import run_drills
@@ -30,6 +28,8 @@ from conclave.tools.drill.run.rejudge import save_trial
 from conclave.tools.drill.run.runner import OnProgress
 from conclave.tools.drill.run.service_health import ENDED, replica_rows
 from conclave.tools.drill.run.service_log import lines_around
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.step import Link, Step
 
 CUT_MS: Final = 1_000.0
 """A probe that is answered within this time although the service is cut off does not use etcd."""

@@ -17,12 +17,14 @@ from conclave.cluster.client.permission import COMPACTION_HINT, Permission
 from conclave.cluster.model.errors import ClusterError, Unsafe
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import State
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import ClusterPlan, Drill
-from conclave.tools.drill.plan.file import describe_step
 from conclave.tools.drill.plan.program import programs_of
-from conclave.tools.drill.plan.service import part_of
-from conclave.tools.drill.plan.step import (
+from conclave.tools.drill.run.script import Script
+from conclave.tools.drill.target.preset import UNDO
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.drill import ClusterPlan, Drill
+from conclave.tools.scenario.plan.file import describe_step
+from conclave.tools.scenario.plan.service import part_of
+from conclave.tools.scenario.plan.step import (
     Add,
     Command,
     Compact,
@@ -46,9 +48,7 @@ from conclave.tools.drill.plan.step import (
     single_steps,
     step_name,
 )
-from conclave.tools.drill.plan.validate import FIXED_RANDOM
-from conclave.tools.drill.run.script import Script
-from conclave.tools.drill.target.preset import UNDO
+from conclave.tools.scenario.plan.validate import FIXED_RANDOM
 
 Abilities = Mapping[str, Collection[str]]
 """Name of a member → the actions that it has commands for."""

@@ -17,13 +17,14 @@ from conclave.cluster.engine.target import PASSWORD, TargetCluster, TargetMember
 from conclave.cluster.process.attendant import Outside
 from conclave.cluster.settings.config import ANY_PORTS, ClusterConfig
 from conclave.tools.drill.report.archive import standalone_reports
-from conclave.tools.drill.run.cluster import lock_cluster, own_cluster, unique_cluster_name
+from conclave.tools.drill.run.cluster import lock_cluster, unique_cluster_name
 from conclave.tools.drill.target.commands import commands_of, shell_of, start_timeout_s
 from conclave.tools.drill.target.file import Target
 from conclave.tools.drill.target.preset import OF_PROCESS
 from conclave.tools.drill.target.room import allowance_bytes
 from conclave.tools.drill.target.survey import LiveMember, client_files, login_of
 from conclave.tools.drill.target.trial import Trial
+from conclave.tools.scenario.run.cluster import own_cluster
 
 COMMAND_MS: Final = 120_000
 """Time limit of a step, besides the time in which a member may start."""

@@ -11,12 +11,12 @@ from contextlib import suppress
 from conclave.cluster.client.permission import KEYS, LOCK_KEY
 from conclave.cluster.engine.target_access import delete_own_keys
 from conclave.node.client.etcd_client import ClientError
-from conclave.tools.drill.plan.hiding import hide_variables
-from conclave.tools.drill.plan.variable import variables_in
 from conclave.tools.drill.report.document import MemberState, TargetState
 from conclave.tools.drill.target.commands import commands_of
 from conclave.tools.drill.target.file import LOCAL, Target
 from conclave.tools.drill.target.survey import LiveMember, access_to, folder_of, survey
+from conclave.tools.scenario.plan.variable import variables_in
+from conclave.tools.scenario.secret.hiding import hide_variables
 
 
 def final_state(target: Target, before: Sequence[LiveMember]) -> TargetState:

@@ -27,12 +27,12 @@ from conclave.cluster.model.names import NAME
 from conclave.cluster.model.selector import WORDS
 from conclave.cluster.settings.config import NODES_MAX
 from conclave.node.client.connection import Address, ClientError
-from conclave.tools.drill.plan.drill import Abort
-from conclave.tools.drill.plan.file import EXAMPLES, read_file, text_of
-from conclave.tools.drill.plan.notation import fields_of, read_field
-from conclave.tools.drill.plan.variable import FilledText
-from conclave.tools.drill.plan.yaml_value import YamlValue, open_tree
 from conclave.tools.drill.target.preset import ACTIONS, container_preset
+from conclave.tools.scenario.plan.drill import Abort
+from conclave.tools.scenario.plan.file import EXAMPLES, read_file, text_of
+from conclave.tools.scenario.plan.notation import fields_of, read_field
+from conclave.tools.scenario.plan.variable import FilledText
+from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
 
 PRESETS: Final = ("unit", "container", "pod")
 LOCAL: Final = "local"

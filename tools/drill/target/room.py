@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from conclave.tools.drill.plan.drill import Drill, Workload
-from conclave.tools.drill.plan.step import longest_ms
 from conclave.tools.drill.run.runner import SCRIPT_MS
 from conclave.tools.drill.run.script import Script
 from conclave.tools.drill.target.survey import LiveMember
+from conclave.tools.scenario.plan.drill import Drill, Workload
+from conclave.tools.scenario.plan.step import longest_ms
 from conclave.tools.settings.quantity import format_bytes
 
 DEFAULT_QUOTA_BYTES: Final = 2 << 30

@@ -19,8 +19,8 @@ from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.client.http import http_get
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
-from conclave.tools.drill.plan.file import text_of
 from conclave.tools.drill.target.file import HINT, Target, Tls
+from conclave.tools.scenario.plan.file import text_of
 from conclave.transport.tls import ClientFiles
 
 LOSSY: Final = frozenset({"3.5.0", "3.5.1", "3.5.2"})

@@ -15,12 +15,12 @@ import msgspec
 from conclave.cluster.process.attendant import NO_ANSWER
 from conclave.cluster.process.remedy import Remedy
 from conclave.cluster.process.shell import CommandFailed, Shell
-from conclave.tools.drill.plan.hiding import hide_variables
-from conclave.tools.drill.plan.variable import variables_in
 from conclave.tools.drill.target.commands import own_commands, preset_of, shell_of, with_sudo
 from conclave.tools.drill.target.file import Member, Target
 from conclave.tools.drill.target.preset import ACTIONS, UNDO, Preset
 from conclave.tools.drill.target.programs import harmless_command
+from conclave.tools.scenario.plan.variable import variables_in
+from conclave.tools.scenario.secret.hiding import hide_variables
 
 ANSWER_BYTES_MAX = 1 << 20
 FAILED = "conclave: failed: "

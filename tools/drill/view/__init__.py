@@ -2,11 +2,11 @@
 
     report ──content──► blocks ──► text        the summary in the terminal
                               ├──► markdown    report.md, and the job summary on GitHub
-                              └──► page        report.html; with chart (SVG), lanes and markup
+                              └──► page        report.html; with chart (SVG) and lanes
 
 A new figure is a row or a block in `content`. The forms follow by themselves. `content` uses:
 
-    word         durations and shortened texts
+    word         the names of outcomes
     story        outcomes, faults with their times, leaders, the course of the run
     claim        which checks and limits get a tick, and what was not tested
     figure       the figures with their budget

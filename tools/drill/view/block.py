@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from conclave.tools.drill.report.document import ServiceFinding
+from conclave.tools.report.verdict import Tone
 
 
 class Depth(IntEnum):
@@ -23,14 +24,6 @@ class Depth(IntEnum):
     """report.md and report.html."""
     EVIDENCE = 3
     """report.html only."""
-
-
-class Tone(NamedTuple):
-    """A state as word, symbol, and colour of `tools.terminal.view.colour`."""
-
-    word: str
-    glyph: str
-    colour: str
 
 
 class Judged(NamedTuple):
@@ -174,28 +167,10 @@ class Section(NamedTuple):
     the terminal has one line for all of them."""
 
 
-class Highlight(NamedTuple):
-    """One of the results that readers look for first."""
+if not TYPE_CHECKING:
 
-    label: str
-    value: str
-    below: str
-    """What puts the value into perspective."""
-    colour: str = ""
+    def __getattr__(name: str) -> object:
+        """Serve the old names of classes and functions that have moved."""
+        from conclave.old_names import moved_name
 
-
-class Verdict(NamedTuple):
-    """The beginning of a report."""
-
-    name: str
-    title: str
-    tone: Tone
-    meaning: str
-    """Sentences on the outcome, on whose writes were checked, and on what was not tested."""
-    reasons: Sequence[str]
-    """Why the drill did not pass, the most important reason first."""
-    facts: Sequence[str]
-    """The conditions of the run."""
-    highlights: Sequence[Highlight]
-    warnings: Sequence[str] = ()
-    """Faults that did less than their step says."""
+        return moved_name(__name__, name)

@@ -19,10 +19,10 @@ from math import ceil, floor, log10
 from typing import Final, NamedTuple
 
 from conclave.tools.drill.report.document import FAILOVER, Report
-from conclave.tools.drill.view.markup import Html, element, join
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, Stretch, course, faults, leaderships, moment
-from conclave.tools.drill.view.word import short
+from conclave.tools.report.markup import Html, element, join
+from conclave.tools.report.word import short
 from conclave.tools.terminal.view.table import printable
 
 Colours = Mapping[str, str]

@@ -18,9 +18,9 @@ from conclave.tools.drill.report.document import (
     Report,
     ServiceResult,
 )
-from conclave.tools.drill.view.block import Tone
 from conclave.tools.drill.view.story import BROKEN, KEPT, RESULTS
-from conclave.tools.drill.view.word import listed, plural
+from conclave.tools.report.verdict import Tone
+from conclave.tools.report.word import listed, plural
 
 OK: Final = RESULTS["ok"]
 VIOLATED: Final = RESULTS["violated"]

@@ -16,7 +16,6 @@ from conclave.tools.drill.view.block import (
     Chart,
     Column,
     Depth,
-    Highlight,
     Item,
     Items,
     Judged,
@@ -25,8 +24,6 @@ from conclave.tools.drill.view.block import (
     Row,
     Section,
     Table,
-    Tone,
-    Verdict,
 )
 from conclave.tools.drill.view.claim import (
     NO_WRITERS,
@@ -64,7 +61,9 @@ from conclave.tools.drill.view.service_summary import (
 from conclave.tools.drill.view.story import Fault, faults, tone
 from conclave.tools.drill.view.target import target_blocks
 from conclave.tools.drill.view.trace import summary_log_lines, trace_blocks
-from conclave.tools.drill.view.word import NONE, leader_loss_note, listed, plural
+from conclave.tools.drill.view.word import leader_loss_note
+from conclave.tools.report.verdict import Highlight, Tone, Verdict
+from conclave.tools.report.word import NONE, listed, plural
 from conclave.tools.settings.quantity import format_measured, format_offset
 from conclave.tools.terminal.view.status_view import number
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from conclave.tools.drill.report.document import Disaster, Report
 from conclave.tools.drill.view.block import Block, Column, Depth, Lines, Note, Row, Table
 from conclave.tools.drill.view.claim import measures_outages
-from conclave.tools.drill.view.word import NONE, plural
+from conclave.tools.report.word import NONE, plural
 from conclave.tools.settings.quantity import format_measured
 
 

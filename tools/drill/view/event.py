@@ -12,7 +12,7 @@ from typing import Any, Final
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.block import Column, Depth, Row, Table
 from conclave.tools.drill.view.story import moment
-from conclave.tools.drill.view.word import clipped
+from conclave.tools.report.word import clipped
 from conclave.tools.terminal.view.event_view import facts_of
 
 EVENTS_MAX: Final = 1_500

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from conclave.tools.drill.report.document import BudgetLine, Failover, Report, write_gaps
 from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.story import Spread, spread
-from conclave.tools.drill.view.word import NONE
+from conclave.tools.report.word import NONE
 from conclave.tools.settings.quantity import format_measured
 
 FAST_MS: Final = 100.0

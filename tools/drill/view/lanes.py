@@ -8,9 +8,9 @@ from typing import Final
 
 from conclave.tools.drill.report.document import ServiceFinding, TraceRow
 from conclave.tools.drill.view.block import Lanes
-from conclave.tools.drill.view.markup import Html, details, element, join, note
 from conclave.tools.drill.view.trace import gist, is_problem, left_out_text, moment, row_text
-from conclave.tools.drill.view.word import clipped, plural
+from conclave.tools.report.markup import Html, details, element, join, note
+from conclave.tools.report.word import clipped, plural
 from conclave.tools.terminal.view.table import printable
 
 ROWS_MAX: Final = 300

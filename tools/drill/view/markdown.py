@@ -5,9 +5,8 @@ Keys, logs and findings are escaped, so that they cannot break a table or add ma
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.block import (
@@ -23,26 +22,24 @@ from conclave.tools.drill.view.block import (
     Row,
     Section,
     Table,
-    Tone,
 )
 from conclave.tools.drill.view.chart import service_strips
 from conclave.tools.drill.view.content import load_summary, sections, verdict
-from conclave.tools.drill.view.markup import put
 from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.trace import is_problem, left_out_text, moment, row_text
-from conclave.tools.drill.view.word import clipped, first, fit
+from conclave.tools.report.markdown import FINDINGS_MAX, bullets, fenced, plain
+from conclave.tools.report.markup import put
+from conclave.tools.report.verdict import Tone
+from conclave.tools.report.word import clipped, first
 from conclave.tools.terminal.view.status_view import number
 
 CELLS: Final = 72
 ROWS_MAX: Final = 50
-FINDINGS_MAX: Final = 10
 TRACE_ROW_MAX: Final = 800
 TITLE_MAX: Final = 200
 MEANING_MAX: Final = 2_000
 VERDICT: Final = frozenset({"disasters", "services", "cost", "promises"})
 """Sections that a GitHub summary of a passed drill has."""
-MARKS: Final = re.compile(r"([\\`*\[\]<>|#~&@]|\b_|_\b)")
-"""An underscore inside a word needs no escape."""
 
 
 def markdown_text(report: Report) -> str:
@@ -190,18 +187,10 @@ def folded(block: Lines) -> str:
     return "\n\n".join([summary, fenced("\n".join(block.lines), block.language), "</details>"])
 
 
-def bullets(items: Iterable[str]) -> str:
-    """Return a list of the items that are not empty."""
-    return "\n".join(f"- {item}" for item in items if item)
+if not TYPE_CHECKING:
 
+    def __getattr__(name: str) -> object:
+        """Serve the old names of classes and functions that have moved."""
+        from conclave.old_names import moved_name
 
-def fenced(text: str, language: str = "") -> str:
-    """Return a code block. Backticks in the text cannot end it."""
-    longest = max((len(run) for run in re.findall("`+", text)), default=0)
-    fence = "`" * max(3, longest + 1)
-    return f"{fence}{language}\n{fit(text).rstrip()}\n{fence}"
-
-
-def plain(text: str, length_max: int = 500) -> str:
-    """Return text on one line, with Markdown escaped."""
-    return MARKS.sub(r"\\\1", clipped(" ".join(fit(text).split()), length_max))
+        return moved_name(__name__, name)

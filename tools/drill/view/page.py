@@ -1,26 +1,20 @@
-"""Writes a report as report.html, one page that loads no other file. Pure.
+"""Writes a drill's report as report.html, in the frame of `tools.report.page`. Pure.
 
 The outcome comes first, then the user's services, the drawing, then costs, then evidence. With
-services, conclave's own load comes last. The script only filters events, so the page works without
-it. The content security policy allows no other script and no loading, whatever keys and logs
-contain.
+services, conclave's own load comes last.
 """
 
 from __future__ import annotations
 
-import base64
-import hashlib
 from collections import Counter
 from collections.abc import Callable, Sequence
-from importlib.resources import files
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from conclave.tools.drill.report.document import REPORT_SCHEMA, Report
 from conclave.tools.drill.view.block import (
     Block,
     Cell,
     Chart,
-    Highlight,
     Item,
     Items,
     Lanes,
@@ -29,8 +23,6 @@ from conclave.tools.drill.view.block import (
     Row,
     Section,
     Table,
-    Tone,
-    Verdict,
     few_logs,
 )
 from conclave.tools.drill.view.chart import (
@@ -45,13 +37,13 @@ from conclave.tools.drill.view.chart import (
 )
 from conclave.tools.drill.view.content import load_summary, sections, verdict
 from conclave.tools.drill.view.lanes import lanes_html
-from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
-from conclave.tools.drill.view.word import clipped, first
+from conclave.tools.report.markup import Html, details, element, join, note, section, table
+from conclave.tools.report.page import FINDINGS_MAX, badge, header, tiles, whole_page
+from conclave.tools.report.word import clipped, first
 from conclave.tools.terminal.view.status_view import number
 
 ROWS_MAX: Final = 300
 EVENTS_MAX: Final = 1_500
-FINDINGS_MAX: Final = 20
 LINES_MAX: Final = 500
 LINE_MAX: Final = 400
 CELL_MAX: Final = 400
@@ -76,94 +68,6 @@ def html_page(report: Report) -> str:
         "report.json",
         REPORT_SCHEMA,
     )
-
-
-def whole_page(
-    found: Verdict,
-    top: Html,
-    links: Sequence[tuple[str, str]],
-    content: Html,
-    json: str,
-    schema: str,
-) -> str:
-    """Return a page.
-
-    Args:
-        links: the name of each section, with the text of its link.
-        json: where programs get the report, in this `schema`.
-    """
-    anchors = (element("a", text, href=f"#{name}") for name, text in links)
-    body = [
-        Html('<a class="skip" href="#content">Skip to the report</a>'),
-        top,
-        element("nav", *anchors, aria_label="Report sections"),
-        element("main", content, id="content"),
-        element("footer", "Machine-readable: ", json, ", ", element("code", schema), "."),
-    ]
-    return f"<!doctype html>\n{element('html', head(found), element('body', *body), lang='en')}\n"
-
-
-def head(found: Verdict) -> Html:
-    """Return title, style, script, and the policy that allows only this script."""
-    style, script = Html(asset("page.css")), asset("page.js")
-    digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
-    policy = f"default-src 'none'; style-src 'unsafe-inline'; script-src 'sha256-{digest}'"
-    return element(
-        "head",
-        Html('<meta charset="utf-8">'),
-        Html('<meta name="viewport" content="width=device-width, initial-scale=1">'),
-        Html(f'<meta http-equiv="Content-Security-Policy" content="{policy}">'),
-        element("title", f"{clipped(found.name, 80)}: {found.tone.word.lower()}"),
-        element("style", style),
-        element("script", Html(script), type="module"),
-    )
-
-
-def asset(name: str) -> str:
-    """Return the content of a file in this folder."""
-    return files("conclave.tools.drill.view").joinpath(name).read_text(encoding="utf-8")
-
-
-def header(found: Verdict, began: str, exit_code: int) -> Html:
-    """Return the outcome with its reasons, and the data of the run."""
-    began = began.replace("T", " ").partition(".")[0].removesuffix("Z") + " UTC"
-    facts = (*found.facts, began, f"exit code {exit_code}")
-    chosen, more = first(found.reasons, FINDINGS_MAX, "report.json")
-    reasons = [element("li", clipped(reason)) for reason in chosen]
-    warned, more_warnings = first(found.warnings, FINDINGS_MAX, "report.json")
-    warnings = [element("li", f"Warning: {clipped(text)}") for text in warned]
-    return element(
-        "header",
-        element("h1", clipped(found.name, 120), " ", badge(found.tone)),
-        element("p", clipped(found.title)) if found.title else "",
-        element("ul", *reasons, class_=f"reasons {found.tone.colour}") if reasons else "",
-        note(more),
-        element("p", clipped(found.meaning), class_="meaning") if found.meaning else "",
-        element("ul", *warnings, class_="reasons yellow") if warnings else "",
-        note(more_warnings),
-        element("p", " · ".join(facts), class_="facts"),
-    )
-
-
-def tiles(found: Verdict) -> Html:
-    """Return the most important results as large figures."""
-    return element("ul", *map(tile, found.highlights), class_="tiles")
-
-
-def tile(shown: Highlight) -> Html:
-    """Return a large figure with its label above and an explanation below."""
-    return element(
-        "li",
-        element("span", shown.label, class_="label"),
-        element("strong", shown.value, class_=shown.colour),
-        element("span", shown.below, class_="below"),
-    )
-
-
-def badge(state: Tone) -> Html:
-    """Return a state with its symbol, word and colour."""
-    glyph = element("span", state.glyph, aria_hidden="true")
-    return element("span", glyph, f" {state.word}", class_=f"badge {state.colour}")
 
 
 def section_html(report: Report, shown: Section) -> Html:
@@ -287,3 +191,12 @@ def lines_html(block: Lines) -> Html:
         return Html("")
     written = element("pre", text, tabindex=0)
     return details(clipped(block.title, 200), written, note(more)) if block.folded else written
+
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Serve the old names of classes and functions that have moved."""
+        from conclave.old_names import moved_name
+
+        return moved_name(__name__, name)

@@ -8,7 +8,7 @@ from typing import Final
 from conclave.tools.drill.report.document import Report, ServiceOutage, ServiceResult
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, faults
-from conclave.tools.drill.view.word import NONE, clipped
+from conclave.tools.report.word import NONE, clipped
 from conclave.tools.settings.quantity import format_measured, format_offset
 from conclave.tools.terminal.view.table import ESCAPE
 

@@ -6,16 +6,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from conclave.tools.drill.report.document import (
-    Injection,
-    Report,
-    ServiceOutage,
-    ServiceResult,
-    ServiceSpan,
-)
-from conclave.tools.drill.view.block import Highlight, Item, Items, Note
+from conclave.tools.drill.report.document import Injection, Report, ServiceOutage, ServiceResult
+from conclave.tools.drill.view.block import Item, Items, Note
 from conclave.tools.drill.view.claim import has_acked_writes
-from conclave.tools.drill.view.word import listed, plural, short
+from conclave.tools.report.verdict import Highlight
+from conclave.tools.report.word import listed, plural, short
+from conclave.tools.scenario.measure.span import ServiceSpan
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.status_view import number
 

@@ -19,7 +19,7 @@ from conclave.tools.drill.report.document import (
     Slice,
     gaps_of,
 )
-from conclave.tools.drill.view.block import Tone
+from conclave.tools.report.verdict import Tone
 from conclave.tools.settings.quantity import format_measured
 
 OUTCOMES: Final[Mapping[str, Tone]] = {

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from conclave.tools.drill.report.document import TargetState
-from conclave.tools.drill.view.block import Block, Item, Items, Lines, Tone
+from conclave.tools.drill.view.block import Block, Item, Items, Lines
 from conclave.tools.drill.view.story import RESULTS
+from conclave.tools.report.verdict import Tone
 
 WRONG = Tone("", "✗", "red")
 

@@ -24,15 +24,14 @@ from conclave.tools.drill.view.block import (
     Lines,
     Note,
     Table,
-    Tone,
-    Verdict,
     few_logs,
 )
 from conclave.tools.drill.view.chart import service_strips
 from conclave.tools.drill.view.content import load_is_folded, load_summary, sections, verdict
 from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.trace import gist, is_problem, left_out_text, moment, row_text
-from conclave.tools.drill.view.word import plural, short
+from conclave.tools.report.verdict import Tone, Verdict
+from conclave.tools.report.word import plural, short
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import GAP, columns, printable, width
 

@@ -8,7 +8,7 @@ from typing import Final
 from conclave.tools.drill.report.document import Report, ServiceFinding, ServiceResult, TraceRow
 from conclave.tools.drill.view.block import Block, Depth, Lanes, Note
 from conclave.tools.drill.view.service_summary import SPANS
-from conclave.tools.drill.view.word import listed, plural
+from conclave.tools.report.word import listed, plural
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.trace_view import SLOW_MS
 

@@ -14,14 +14,14 @@ from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.drill.errors import ExecFailed, ExecKilled, StepFailed
-from conclave.tools.drill.plan.step import Restart, Shell, Start, Step, Stop, step_name
-from conclave.tools.drill.run.execute import execute_step
-from conclave.tools.drill.run.perform import Performer
-from conclave.tools.drill.run.services import exec_variables
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.scenario import Function, text_of
 from conclave.tools.explore.model.waits import FUNCTION_POLL_S
+from conclave.tools.scenario.errors import ExecFailed, ExecKilled, StepFailed
+from conclave.tools.scenario.plan.step import Restart, Shell, Start, Step, Stop, step_name
+from conclave.tools.scenario.run.environment import exec_variables
+from conclave.tools.scenario.run.execute import execute_step
+from conclave.tools.scenario.run.perform import Performer
 
 MESSAGE_LINES: Final = 7
 LIBRARY_DIRECTORIES: Final = frozenset({"site-packages", "dist-packages"})

@@ -14,10 +14,6 @@ from msgspec import structs
 
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.settings.config import ClusterConfig
-from conclave.tools.drill.plan.service import service_order, settings_of
-from conclave.tools.drill.plan.validate import validate_new_cluster
-from conclave.tools.drill.plan.variable import refilled
-from conclave.tools.drill.run.cluster import cluster_config
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.runners import runner_variables
 from conclave.tools.explore.backend.workspace import Workspace
@@ -25,6 +21,10 @@ from conclave.tools.explore.model.result import Mismatch, RunResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.properties.cases import CleanObjects
+from conclave.tools.scenario.plan.service import service_order, settings_of
+from conclave.tools.scenario.plan.validate import validate_new_cluster
+from conclave.tools.scenario.plan.variable import refilled
+from conclave.tools.scenario.run.cluster import cluster_config
 
 NUMBERS: Final = count(1)
 

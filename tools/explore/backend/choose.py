@@ -5,17 +5,17 @@ from __future__ import annotations
 from typing import Any
 
 from conclave.tools.api.kube import KubeControlPlane
-from conclave.tools.drill.plan.position import at_key
-from conclave.tools.drill.plan.validate import validate_new_cluster
-from conclave.tools.drill.run.cluster import cluster_config
-from conclave.tools.drill.run.images import images_of
-from conclave.tools.drill.run.kubernetes import require_bin_directory
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.etcd import EtcdBackend
 from conclave.tools.explore.backend.kube.backend import KubeBackend
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.objects.ignore import rules_of
+from conclave.tools.scenario.plan.position import at_key
+from conclave.tools.scenario.plan.validate import validate_new_cluster
+from conclave.tools.scenario.run.cluster import cluster_config
+from conclave.tools.scenario.run.images import images_of
+from conclave.tools.scenario.run.kube_programs import require_bin_directory
 
 
 def check_settings(scenario: Scenario) -> None:

@@ -24,14 +24,14 @@ from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import Record
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
-from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.drill.plan.step import Shell, Step
-from conclave.tools.drill.run.cluster_secrets import credentials_of
 from conclave.tools.explore.backend.attempt import IsLate, attempt_step
 from conclave.tools.explore.backend.processes import cpu_seconds, held_outside
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.kube.stand_in.report import read_report
+from conclave.tools.scenario.plan.step import Shell, Step
+from conclave.tools.scenario.run.cluster_secrets import credentials_of
+from conclave.tools.scenario.secret.hiding import Secrets
 
 LOG_LINES: Final = 8
 RECORDS_MAX: Final = 500_000

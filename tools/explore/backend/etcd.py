@@ -7,12 +7,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Final
 
-from conclave.tools.drill.run.cluster import own_cluster
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.runners import uses_envtest
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.scenario import Scenario, text_of
+from conclave.tools.scenario.run.cluster import own_cluster
 
 KUBE_HINT: Final = "for a program that uses Kubernetes, add --kube, or 'kubernetes: true' in a file"
 OF_KUBERNETES: Final = re.compile(r"(?i)\b(?:kube(?:ctl|config|rnetes)|helm|kopf)\b")

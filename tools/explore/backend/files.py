@@ -9,8 +9,8 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from conclave.tools.drill.plan.step import Shell
 from conclave.tools.explore.model.scenario import Scenario
+from conclave.tools.scenario.plan.step import Shell
 
 SKIPPED: Final = (".", "__pycache__", "node_modules", "site-packages", "conclave")
 """Beginnings of the names of directories with caches, or with conclave's own files."""

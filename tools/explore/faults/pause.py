@@ -6,7 +6,6 @@ from functools import partial
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT
-from conclave.tools.drill.plan.step import Command
 from conclave.tools.explore.backend.cluster import Lease
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import STEP
@@ -14,6 +13,7 @@ from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import is_action
 from conclave.tools.explore.model.server import ETCD, Server
 from conclave.tools.explore.model.waits import PAUSABLE_MS, PAUSE_TTL_MAX_S, PAUSE_TTL_S, TAKEOVER_S
+from conclave.tools.scenario.plan.step import Command
 
 
 class Pause(Fault):

@@ -8,11 +8,11 @@ from __future__ import annotations
 from math import ceil
 from typing import Final
 
-from conclave.tools.drill.plan.jobs import AUTO, JOBS_MAX
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.server import Server
 from conclave.tools.explore.model.waits import CALM_S, LOAD_S, STAGGER_S, TREND_S
+from conclave.tools.scenario.plan.jobs import AUTO, JOBS_MAX
 
 FULL_LOAD: Final = 1.5
 """Runs use the CPUs in bursts, so a load of 1 would leave them idle in between."""

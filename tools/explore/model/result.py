@@ -11,7 +11,6 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 import msgspec
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Sign, StepProgress
@@ -21,6 +20,7 @@ from conclave.tools.explore.model.start import Start
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.kinds import GroupKind
 from conclave.tools.explore.output.lines import form_of
+from conclave.tools.scenario.secret.hiding import Secrets
 from conclave.tools.terminal.view.trace_marks import Mark
 
 SymptomKind: TypeAlias = Literal[

@@ -15,11 +15,14 @@ from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.drill.plan.drill import RECOVERY_MS, ClusterPlan, Drill
-from conclave.tools.drill.plan.file import describe_step
-from conclave.tools.drill.plan.jobs import read_jobs
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, replicas_of
-from conclave.tools.drill.plan.step import (
+from conclave.tools.explore.model.properties import PropertyName, Selection, read_properties
+from conclave.tools.explore.model.server import API_SERVER, ETCD, Server
+from conclave.tools.explore.model.waits import EXPECT_MS, STEP_MS
+from conclave.tools.scenario.plan.drill import RECOVERY_MS, ClusterPlan, Drill
+from conclave.tools.scenario.plan.file import describe_step
+from conclave.tools.scenario.plan.jobs import read_jobs
+from conclave.tools.scenario.plan.service import ReadyPlan, ServicePlan, replicas_of
+from conclave.tools.scenario.plan.step import (
     Command,
     Exec,
     Expect,
@@ -31,10 +34,7 @@ from conclave.tools.drill.plan.step import (
     Wait,
     step_name,
 )
-from conclave.tools.drill.plan.variable import as_written
-from conclave.tools.explore.model.properties import PropertyName, Selection, read_properties
-from conclave.tools.explore.model.server import API_SERVER, ETCD, Server
-from conclave.tools.explore.model.waits import EXPECT_MS, STEP_MS
+from conclave.tools.scenario.plan.variable import as_written
 
 Source: TypeAlias = Literal["yaml", "json", "toml", "options", "pytest"]
 ONE_NODE: Final = ClusterPlan(nodes=1)

@@ -11,9 +11,9 @@ from enum import Enum, auto
 from math import inf
 from threading import Event
 
-from conclave.tools.drill.run.perform import Stopped
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.waits import POLL_MAX_S, POLL_MIN_S
+from conclave.tools.scenario.run.perform import Stopped
 
 
 class Phase(Enum):

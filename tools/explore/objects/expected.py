@@ -22,7 +22,6 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.model.point import ANY
-from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.objects.children import Place
 from conclave.tools.explore.objects.compare import (
     UID,
@@ -41,6 +40,7 @@ from conclave.tools.explore.objects.kinds import SECRET, GroupKind, KindNames
 from conclave.tools.explore.objects.moving import moving_fields
 from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
 from conclave.tools.explore.objects.stored import Stored
+from conclave.tools.scenario.secret.hiding import Secrets
 
 NAME: Final = "metadata.name"
 VALUES_MAX: Final = 4

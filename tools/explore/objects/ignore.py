@@ -17,8 +17,8 @@ from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.point import ANY
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.explore.objects.kinds import GroupKind
+from conclave.tools.scenario.errors import BadDrill
 
 LENGTH_MAX: Final = 1_000
 WORDS_MAX: Final = 3

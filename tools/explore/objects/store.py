@@ -8,10 +8,10 @@ from datetime import date, timedelta
 from threading import Lock
 from typing import Final, NamedTuple
 
-from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.drill.run.cluster_secrets import DEFINITIONS, SECRETS, secrets_in
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored, read_stored
+from conclave.tools.scenario.run.cluster_secrets import DEFINITIONS, SECRETS, secrets_in
+from conclave.tools.scenario.secret.hiding import Secrets
 
 NEAR_DAYS: Final = 2
 HISTORY_MAX: Final = 20_000

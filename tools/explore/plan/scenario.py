@@ -14,26 +14,6 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.service_settings import PORT
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.drill import AcceptEntry, Drill, KubernetesPlan
-from conclave.tools.drill.plan.file import describe_step
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan, part_of, service_selectors
-from conclave.tools.drill.plan.step import (
-    Command,
-    Parallel,
-    Repeat,
-    Restart,
-    Shell,
-    Sleep,
-    Start,
-    Step,
-    Stop,
-    Test,
-    Wait,
-    step_name,
-)
-from conclave.tools.drill.plan.validate import validate_drill
-from conclave.tools.drill.plan.variable import for_shell
 from conclave.tools.explore.faults.table import read_faults
 from conclave.tools.explore.model.properties import read_properties
 from conclave.tools.explore.model.scenario import (
@@ -48,6 +28,26 @@ from conclave.tools.explore.model.scenario import (
 from conclave.tools.explore.model.waits import READY_MS
 from conclave.tools.explore.plan.selector import read_selection
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.drill import AcceptEntry, Drill, KubernetesPlan
+from conclave.tools.scenario.plan.file import describe_step
+from conclave.tools.scenario.plan.service import ReadyPlan, ServicePlan, part_of, service_selectors
+from conclave.tools.scenario.plan.step import (
+    Command,
+    Parallel,
+    Repeat,
+    Restart,
+    Shell,
+    Sleep,
+    Start,
+    Step,
+    Stop,
+    Test,
+    Wait,
+    step_name,
+)
+from conclave.tools.scenario.plan.validate import validate_drill
+from conclave.tools.scenario.plan.variable import for_shell
 
 STEPS_MAX: Final = 1_000
 PROGRAM: Final = "app"

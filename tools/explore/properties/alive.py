@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.result import RunResult, Symptom
@@ -16,6 +15,7 @@ from conclave.tools.explore.properties.property import (
     Actions,
     Property,
 )
+from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
 
 class Alive(Property):

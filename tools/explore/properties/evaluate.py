@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark, Selection
 from conclave.tools.explore.model.result import Symptom
@@ -21,6 +20,7 @@ from conclave.tools.explore.properties.cases import (
     Case,
 )
 from conclave.tools.explore.properties.table import BY_NAME
+from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
 
 def checked(case: Case, seen: Observation, selection: Selection) -> Observation:

@@ -13,14 +13,14 @@ from dataclasses import replace
 from typing import Final
 
 from conclave.cluster.model.trace import CUT
-from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.drill.plan.secret.keys import is_password
 from conclave.tools.explore.objects.children import Place
 from conclave.tools.explore.objects.fields import path_to
 from conclave.tools.explore.objects.kinds import SECRET
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.explore.properties.desired import MARKED
+from conclave.tools.scenario.secret.hiding import Secrets
+from conclave.tools.scenario.secret.keys import is_password
 
 MADE_UP_END: Final = re.compile(rf"-?{MARKED.pattern}\Z")
 

@@ -6,7 +6,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import ClassVar, NamedTuple, Protocol, TypeAlias
 
-from conclave.tools.drill.plan.hiding import Hide
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import PropertyName, Remark
 from conclave.tools.explore.model.result import RunResult, Symptom
@@ -17,6 +16,7 @@ from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.explore.properties.cases import Case, CleanObjects
 from conclave.tools.explore.properties.masked import is_partial
 from conclave.tools.kube.client import Document
+from conclave.tools.scenario.secret.hiding import Hide
 
 Wanted: TypeAlias = Mapping[Place, str | None]
 """The values for which a run waits; None = the place must not exist."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from conclave.tools.drill.plan.hiding import Hide
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.result import RunResult, Symptom
 from conclave.tools.explore.model.waits import NO_WRITE_S
@@ -20,6 +19,7 @@ from conclave.tools.explore.properties.property import (
     Property,
     Words,
 )
+from conclave.tools.scenario.secret.hiding import Hide
 
 
 class Quiet(Property):

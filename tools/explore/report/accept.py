@@ -15,14 +15,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from conclave.tools.drill.plan.drill import AcceptEntry
-from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.selector import read_selection
 from conclave.tools.explore.report.document import AcceptResult, AcceptState, RunRow
 from conclave.tools.explore.report.symptom_pattern import fits, pattern_like, pattern_of
+from conclave.tools.scenario.plan.drill import AcceptEntry
+from conclave.tools.scenario.secret.hiding import Secrets
 
 REASON: Final = "known bug, not fixed yet"
 UNCLEAR_REASON: Final = "checked by hand"

@@ -1,6 +1,6 @@
 """The report of a search, as `conclave explore --json` prints it.
 
-No text in it has a secret (`tools.drill.plan.hiding`). Texts are not escaped.
+No text in it has a secret (`tools.scenario.secret.hiding`). Texts are not escaped.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
-from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.faults.table import FaultName
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.progress import Sign, StepProgress
@@ -23,6 +22,7 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.plan.coverage import LeftOut
 from conclave.tools.explore.plan.planned_run import PlannedRun, RunType
+from conclave.tools.scenario.plan.drill import AcceptEntry
 
 SCHEMA: Final = "conclave/explore.v1"
 AcceptState: TypeAlias = Literal["matched", "obsolete", "untested"]

@@ -8,8 +8,6 @@ from typing import Final, Literal
 
 from conclave.cluster.model.point import escaped, pastable
 from conclave.cluster.model.trace import CUT, EVENT, Record
-from conclave.tools.drill.plan.hiding import Hide, hidden_texts
-from conclave.tools.drill.run.service_trace import hidden
 from conclave.tools.explore.model.records import CHANGES, is_routine, missing_rules, without_numbers
 from conclave.tools.explore.model.result import Injection, RunResult, Symptom
 from conclave.tools.explore.model.scenario import Scenario
@@ -20,6 +18,8 @@ from conclave.tools.explore.report.document import ExcerptLine, Finding, Trace, 
 from conclave.tools.explore.report.unsent import unsent_writes
 from conclave.tools.explore.run.kinds import Target
 from conclave.tools.explore.verdict.rule import Evidence, RunCounts
+from conclave.tools.scenario.run.secret import hidden
+from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 from conclave.tools.terminal.view.trace_view import Repeated, folded, request_text, summary
 
 LINES_BEFORE: Final = 3

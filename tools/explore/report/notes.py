@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from conclave.cluster.model.trace import DROPPED, Record
-from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.records import (
@@ -34,6 +33,7 @@ from conclave.tools.explore.report.view.properties import remark_notes
 from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, RunKind, Sweep, Target
 from conclave.tools.explore.verdict.task import Task, open_leads
 from conclave.tools.kube.errors import NOT_READY
+from conclave.tools.scenario.run.secret import secrets_of
 from conclave.tools.settings.quantity import format_measured
 
 AS_TEST: Final = "if the command is a test, run it with --test (test in a file or in pytest)"

@@ -21,12 +21,12 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.drill.plan.variable import as_written, variables_in
 from conclave.tools.explore.backend.files import command_texts, nearest_entries
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.report.document import SCHEMA, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.earlier_plan import EarlierPlan
 from conclave.tools.explore.report.resume import Origin
+from conclave.tools.scenario.plan.variable import as_written, variables_in
 from conclave.transport.text_file import BadText, read_text
 
 SOURCES: Final = re.compile(

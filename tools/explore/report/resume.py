@@ -21,13 +21,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.report.accept import Acceptance, without_hashes
 from conclave.tools.explore.report.document import Finding, RunRow
 from conclave.tools.explore.report.earlier_plan import EarlierPlan
+from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
 FRESH: Final = timedelta(hours=12)
 """Nightly searches then renew all results in turn, even after a change that no digest shows."""

@@ -10,10 +10,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.explore.report.accept import without_hashes
 from conclave.tools.explore.report.document import Finding, RunRow, SearchReport
 from conclave.tools.explore.report.resume import Origin, hidden_row
+from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
 NAMES: Final = ("run", "command", "regression_command", "property")
 """These fields of a finding must stay exact."""

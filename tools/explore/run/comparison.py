@@ -13,8 +13,6 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from conclave.tools.drill.plan.hiding import Hide, Secrets, hidden_texts
-from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.kube.clean_runs import Watch
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.backend.kube.writes import (
@@ -54,6 +52,8 @@ from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
 from conclave.tools.explore.run.stuck.observer import Observer
+from conclave.tools.scenario.run.secret import secrets_of
+from conclave.tools.scenario.secret.hiding import Hide, Secrets, hidden_texts
 
 DETAIL_LINES: Final = 8
 SHORT_FACTS_MAX: Final = 100

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
-from conclave.tools.drill.plan.hiding import Secrets, hidden_texts
 from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.scenario.secret.hiding import Secrets, hidden_texts
 
 TEXTS: Final = ("text", "output", "hint", "facts", "short_facts", "group")
 

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from conclave.tools.drill.judge.budget import TWO_LEADERS_MS
-from conclave.tools.drill.judge.promise import PromiseRun, leader_spans, silent_leader
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.model.result import Failed
 from conclave.tools.explore.model.waits import LEADER_POLL_S
 from conclave.tools.explore.run.rules.service import counted_answers, steady_s
 from conclave.tools.explore.run.services import Services
+from conclave.tools.scenario.measure.leaders import (
+    TWO_LEADERS_MS,
+    PromiseRun,
+    leader_spans,
+    silent_leader,
+)
+from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.settings.quantity import format_measured
 
 

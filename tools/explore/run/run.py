@@ -15,7 +15,6 @@ from itertools import dropwhile
 from conclave.cluster.host.log_errors import error_excerpt
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import KEEP_ALIVE
-from conclave.tools.drill.plan.step import Expect, Restart, Sleep, Step, Stop
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.cluster import LOG_LINES, RunCluster
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
@@ -68,6 +67,7 @@ from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
 from conclave.tools.explore.run.sweeper import Sweeper
 from conclave.tools.kube.errors import BadManifest
+from conclave.tools.scenario.plan.step import Expect, Restart, Sleep, Step, Stop
 from conclave.tools.terminal.view.trace_marks import Mark, marks_of
 
 

@@ -8,8 +8,6 @@ from typing import Final, cast
 
 from conclave.cluster.model.document import Event, Exit, exit_reason
 from conclave.cluster.model.trace import Record
-from conclave.tools.drill.judge.service import is_death
-from conclave.tools.drill.plan.service import replicas_of
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.model.panic import Panic, is_panic
 from conclave.tools.explore.model.result import Failed, OwnExit
@@ -21,6 +19,8 @@ from conclave.tools.explore.run.rules.election import has_lost_lease
 from conclave.tools.explore.run.rules.limits import Limits, starved_s
 from conclave.tools.explore.run.rules.service import Next, decide, may_exit
 from conclave.tools.explore.run.rules.start import End
+from conclave.tools.scenario.measure.events import is_death
+from conclave.tools.scenario.plan.service import replicas_of
 from conclave.tools.terminal.view.trace_marks import time_ms_of
 
 BUSY_FRACTION: Final = 0.03

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from math import inf
 
-from conclave.tools.drill.plan.service import replicas_of, service_order
 from conclave.tools.explore.model.records import count_requests
 from conclave.tools.explore.model.start import (
     Start,
@@ -30,6 +29,7 @@ from conclave.tools.explore.model.waits import (
 from conclave.tools.explore.run.kinds import FirstRun, RunKind
 from conclave.tools.explore.run.rules import start as rules
 from conclave.tools.explore.run.services import CpuUse, Services
+from conclave.tools.scenario.plan.service import replicas_of, service_order
 
 
 class Starts:

@@ -9,9 +9,6 @@ from typing import Final
 
 from conclave.cluster.host.log_errors import excerpt_with_errors
 from conclave.cluster.model.document import exit_reason
-from conclave.tools.drill.errors import ExecFailed, ExecKilled
-from conclave.tools.drill.plan.step import Parallel, Sleep, Step
-from conclave.tools.drill.run.execute import repeat_pauses
 from conclave.tools.explore.model.result import (
     Failed,
     FailedRetry,
@@ -44,6 +41,9 @@ from conclave.tools.explore.run.rules.step import (
 )
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
+from conclave.tools.scenario.errors import ExecFailed, ExecKilled
+from conclave.tools.scenario.plan.step import Parallel, Sleep, Step
+from conclave.tools.scenario.run.execute import repeat_pauses
 
 DETAIL_LINES: Final = 8
 OUTPUTS_MAX: Final = 4

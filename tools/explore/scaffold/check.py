@@ -7,8 +7,6 @@ from contextlib import closing, suppress
 from typing import Final
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.drill.plan.file import read_drill
-from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.result import RunResult, Symptom
@@ -17,6 +15,8 @@ from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.scaffold.draft import Draft
 from conclave.tools.explore.verdict.baseline import first_runs
+from conclave.tools.scenario.plan.file import read_drill
+from conclave.tools.scenario.run.secret import secrets_of
 
 ROUNDS_MAX: Final = 3
 """A fix may uncover the next trouble: first the namespace, then the storage class."""

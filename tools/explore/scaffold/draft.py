@@ -18,17 +18,6 @@ import msgspec
 import yaml
 
 from conclave.cluster.model.errors import BadRequest, StartFailed, WaitTimeout
-from conclave.tools.drill.errors import ExecFailed
-from conclave.tools.drill.plan.drill import Drill, KubernetesPlan
-from conclave.tools.drill.plan.service import ServicePlan, settings_of
-from conclave.tools.drill.run.cluster import cluster_config
-from conclave.tools.drill.run.cluster_secrets import inherited_credentials
-from conclave.tools.drill.run.execute import execute
-from conclave.tools.drill.run.images import images_of
-from conclave.tools.drill.run.kubernetes import require_programs
-from conclave.tools.drill.run.manifests import installing
-from conclave.tools.drill.run.secret import hiding_secrets
-from conclave.tools.drill.run.services import exec_variables
 from conclave.tools.explore.backend.kube.control_plane import new_kube
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.progress import Fix
@@ -42,6 +31,17 @@ from conclave.tools.explore.scaffold.steps import (
 )
 from conclave.tools.kube.manifests.documents import of_kind
 from conclave.tools.kube.stand_in.report import read_report
+from conclave.tools.scenario.errors import ExecFailed
+from conclave.tools.scenario.plan.drill import Drill, KubernetesPlan
+from conclave.tools.scenario.plan.service import ServicePlan, settings_of
+from conclave.tools.scenario.run.cluster import cluster_config
+from conclave.tools.scenario.run.cluster_secrets import inherited_credentials
+from conclave.tools.scenario.run.environment import exec_variables
+from conclave.tools.scenario.run.execute import execute
+from conclave.tools.scenario.run.images import images_of
+from conclave.tools.scenario.run.kube_programs import require_programs
+from conclave.tools.scenario.run.manifests import installing
+from conclave.tools.scenario.run.secret import hiding_secrets
 from conclave.tools.settings.shell_command import shell_command
 from conclave.tools.settings.stand_in import FileOptions
 

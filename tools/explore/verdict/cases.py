@@ -19,7 +19,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from conclave.tools.drill.plan.hiding import Hide, hidden_texts
 from conclave.tools.explore.model.observation import UNDO, Observation
 from conclave.tools.explore.model.properties import Remark, Selection
 from conclave.tools.explore.model.result import Identity, Injection, Mismatch, RunResult, Symptom
@@ -42,6 +41,7 @@ from conclave.tools.explore.verdict.rule import (
     untested,
 )
 from conclave.tools.explore.verdict.updates import Comparisons
+from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
 Decision = RunVerdict | Suspect[PropertyTest]
 RUNS: Final = 3

@@ -15,7 +15,6 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.records import without_numbers
@@ -28,6 +27,7 @@ from conclave.tools.explore.properties.differences import (
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
 from conclave.tools.explore.verdict.change import Change
 from conclave.tools.explore.verdict.rule import ATTEMPTS, Needed, Rule
+from conclave.tools.scenario.secret.hiding import Secrets
 
 FEW: Final = 3
 """So many likely causes are created one by one. More are halved."""

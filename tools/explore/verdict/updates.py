@@ -9,7 +9,6 @@ from functools import partial
 from itertools import pairwise, product, takewhile
 from typing import NamedTuple
 
-from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.model.observation import UNDO, Observation, Trouble
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.objects.children import Children, kind_in, titles_in
@@ -28,6 +27,7 @@ from conclave.tools.explore.run.kinds import PropertyTest, Wait
 from conclave.tools.explore.verdict.change import Change
 from conclave.tools.explore.verdict.creations import Creations
 from conclave.tools.explore.verdict.rule import Rule
+from conclave.tools.scenario.secret.hiding import Secrets
 
 
 class _Tried(NamedTuple):

@@ -11,15 +11,15 @@ from msgspec.structs import replace
 from conclave.tools.check import History
 from conclave.tools.drill.explain.excerpt import ROWS_MAX, explained
 from conclave.tools.drill.judge.judge import Run, measure_run
-from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.users import ProbeResult
 from conclave.tools.drill.judge.weakness import verdict
 from conclave.tools.drill.library.weakness import Subject
-from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import Outcome, Report, ServiceFinding, ServiceTrace
 from conclave.tools.drill.run.service_trace import with_origins
 from conclave.tools.drill.view.trace import gist, row_text
+from conclave.tools.scenario.measure.leaders import PromiseRun
+from conclave.tools.scenario.plan.service import ServiceBudget
 from tests.support.thin.record import path_of
 from tests.support.traced_run import (
     END_S,

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from conclave.tools.drill.judge.cause import busy_machine, stalled_disks
 from conclave.tools.drill.judge.judge import INTERRUPTED, judge_run
 from conclave.tools.drill.judge.service import ServiceRun
-from conclave.tools.drill.plan.drill import Budget, Steady
 from conclave.tools.drill.probe.machine import POLLS, MachineLoad
 from conclave.tools.drill.report.document import Outcome, Report
 from conclave.tools.drill.view.text import report_lines
+from conclave.tools.scenario.plan.drill import Budget, Steady
 from tests.tools.drill.judge.test_judge import lose, play
 
 BROKEN = Budget(elections_max=0)

@@ -7,24 +7,26 @@ from conclave.cluster.model.recovery import BUMP
 from conclave.tools.check import History, Operation
 from conclave.tools.check.history import Baseline, Put, Range
 from conclave.tools.drill.judge.disaster.cost import service_downtime_ms
-from conclave.tools.drill.judge.disaster.epoch import READER, UNPLANNED, UNREAD, Rollback
+from conclave.tools.drill.judge.disaster.epoch import UNPLANNED, UNREAD
 from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.judge import Run, judge_run
-from conclave.tools.drill.judge.promise import PromiseRun, stale_spans, writes_of
+from conclave.tools.drill.judge.promise import stale_spans, writes_of
 from conclave.tools.drill.judge.service import ServiceRun
-from conclave.tools.drill.plan.drill import Budget
 from conclave.tools.drill.probe import Recording
 from conclave.tools.drill.report.document import (
     FAILOVER,
     Injection,
     ServiceResult,
-    ServiceSpan,
     decode_report,
     encode_report,
 )
 from conclave.tools.drill.view.markdown import github_summary, markdown_text
 from conclave.tools.drill.view.page import html_page
 from conclave.tools.drill.view.text import report_lines
+from conclave.tools.scenario.measure.leaders import PromiseRun
+from conclave.tools.scenario.measure.rollback import READER, Rollback
+from conclave.tools.scenario.measure.span import ServiceSpan
+from conclave.tools.scenario.plan.drill import Budget
 from tests.support.model_store import ModelStore
 
 MS = 1_000_000

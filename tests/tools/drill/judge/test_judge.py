@@ -9,7 +9,6 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.judge import NOTHING_TESTED, Run, judge_run
-from conclave.tools.drill.plan.drill import Budget, Steady
 from conclave.tools.drill.probe import Recording
 from conclave.tools.drill.report.document import (
     FAILOVER,
@@ -18,6 +17,7 @@ from conclave.tools.drill.report.document import (
     decode_report,
     encode_report,
 )
+from conclave.tools.scenario.plan.drill import Budget, Steady
 from tests.support.drill_report import leader_kill
 from tests.tools.drill.row import fault
 from tests.tools.drill.stage import Stage

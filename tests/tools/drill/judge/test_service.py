@@ -4,13 +4,13 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.judge import judge_run
-from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun, service_results
 from conclave.tools.drill.judge.users import ProbeResult
-from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import Outcome
 from conclave.tools.drill.view.service import service_rows
 from conclave.tools.drill.view.service_summary import untested_figures
+from conclave.tools.scenario.measure.leaders import PromiseRun
+from conclave.tools.scenario.plan.service import ServiceBudget
 from tests.tools.drill.judge.test_judge import play
 from tests.tools.drill.row import fault
 

@@ -10,19 +10,19 @@ from conclave.tools.drill.judge import symptom
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import Finding, not_testable, verdict, with_finding
 from conclave.tools.drill.library.weakness import WEAKNESSES, Subject, service_drill
-from conclave.tools.drill.plan.file import describe_step, read_drill, write_drill
-from conclave.tools.drill.plan.step import Kill, Link, Partition, Pause, Transfer
-from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.report.document import (
     Failover,
     Outcome,
     ServiceOutage,
     ServicePhase,
     ServiceResult,
-    ServiceSpan,
     ServiceWrites,
     Window,
 )
+from conclave.tools.scenario.measure.span import ServiceSpan
+from conclave.tools.scenario.plan.file import describe_step, read_drill, write_drill
+from conclave.tools.scenario.plan.step import Kill, Link, Partition, Pause, Transfer
+from conclave.tools.scenario.plan.validate import validate_drill
 from tests.support.drill_report import leader_kill
 from tests.tools.drill.row import fault
 

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from conclave.tools.drill.plan.chaos import KINDS, chaos_drill, draw
-from conclave.tools.drill.plan.step import Kill, Partition, Sleep
-from conclave.tools.drill.plan.validate import validate_drill
+from conclave.tools.scenario.plan.step import Kill, Partition, Sleep
+from conclave.tools.scenario.plan.validate import validate_drill
 
 NAMES = st.integers(1, 7).map(lambda size: [f"n{number + 1}" for number in range(size)])
 SEEDS = st.integers(0, 1 << 32)

@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.library import NAMES, built_in
-from conclave.tools.drill.plan.file import read_drill, write_drill
-from conclave.tools.drill.plan.service import ServiceBudget
-from conclave.tools.drill.plan.validate import validate_drill
+from conclave.tools.scenario.plan.file import read_drill, write_drill
+from conclave.tools.scenario.plan.service import ServiceBudget
+from conclave.tools.scenario.plan.validate import validate_drill
 
 PROMISED = (
     "leader-kill",

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.plan.source import read_source
 from conclave.tools.drill.run.script import load_script
+from conclave.tools.scenario.errors import BadDrill
 
 FORMS = (
     "from conclave import drill\n@drill(",

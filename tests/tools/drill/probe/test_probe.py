@@ -17,10 +17,10 @@ from conclave.tools.check import History, Result, check_history, read_history, r
 from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.measure import samples_of, windows_of
 from conclave.tools.drill.judge.resolve_unknown import with_known_outcomes
-from conclave.tools.drill.plan.drill import Workload
 from conclave.tools.drill.probe import Live, Probe, Recording
 from conclave.tools.drill.probe.message import AskLive, encode
 from conclave.tools.drill.report.document import FAILOVER
+from conclave.tools.scenario.plan.drill import Workload
 from tests.support.etcd_process import running_etcd
 from tests.support.live_cluster import DEADLINE_S, running_cluster
 from tests.support.process_end import wait_ended
@@ -32,7 +32,7 @@ PATIENT = ("--timeout", "60s", "--heartbeat-interval", "200", "--election-timeou
 OWNER = """
 import sys
 from pathlib import Path
-from conclave.tools.drill.plan.drill import Workload
+from conclave.tools.scenario.plan.drill import Workload
 from conclave.tools.drill.probe import Probe
 
 probe = Probe.start(Workload(), [sys.argv[1]], Path(sys.argv[2]), 1)

@@ -1,8 +1,8 @@
 """A drill with a Kubernetes control plane: its order, and what its commands reach."""
 
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.drill.run.requirements import in_order
-from conclave.tools.drill.run.services import exec_variables
+from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.run.environment import exec_variables
 
 
 def test_control_plane_starts_before_what_needs_it():

@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.plan.chaos import KINDS
-from conclave.tools.drill.plan.validate import validate_drill
 from conclave.tools.drill.report.document import Outcome
 from conclave.tools.drill.run.gate import NAMES, RUNS, short_drill, table, verdict
+from conclave.tools.scenario.plan.validate import validate_drill
 from tests.support.drill_report import leader_kill
 
 PASSED, VOID, VIOLATED = Outcome.PASSED, Outcome.VOID, Outcome.VIOLATED

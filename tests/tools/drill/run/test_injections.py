@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from conclave.tools.drill.plan.step import Heal, Kill, Link, Partition, Pause, Step, Transfer
-from conclave.tools.drill.run.injections import done_step, injections, text_of
+from conclave.tools.drill.run.injections import injections
+from conclave.tools.scenario.plan.step import Heal, Kill, Link, Partition, Pause, Step, Transfer
+from conclave.tools.scenario.run.done_step import done_step, text_of
 
 
 def event(at_ms: float, kind: str, **facts: Any) -> dict[str, Any]:

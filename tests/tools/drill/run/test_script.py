@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.run.script import load_script
+from conclave.tools.scenario.errors import BadDrill
 
 HEAD = "from conclave import drill\n"
 

@@ -8,12 +8,12 @@ from random import Random
 
 import pytest
 
-from conclave.tools.drill.plan.drill import Workload
-from conclave.tools.drill.plan.step import Heal, Kill, Start
 from conclave.tools.drill.probe.message import Live
 from conclave.tools.drill.probe.recorder import RecentFigures
-from conclave.tools.drill.run.perform import Performer
 from conclave.tools.drill.run.runner import writes_are_served
+from conclave.tools.scenario.plan.drill import Workload
+from conclave.tools.scenario.plan.step import Heal, Kill, Start
+from conclave.tools.scenario.run.perform import Performer
 from tests.support.cluster_daemon import Daemon
 from tests.tools.drill.row import row
 

@@ -6,9 +6,9 @@ from threading import Event
 
 import pytest
 
-from conclave.tools.drill.errors import StepFailed
-from conclave.tools.drill.plan.drill import Abort
 from conclave.tools.drill.run.watchdog import Watchdog
+from conclave.tools.scenario.errors import StepFailed
+from conclave.tools.scenario.plan.drill import Abort
 
 DEADLINE_S = 60
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.library import built_in
-from conclave.tools.drill.plan.file import read_drill
 from conclave.tools.drill.run.script import drill as decorator
 from conclave.tools.drill.target.ability import (
     faults_of,
@@ -15,6 +13,8 @@ from conclave.tools.drill.target.ability import (
     refuse_impossible,
 )
 from conclave.tools.drill.target.preset import ACTIONS
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.file import read_drill
 
 ALL = dict.fromkeys("abc", ACTIONS)
 """Three members that have all commands."""

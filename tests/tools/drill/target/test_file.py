@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.drill.target.commands import (
     abilities_of,
     commands_of,
@@ -14,6 +13,7 @@ from conclave.tools.drill.target.commands import (
     start_timeout_s,
 )
 from conclave.tools.drill.target.file import load_target, read_target
+from conclave.tools.scenario.errors import BadDrill
 
 WHOLE = """
 members:

@@ -16,17 +16,17 @@ from msgspec.structs import replace
 from conclave.cluster.dashboard.reports import summarise
 from conclave.tools.check import History
 from conclave.tools.drill.judge.judge import judge_run
-from conclave.tools.drill.judge.promise import PromiseRun
 from conclave.tools.drill.judge.service import ServiceRun
-from conclave.tools.drill.plan.drill import Budget, Drill, Steady, Workload
-from conclave.tools.drill.plan.file import write_drill
-from conclave.tools.drill.plan.service import ServiceBudget
 from conclave.tools.drill.report.document import Outcome, Report, ServiceOutage
 from conclave.tools.drill.view.compare import compare_reports, comparison_lines
 from conclave.tools.drill.view.junit import junit_xml
 from conclave.tools.drill.view.markdown import github_summary, markdown_text
 from conclave.tools.drill.view.page import html_page
 from conclave.tools.drill.view.text import report_lines
+from conclave.tools.scenario.measure.leaders import PromiseRun
+from conclave.tools.scenario.plan.drill import Budget, Drill, Steady, Workload
+from conclave.tools.scenario.plan.file import write_drill
+from conclave.tools.scenario.plan.service import ServiceBudget
 from tests.support import drill_report
 from tests.support.weakness import CASES, RECORDED, Recorded
 from tests.tools.drill.judge.test_judge import lose, play

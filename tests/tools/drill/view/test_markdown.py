@@ -8,7 +8,8 @@ import pytest
 from markdown_it import MarkdownIt
 
 from conclave.tools.drill.report.document import Report
-from conclave.tools.drill.view.markdown import fenced, github_summary, markdown_text
+from conclave.tools.drill.view.markdown import github_summary, markdown_text
+from conclave.tools.report.markdown import fenced
 from tests.support import drill_report
 
 READER = MarkdownIt("commonmark").enable("table")

@@ -17,7 +17,7 @@ from conclave.tools.drill.report.document import Slice
 from conclave.tools.drill.view.content import fault_blocks, fault_row
 from conclave.tools.drill.view.event import thinned
 from conclave.tools.drill.view.story import bars, course, faults, leaderships, marks
-from conclave.tools.drill.view.word import short
+from conclave.tools.report.word import short
 from conclave.tools.settings.quantity import format_measured
 from tests.support.drill_report import against_etcd, leader_kill, void
 

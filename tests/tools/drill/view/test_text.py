@@ -13,7 +13,7 @@ from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.markdown import markdown_text
 from conclave.tools.drill.view.page import html_page
 from conclave.tools.drill.view.text import WIDTH, report_lines
-from conclave.tools.drill.view.word import short
+from conclave.tools.report.word import short
 from conclave.tools.terminal.view.colour import Paint
 from conclave.tools.terminal.view.table import width
 from tests.support import drill_report

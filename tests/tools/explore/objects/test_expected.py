@@ -6,11 +6,11 @@ from uuid import uuid4
 
 import pytest
 
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.explore.objects.expected import Expected, Mask
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import read_stored
 from conclave.tools.explore.objects.unclear.conditions import perhaps_harmless
+from conclave.tools.scenario.errors import BadDrill
 
 NUMBERS = count(10)
 DAYS = {"2026-01-01"}

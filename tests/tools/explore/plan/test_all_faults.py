@@ -3,7 +3,6 @@
 import pytest
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.explore.model.result import Deletion
 from conclave.tools.explore.objects.kinds import POD
 from conclave.tools.explore.plan.catalog import Catalog
@@ -11,6 +10,7 @@ from conclave.tools.explore.plan.choice import read_choice
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points
 from conclave.tools.explore.report.view.text import summary_lines
+from conclave.tools.scenario.errors import BadDrill
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 SCENARIO = scenario_of(APP + "kubernetes: true\nsteps: [exec: a, exec: b, exec: c]")

@@ -1,9 +1,9 @@
 """The scenario, the points and the runs of a search on Kubernetes."""
 
 from conclave.cluster.model.trace import KUBERNETES
-from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.points import find_points
+from conclave.tools.scenario.plan.drill import KubernetesPlan
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of, target_of
 
 LEASES = "coordination.k8s.io"

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from conclave.cluster.model.point import escaped
 from conclave.cluster.traffic.chain.describe import KEY_BYTES_MAX, key_text
-from conclave.tools.drill.plan.hiding import hide_variables
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.points import find_points, occurrences
+from conclave.tools.scenario.secret.hiding import hide_variables
 from conclave.tools.terminal.view.table import printable
 from tests.tools.explore.recorded import SECRET, record, run_of
 

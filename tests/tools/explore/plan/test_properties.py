@@ -3,12 +3,12 @@
 import pytest
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.plan.choice import read_choice, with_properties
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.report.origin import scenario_digest
+from conclave.tools.scenario.errors import BadDrill
 from tests.tools.explore.recorded import scenario_of
 
 ON_ETCD = "services: {app: {run: app}}\nsteps: [exec: a]\n"

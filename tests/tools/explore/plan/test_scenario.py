@@ -2,10 +2,10 @@
 
 import pytest
 
-from conclave.tools.drill.errors import BadDrill
-from conclave.tools.drill.plan.service import ServicePlan
-from conclave.tools.drill.plan.step import Exec, Expect
 from conclave.tools.explore.plan.scenario import STEPS_MAX, from_one_shot, from_program
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.plan.step import Exec, Expect
 from tests.tools.explore.recorded import APP, scenario_of
 
 STEPS = "steps: [exec: a]\n"

@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.cluster.host.log_errors import error_messages
-from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.guesses.status import reports_success
 from conclave.tools.explore.model.observation import Observation, Trouble
 from conclave.tools.explore.model.result import RunResult
@@ -18,6 +17,7 @@ from conclave.tools.explore.run.cases.troubles import Troubles
 from conclave.tools.explore.run.stuck.facts import LoggedError
 from conclave.tools.explore.run.stuck.signs import signs_of
 from conclave.tools.explore.verdict.doubts import doubt_about
+from conclave.tools.scenario.secret.hiding import Secrets
 from tests.tools.explore.properties.test_cases import queue, stored
 from tests.tools.explore.run.test_stuck import database, end, request
 

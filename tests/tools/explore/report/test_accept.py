@@ -8,10 +8,10 @@ import pytest
 import yaml
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.drill.errors import BadDrill
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.report.view.text import accept_lines
 from conclave.tools.pytest.explore import require_pass
+from conclave.tools.scenario.errors import BadDrill
 from tests.tools.explore.recorded import LOST_A, LOST_B, SECRET, fails, record
 
 ENTRY = {"reason": "known", "symptom": "step 2 fails: total is 90", "runs": [LOST_A]}

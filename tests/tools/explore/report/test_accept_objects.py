@@ -13,11 +13,11 @@ import yaml
 from msgspec.structs import replace
 
 from conclave.cluster.host.digest_key import adopt_digest_key, digest_key
-from conclave.tools.drill.plan.hiding import Secrets
 from conclave.tools.explore.objects.fields import fields_of, stored_fields
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.report.view.text import accept_lines, report_lines
 from conclave.tools.explore.run.comparison import wrong_objects
+from conclave.tools.scenario.secret.hiding import Secrets
 from tests.support.planted import PLANTED, leaks
 from tests.tools.explore.objects.test_expected import DAYS, taught, thing
 from tests.tools.explore.recorded import LOST_A

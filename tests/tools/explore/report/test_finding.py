@@ -4,7 +4,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from conclave.tools.drill.run.secret import secrets_of
 from conclave.tools.explore.faults.crash import Crash
 from conclave.tools.explore.model.result import (
     Injection,
@@ -21,6 +20,7 @@ from conclave.tools.explore.report.finding import TRACE_AFTER, TRACE_BEFORE, Exp
 from conclave.tools.explore.report.view.text import finding_lines, summary_lines
 from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.verdict.rule import RunCounts
+from conclave.tools.scenario.run.secret import secrets_of
 from conclave.tools.terminal.view.trace_marks import Mark
 from tests.tools.explore.recorded import SECRET, record, run_of, scenario_of, target_of
 

@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.plan.choice import read_choice
@@ -20,6 +19,7 @@ from conclave.tools.explore.report.view.page import html_page
 from conclave.tools.explore.report.view.text import report_lines
 from conclave.tools.explore.search import Search
 from conclave.tools.explore.suite import Suite
+from conclave.tools.scenario.plan.service import ServicePlan
 from tests.tools.explore.recorded import scenario_of
 from tests.tools.explore.simulated import ScriptedBackend
 

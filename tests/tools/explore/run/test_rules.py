@@ -2,11 +2,11 @@
 
 import pytest
 
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.model.result import FailedRetry
 from conclave.tools.explore.model.scenario import OneShot
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.run.rules import objects, service, start, step
+from conclave.tools.scenario.plan.service import ServicePlan
 from tests.tools.explore.recorded import APP, scenario_of
 
 BEFORE, ACTIVE, OVER = Phase

@@ -7,7 +7,6 @@ import json
 
 import pytest
 
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.plan.choice import read_choice
@@ -16,6 +15,7 @@ from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.kinds import FirstRun, Repetition, Survey, Wait
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.search import Search
+from conclave.tools.scenario.plan.service import ServicePlan
 from tests.tools.explore.recorded import scenario_of, target_of
 from tests.tools.explore.simulated import ScriptedBackend
 

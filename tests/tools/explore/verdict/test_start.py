@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis.strategies import floats, lists
 
-from conclave.tools.drill.plan.drill import KubernetesPlan
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.model.start import Process, common_starts, starts_of
 from conclave.tools.explore.model.waits import LONG_PAUSE_S, SHORT_PAUSE_S, START_S
 from conclave.tools.explore.verdict.baseline import first_runs, suspected_pauses
+from conclave.tools.scenario.plan.drill import KubernetesPlan
 from tests.tools.explore.recorded import APP, record, run_of, scenario_of
 
 PLAIN = scenario_of(APP + "steps: [exec: a]")

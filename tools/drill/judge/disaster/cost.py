@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from conclave.tools.check import History, Operation
-from conclave.tools.drill.judge.disaster.epoch import Epoch, Rollback, split
+from conclave.tools.drill.judge.disaster.epoch import Epoch, split
 from conclave.tools.drill.judge.disaster.kept import losses_of
 from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.final_state import count_operations
@@ -30,8 +30,9 @@ from conclave.tools.drill.report.document import (
     ServiceDisaster,
     ServiceOutage,
     ServiceResult,
-    ServiceSpan,
 )
+from conclave.tools.scenario.measure.rollback import Rollback
+from conclave.tools.scenario.measure.span import ServiceSpan
 
 UNSAVED_MS: Final = 1_000.0
 """A node may show a write that a majority has saved before it has saved the write itself. So its

@@ -16,7 +16,6 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
 from conclave.tools.check import Bounds, History, Operation, Result, Verdict, check_history
@@ -34,30 +33,12 @@ from conclave.tools.check.sighting import Sightings
 from conclave.tools.check.verdict import judge
 from conclave.tools.drill.judge.final_state import FinalState, acknowledged_writes, puts_in
 from conclave.tools.drill.judge.resolve_unknown import with_known_outcomes
+from conclave.tools.scenario.measure.rollback import READER, Rollback
 
-READER: Final = "rollback"
-"""The client that reads the first state of an epoch."""
 JUMP_MIN: Final = 100_000_000
 """So many revisions between two responses are a bump, and not the writes of other programs."""
 UNREAD: Final = "no member returned its data after a restore or a recovery"
 UNPLANNED: Final = "the revision was bumped, but not by a completed step 'restore' or 'recover'"
-
-
-class Rollback(msgspec.Struct, frozen=True, kw_only=True):
-    """A completed step `restore` or `recover`. Times as in the history."""
-
-    began_ns: int
-    ended_ns: int
-    revision: int
-    """The last revision that it kept, by its own account."""
-    bumped_to: int
-    held: int = 0
-    """The revision of the snapshot or of the survivor before the step."""
-    snapshot_ns: int = 0
-    """When the snapshot was requested; 0 = it is a recovery."""
-    survivors: tuple[str, ...] = ()
-    """The nodes with intact stores before a recovery."""
-    set_aside: str = ""
 
 
 class Epoch:

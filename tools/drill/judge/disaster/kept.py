@@ -18,8 +18,9 @@ from conclave.tools.check import Finding, Operation, Verdict
 from conclave.tools.check.history import DeleteRange, KeyValue, TxnOperationResponse
 from conclave.tools.check.text import describe_bytes, describe_kv, describe_operation
 from conclave.tools.check.verdict import judge
-from conclave.tools.drill.judge.disaster.epoch import UNREAD, Epoch, Rollback, epoch_of
+from conclave.tools.drill.judge.disaster.epoch import UNREAD, Epoch, epoch_of
 from conclave.tools.drill.judge.final_state import puts_in
+from conclave.tools.scenario.measure.rollback import Rollback
 
 CHECK: Final = "kept data"
 FORKS_MAX: Final = 200

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from conclave.tools.drill.judge.promise import PromiseRun
+from conclave.tools.scenario.measure.leaders import PromiseRun
 
 NO_TIMES: Final = "the supervisor is of an earlier version, and does not record their times"
 

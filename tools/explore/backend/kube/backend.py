@@ -13,10 +13,6 @@ from msgspec import structs
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.api.kube import KubeControlPlane
-from conclave.tools.drill.plan.drill import KubernetesPlan
-from conclave.tools.drill.run.images import images_of
-from conclave.tools.drill.run.kubernetes import require_programs
-from conclave.tools.drill.run.manifests import installing, read_manifests, stand_in_notes
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
@@ -30,6 +26,10 @@ from conclave.tools.explore.objects.expected import Mask, OwnValues
 from conclave.tools.explore.properties.cases import CleanObjects
 from conclave.tools.kube.manifests.prepare import Manifests
 from conclave.tools.kube.stand_in.namespaces import refusal
+from conclave.tools.scenario.plan.drill import KubernetesPlan
+from conclave.tools.scenario.run.images import images_of
+from conclave.tools.scenario.run.kube_programs import require_programs
+from conclave.tools.scenario.run.manifests import installing, read_manifests, stand_in_notes
 
 ALONE_TICK_MS: Final = 50
 """A single node has no follower that needs frequent heartbeats."""

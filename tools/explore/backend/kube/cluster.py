@@ -19,9 +19,6 @@ from conclave.cluster.host.log_file import last_lines, plain_lines, size_of, tex
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.trace import KUBERNETES, Record
 from conclave.tools.api.kv import KeyValues
-from conclave.tools.drill.plan.hiding import Secrets
-from conclave.tools.drill.plan.step import Step
-from conclave.tools.drill.run.cluster_secrets import read_secrets
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane
@@ -42,6 +39,9 @@ from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.stand_in.namespaces import refusal
 from conclave.tools.kube.stand_in.pod_network.failures import Failure, read_failures
 from conclave.tools.kube.stand_in.report import image_reports, read_report
+from conclave.tools.scenario.plan.step import Step
+from conclave.tools.scenario.run.cluster_secrets import read_secrets
+from conclave.tools.scenario.secret.hiding import Secrets
 
 CONFLICTS_MAX: Final = 20
 LOG_BYTES_MAX: Final = 4 << 20

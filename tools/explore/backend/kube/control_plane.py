@@ -22,14 +22,14 @@ from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.kube import KubeControlPlane, start_parts
-from conclave.tools.drill.plan.drill import KubernetesPlan
-from conclave.tools.drill.run.cluster import CALL_MS, own_cluster
-from conclave.tools.drill.run.images import offering
-from conclave.tools.drill.run.kubernetes import bin_directory
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.objects.stored import STORES_JSON
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.images import Images
+from conclave.tools.scenario.plan.drill import KubernetesPlan
+from conclave.tools.scenario.run.cluster import CALL_MS, own_cluster
+from conclave.tools.scenario.run.images import offering
+from conclave.tools.scenario.run.kube_programs import bin_directory
 
 STATE: Final = "explore"
 

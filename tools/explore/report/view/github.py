@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from conclave.tools.drill.view.markdown import FINDINGS_MAX, fenced, plain
-from conclave.tools.drill.view.word import clipped
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.view.extent import partial_text
 from conclave.tools.explore.report.view.page import tone_of
@@ -19,6 +17,8 @@ from conclave.tools.explore.report.view.text import (
     replacement_lines,
     summary_lines,
 )
+from conclave.tools.report.markdown import FINDINGS_MAX, fenced, plain
+from conclave.tools.report.word import clipped
 from conclave.tools.terminal.view.table import printable
 
 BLOCK_MAX: Final = 20_000

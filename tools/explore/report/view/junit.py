@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from conclave.tools.drill.view.junit import Case, Suite, suites_xml
 from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.view.extent import (
     first_pass_text,
@@ -20,6 +19,7 @@ from conclave.tools.explore.report.view.extent import (
 )
 from conclave.tools.explore.report.view.progress import sign_texts, stuck_clause
 from conclave.tools.explore.report.view.text import finding_lines, report_lines
+from conclave.tools.report.junit import Case, Suite, suites_xml
 
 NOT_REPEATED: Final = "This run was not repeated. It has the same symptom as this finding:"
 

@@ -10,10 +10,6 @@ from math import inf, nextafter
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import CONNECT, DISCONNECT
-from conclave.tools.drill.view.block import Highlight, Tone, Verdict
-from conclave.tools.drill.view.markup import Html, details, element, join, note, section, table
-from conclave.tools.drill.view.page import badge, header, tiles, whole_page
-from conclave.tools.drill.view.word import clipped, plural
 from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.report.document import (
     SCHEMA,
@@ -52,6 +48,10 @@ from conclave.tools.explore.report.view.text import (
     obsolete_texts,
     panic_lines,
 )
+from conclave.tools.report.markup import Html, details, element, join, note, section, table
+from conclave.tools.report.page import badge, header, tiles, whole_page
+from conclave.tools.report.verdict import Highlight, Tone, Verdict
+from conclave.tools.report.word import clipped, plural
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.trace_view import Repeated, folded, summary

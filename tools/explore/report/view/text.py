@@ -16,7 +16,6 @@ import msgspec
 
 from conclave.cluster.host.log_errors import error_excerpt, excerpt_with_errors
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
-from conclave.tools.drill.plan.drill import AcceptEntry
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
@@ -35,6 +34,7 @@ from conclave.tools.explore.report.view.fit import TAB
 from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
 from conclave.tools.explore.report.view.progress import step_texts, stuck_clause, stuck_lines
 from conclave.tools.explore.report.view.properties import choice_texts, property_lines
+from conclave.tools.scenario.plan.drill import AcceptEntry
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, row_lines
 

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, WATCH, Record
-from conclave.tools.drill.errors import ExecFailed
 from conclave.tools.explore.faults.fault import Fault
 from conclave.tools.explore.model.records import WRITES, is_change
 from conclave.tools.explore.model.result import (
@@ -29,6 +28,7 @@ from conclave.tools.explore.output.spellings import (
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.run.kinds import Target
 from conclave.tools.explore.run.rules.course import CLEANS_UP, Course
+from conclave.tools.scenario.errors import ExecFailed
 
 CURL_ENDINGS: Final = frozenset(f"exit code {code}" for code in (7, 22, 52, 56))
 """`curl -sf` prints nothing for a refused or broken connection, or for an HTTP error."""

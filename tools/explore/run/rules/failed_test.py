@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from conclave.tools.drill.errors import ExecKilled
 from conclave.tools.explore.model.result import (
     PassedTest,
     Symptom,
@@ -36,6 +35,7 @@ from conclave.tools.explore.run.rules.evidence import (
     reaction_of,
 )
 from conclave.tools.explore.run.rules.step import lines_with
+from conclave.tools.scenario.errors import ExecKilled
 
 LAST_LINES: Final = 12
 GENERATED_LENGTH_MIN: Final = 5

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from math import inf
 
-from conclave.tools.drill.plan.service import ReadyPlan, ServicePlan
-from conclave.tools.drill.plan.step import Command, Step
 from conclave.tools.explore.model.records import longest_ttl_s
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.scenario import Function, Scenario, given_timeout_ms
@@ -20,6 +18,8 @@ from conclave.tools.explore.model.waits import (
     STEP_SLOWDOWN,
 )
 from conclave.tools.explore.run.kinds import Wait
+from conclave.tools.scenario.plan.service import ReadyPlan, ServicePlan
+from conclave.tools.scenario.plan.step import Command, Step
 from conclave.tools.settings.stand_in import READY_MS
 
 

@@ -7,11 +7,11 @@ from enum import Enum, auto
 from math import inf
 
 from conclave.cluster.model.document import Event, Exit, PromisesDocument, ServiceDocument
-from conclave.tools.drill.judge.promise import PauseSpan, PromiseRun, without_pauses
-from conclave.tools.drill.judge.service import pauses_of
-from conclave.tools.drill.plan.service import ServicePlan
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import LED_MS, STEADY_LEADER_CHECKS, STEADY_LEADER_S
+from conclave.tools.scenario.measure.events import PauseSpan, pauses_of
+from conclave.tools.scenario.measure.leaders import PromiseRun, without_pauses
+from conclave.tools.scenario.plan.service import ServicePlan
 
 
 class Next(Enum):

@@ -20,11 +20,11 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.drill.plan.step import Sleep, Step
 from conclave.tools.explore.model.records import is_routine, without_numbers
 from conclave.tools.explore.model.result import Failed, FailedRetry, Retry
 from conclave.tools.explore.model.scenario import OneShot, Scenario, is_action, is_check
 from conclave.tools.explore.model.timeline import Phase
+from conclave.tools.scenario.plan.step import Sleep, Step
 
 
 class Next(Enum):

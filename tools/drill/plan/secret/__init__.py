@@ -1,6 +1,0 @@
-"""Tells `hiding` which texts are secret, and which are public. Pure.
-
-fields     parses a value, such as a URI or a configuration file, into keys and values
-keys       the keys that mark a password, or a public value
-names      the names of the API and of its objects, which stay readable
-"""

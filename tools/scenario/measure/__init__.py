@@ -1,0 +1,1 @@
+"""Records of a run: the leaders, pauses and exits of services, and rollbacks. Pure."""

@@ -1,0 +1,411 @@
+"""Refuses a drill that cannot work, before anything is broken. Pure.
+
+    steps[3] kill n2: n2 is down since steps[1]
+
+The check goes through the steps and tracks only what is certain. After `kill leader`, one node is
+down, but its name is not known. So a later `kill n1` is not refused here.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
+from random import Random
+from typing import Final
+
+from msgspec.structs import fields
+
+from conclave.cluster.management.commands import check_node_options
+from conclave.cluster.management.condition import HINT, NODE, parse
+from conclave.cluster.management.fault_commands import check_point, check_slow, impairment_of
+from conclave.cluster.management.methods import METHODS
+from conclave.cluster.management.params import OnNodes, parse_params
+from conclave.cluster.management.process_commands import signal_of
+from conclave.cluster.model.document import CLIENT
+from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
+from conclave.cluster.model.link_selector import part, resolve_links, side_of
+from conclave.cluster.model.names import NAME
+from conclave.cluster.model.selector import Candidate, resolve
+from conclave.cluster.model.service_settings import TAKEN_NAME
+from conclave.cluster.model.state import State
+from conclave.cluster.settings.config import ClusterConfig
+from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN, PARTS
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.data_loss import validate_data_steps
+from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.file import describe_step
+from conclave.tools.scenario.plan.notation import key_of
+from conclave.tools.scenario.plan.service import is_traced, service_selectors, validate_services
+from conclave.tools.scenario.plan.step import (
+    COMPACTED,
+    NEW_LEADER,
+    Add,
+    At,
+    Command,
+    DataStep,
+    Every,
+    Failpoint,
+    Kill,
+    Link,
+    Parallel,
+    Partition,
+    Pause,
+    Promote,
+    Recover,
+    Remove,
+    Repeat,
+    Replace,
+    Restore,
+    Resume,
+    Shell,
+    Sleep,
+    Slow,
+    Start,
+    Step,
+    Stop,
+    Transfer,
+    Wait,
+    step_name,
+)
+from conclave.tools.scenario.plan.variable import as_written
+from conclave.tools.settings.shell_command import shell_command
+
+FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
+
+TOLERANT_SIZE = 3
+"""The smallest cluster that can elect a leader while one member is down."""
+FAULT_EXAMPLES: Final[Mapping[type[Step], str]] = {
+    Link: "for example link: {ways: n1-n2, block: true}; or use delay, loss or profile",
+    Slow: "for example slow: {nodes: n1, cpu: 20%}; or use fsync, disk or clock",
+}
+"""Hints for steps without a fault. Those of the supervisor show command-line options."""
+
+
+@dataclass(slots=True)
+class ExpectedState:
+    """What is certain about the cluster before a step."""
+
+    names: list[str]
+    down: dict[str, str] = field(default_factory=dict)
+    """Node → the step that ended or paused it."""
+    down_since: str = ""
+    """The step since which at least one node is down."""
+    services: Collection[str] = ()
+    """Names of services, which steps take like those of nodes."""
+    members_change: bool = False
+    """Whether members were added or removed, so that the names are not certain."""
+
+    def all_may_run(self) -> None:
+        """Forget which nodes were down."""
+        self.down.clear()
+        self.down_since = ""
+
+    def candidates(self) -> list[Candidate]:
+        """Return candidates with which selectors can be parsed: all run, and the first one
+        leads."""
+        return [
+            Candidate(name, State.RUNNING, leads=number == 0)
+            for number, name in enumerate(self.names)
+        ]
+
+
+def validate_drill(drill: Drill, names: Sequence[str]) -> None:
+    """Refuse a drill that cannot work on a cluster with these nodes.
+
+    Raises:
+        BadDrill: with the step and the reason.
+    """
+    try:
+        validate_services(drill.services)
+    except BadRequest as error:
+        raise BadDrill(f"services: {error.message}", hint=error.hint, data=error.data) from error
+    expected = ExpectedState(
+        list(names), services=service_selectors(drill.services) | _kube_names(drill)
+    )
+    for number, step in enumerate(drill.setup):
+        if not isinstance(step, Shell | Wait | Sleep):
+            raise BadDrill(
+                f"setup[{number}]: only commands, exec, expect, wait and sleep are allowed "
+                "in 'setup'",
+                hint=f"move {step_name(step)} to 'steps'",
+                data={"key": f"setup[{number}]"},
+            )
+    _check_steps(drill.setup, "setup", expected)
+    for _ in range(min(drill.repeat, 2)):
+        _check_steps(drill.steps, "steps", expected)
+    _check_steps(drill.always, "always", expected)
+    validate_data_steps(drill)
+
+
+def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
+    """Refuse a drill that cannot work on a new cluster with this configuration.
+
+    Raises:
+        BadDrill: as `validate_drill` and `refuse_unsupported`.
+        NoSuchNode: the drill needs a service of a running cluster.
+    """
+    for name, plan in drill.services.items():
+        if not plan.added and name not in _kube_names(drill):
+            raise NoSuchNode(
+                f"the drill starts a new cluster, which has no service {name!r}",
+                hint=f"add 'run' to the drill's service {name}, or use a running cluster",
+                data={"key": f"services.{name}"},
+            )
+        known = _kube_names(drill) | service_selectors(
+            {key: each for key, each in drill.services.items() if key != name}
+        )
+        if unknown := [each for each in (*plan.depends_on, *plan.group) if each not in known]:
+            key = "group" if unknown[0] in plan.group else "depends_on"
+            raise BadDrill(
+                f"services: {name} requires {unknown[0]}, which the drill does not define",
+                hint=f"add {unknown[0]} to 'services'",
+                data={"key": f"services.{name}.{key}"},
+            )
+    validate_drill(drill, config.names)
+    if config.engine == "etcd":
+        certificates = config.tls.client_cert_auth or bool(config.tls.trusted_ca_file)
+        traced = service_selectors(
+            {
+                name: plan
+                for name, plan in drill.services.items()
+                if plan.group or is_traced(plan, client_certificates=certificates)
+            }
+        )
+        for path, steps in (("steps", drill.steps), ("always", drill.always)):
+            refuse_unsupported(steps, path, client_links=config.client_links, traced=traced)
+
+
+def _kube_names(drill: Drill) -> frozenset[str]:
+    """Return the parts and the fake nodes of the key `kubernetes`."""
+    if drill.kubernetes is None:
+        return frozenset()
+    nodes = [f"fake-{number + 1}" for number in range(drill.kubernetes.nodes)]
+    if drill.kubernetes.controllers is False:
+        return frozenset({APISERVER.name})
+    return frozenset({*PARTS, *nodes, *([FAKE_NODES] if nodes else [])})
+
+
+def refuse_unsupported(
+    steps: Iterable[Step], path: str, *, client_links: bool, traced: Collection[str] = ()
+) -> None:
+    """Refuse steps that a real etcd never supports.
+
+    Args:
+        client_links: the cluster has the setting of this name.
+        traced: the selectors of services that may be traced.
+
+    Raises:
+        BadDrill: with the step and the reason.
+    """
+    for number, step in enumerate(steps):
+        place = f"{path}[{number}]"
+        inner = step.branches if isinstance(step, Parallel) else [getattr(step, "steps", ())]
+        for branch in inner:
+            refuse_unsupported(branch, f"{place}.steps", client_links=client_links, traced=traced)
+        if isinstance(step, Link) and step.answer and not _names_only(step.ways, traced):
+            raise BadDrill(
+                f"{place} {describe_step(step)}: the etcd engine supports injected error responses "
+                "only for a traced service",
+                hint="name a service with 'trace: true' (--trace), or use the conclave engine",
+                data={"key": place},
+            )
+        if why := _unsupported(step, client_links):
+            raise BadDrill(
+                f"{place} {describe_step(step)}: the etcd engine does not support {why}",
+                hint="remove the step, or use the conclave engine",
+                data={"key": place},
+            )
+
+
+def _names_only(ways: Iterable[str], services: Collection[str]) -> bool:
+    """Return whether each link selector has one of these services at an end."""
+    patterns = [rf"(^|[-:,]){re.escape(name)}($|[-:,])" for name in services]
+    return all(any(re.search(pattern, way) for pattern in patterns) for way in ways)
+
+
+def _unsupported(step: Step, client_links: bool) -> str:
+    """Return the fault of a step that can only be injected into conclave's own nodes; "" = none."""
+    match step:
+        case Slow():
+            inner = ("fsync_ms", "disk", "clock_ms", "clock_rate")
+            usual = {field.name: field.default for field in fields(Slow)}
+            changed = [name for name in inner if getattr(step, name) != usual[name]]
+            return f"{key_of(changed[0])} faults" if changed else ""
+        case Failpoint():
+            return "failpoints"
+        case Kill(power_loss=True):
+            return "power loss: etcd does not record what it has synced"
+        case Link() if step.duplicate or step.reorder or step.corrupt:
+            return "duplicated, reordered or corrupted data, which TCP repairs"
+        case Link() if step.count and not step.answer:
+            return "'count' without 'answer', because its links use TCP"
+        case Link() if not client_links and any(CLIENT in re.split("[-:,]", w) for w in step.ways):
+            return "faults on client links without `client-links: true`"
+        case Partition() if not client_links and any(CLIENT in group for group in step.groups):
+            return "faults on client links without `client-links: true`"
+    return ""
+
+
+def _check_steps(steps: Iterable[Step], path: str, expected: ExpectedState) -> None:
+    for number, step in enumerate(steps):
+        _check_step(step, f"{path}[{number}]", expected)
+
+
+def _check_step(step: Step, path: str, expected: ExpectedState) -> None:
+    match step:
+        case Parallel():
+            for number, branch in enumerate(step.branches):
+                # The state that the other branches leave is not certain.
+                fresh = replace(expected, down={}, down_since="")
+                _check_steps(branch, f"{path}.parallel[{number}]", fresh)
+                expected.members_change = fresh.members_change
+            expected.all_may_run()
+        case Repeat() | Every():
+            for _ in range(2):
+                _check_steps(step.steps, f"{path}.steps", expected)
+        case At():
+            _check_steps(step.steps, f"{path}.steps", expected)
+        case _:
+            try:
+                _check_single(step, path, expected)
+            except ClusterError as error:
+                text = f"{path} {describe_step(step)}: {error.message}"
+                raise BadDrill(text, hint=_hint(step, error), data={"key": path}) from error
+
+
+def _hint(step: Step, error: ClusterError) -> str:
+    """Return the hint of an error in the words of drill files."""
+    if error.hint.startswith("for example --"):
+        return FAULT_EXAMPLES.get(type(step), error.hint)
+    return error.hint.replace(HINT, f"{NEW_LEADER}, {COMPACTED}, {HINT}")
+
+
+def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
+    nodes = [_resolve_names(selector, expected) for selector in getattr(step, "nodes", ())]
+    _check_parameters(step, expected)
+    match step:
+        case Kill(lose_disk=True):  # also for nodes that are down
+            expected.down_since = path
+        case Kill() | Stop() | Pause():
+            named = [name for names in nodes if names for name in names]
+            dead = [name for name in named if name in expected.down]
+            if dead and len(dead) == len(named) and all(names is not None for names in nodes):
+                raise BadRequest(f"{dead[0]} has been down since {expected.down[dead[0]]}")
+            ends = ("restart_after_ms", "rolling", "for_ms")
+            if not any(getattr(step, name, None) for name in ends):
+                expected.down.update(dict.fromkeys(named, path))
+                expected.down_since = path
+        case Start() | Resume() | Replace() | Restore() | Recover():
+            expected.all_may_run()
+        case Add() | Remove():
+            expected.members_change = True
+        case Partition():
+            _check_majority(step, expected)
+        case Wait() if step.until == COMPACTED:
+            pass
+        case Wait() if step.until != NEW_LEADER:
+            _check_condition(step.until, expected)
+        case Wait() if (
+            expected.down_since
+            and len(expected.names) < TOLERANT_SIZE
+            and not expected.members_change
+        ):
+            raise BadRequest(
+                f"no leader can be elected: {expected.down_since} takes down one of "
+                f"{len(expected.names)} nodes",
+                hint="use three or more nodes: conclave up 3 -c another-name",
+            )
+
+
+def _check_condition(text: str, expected: ExpectedState) -> None:
+    parse(text)
+    name = found[1] if (found := NODE.fullmatch(text.strip())) else ""
+    if name not in expected.services and name.partition(".")[0] in expected.services:
+        _resolve_names(name, expected)  # a role of a service without `leads`
+
+
+def _check_parameters(step: Step, expected: ExpectedState) -> None:
+    """Make the checks of the supervisor that need no cluster.
+
+    Raises:
+        ClusterError: as the command of the step.
+    """
+    clients, nodes = (CLIENT, *expected.services), expected.candidates()
+    selectors = (step.to or "",) if isinstance(step, Transfer) else getattr(step, "nodes", ())
+    named = [word.strip() for each in selectors for word in each.split(",")]
+    services = [name for name in named if name in expected.services]
+    if isinstance(step, Command) and not isinstance(step, DataStep):
+        parse_params(step_name(step), step.params(0), METHODS[step_name(step)].params)
+    if isinstance(step, OnNodes):
+        check_node_options(step, services)
+    match step:
+        case Kill():
+            signal_of(step)
+        case Slow():
+            check_slow(step, services[0] if services else "")
+        case Promote() | Remove() | Replace() | Failpoint() | Transfer() if services:
+            raise BadRequest(f"{services[0]} is a service, but {step_name(step)} requires a node")
+        case Failpoint():
+            check_point(step)
+        case Link():
+            for link in resolve_links(step.ways, nodes, FIXED_RANDOM, clients):
+                impairment_of(step, link)
+        case Partition() if step.groups and _has_names_only(step, expected):
+            part(step.groups, nodes, FIXED_RANDOM, clients)
+        case Transfer(to=str(selector)):
+            _resolve_names(selector, expected)
+        case Shell():
+            shell_command(as_written(step.command))
+
+
+def _has_names_only(step: Partition, expected: ExpectedState) -> bool:
+    """Return whether the groups of a partition are certain before it runs."""
+    words = {word.strip() for group in step.groups for each in group for word in each.split(",")}
+    known = {*expected.names, *expected.services, CLIENT, "all"}
+    return words <= known and not expected.members_change
+
+
+def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
+    """Return the nodes that a selector names; None = known only when the step runs.
+
+    Raises:
+        BadRequest: the selector is invalid.
+        NoSuchNode: the cluster has no such node.
+    """
+    words = [word.strip() for word in selector.split(",")]
+    if any(word in expected.services for word in words):
+        for word in {*words} - {*expected.services}:
+            _resolve_names(word, expected)
+        return None
+    nodes = expected.candidates()
+    try:
+        names = resolve(selector, nodes, FIXED_RANDOM)
+    except NoSuchNode as error:
+        if expected.members_change:
+            return None
+        if selector.partition(".")[0] in expected.services:
+            error.hint = "NAME.leader and NAME.followers require the service's 'leads' key"
+        elif NAME.fullmatch(selector) and not TAKEN_NAME.fullmatch(selector):
+            error.hint = f"if it is a service, the drill needs services: {{{selector}: {{}}}}"
+            if fnmatchcase(selector, FAKE_NODES_PATTERN):
+                error.hint = "for a fake node, the drill needs kubernetes: {nodes: NUMBER}"
+        raise
+    by_name = all(word in (*expected.names, "all") for word in words)
+    return names if by_name else None
+
+
+def _check_majority(step: Partition, expected: ExpectedState) -> None:
+    clients = {CLIENT, *expected.services}
+    groups = [
+        {*side_of(group, expected.candidates(), FIXED_RANDOM, clients)} - clients
+        for group in step.groups
+    ]
+    groups.append(set(expected.names).difference(*groups))  # nodes in no group form one more
+    largest = len(expected.names) if step.shape else max(map(len, groups))
+    if largest <= len(expected.names) // 2 and not (step.majority_lost or step.one_way):
+        raise BadRequest(
+            "no group has a majority, so no write can succeed",
+            hint="add majority_lost: true if this is intended",
+        )

@@ -1,0 +1,78 @@
+"""Collects the secrets of a drill or a search, and keeps them out of errors and traces.
+
+The value of a `${NAME}` in the file is a secret (`tools.scenario.plan.variable`), and so are the
+credentials from `cluster_secrets`. `tools.scenario.secret.hiding` finds them in a text.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+
+from msgspec.structs import replace
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.trace import Record
+from conclave.tools.kube.control_plane.plane import part_names
+from conclave.tools.scenario.plan.drill import ClusterPlan, Drill
+from conclave.tools.scenario.plan.step import Command, Wait
+from conclave.tools.scenario.plan.variable import variables_in
+from conclave.tools.scenario.run.cluster_secrets import (
+    credentials_of,
+    inherited_credentials,
+    read_secrets,
+)
+from conclave.tools.scenario.secret.hiding import Secrets, hidden_values
+
+
+def secrets_of(drill: Drill) -> Secrets:
+    """Return the variables that programs were given, and the credentials that they inherit. Names
+    of nodes and settings of the cluster are no secrets, and stay readable."""
+    variables = variables_in(drill, without=(Command, Wait, ClusterPlan))
+    return Secrets(tuple(variables.items())) | inherited_credentials()
+
+
+@contextmanager
+def naming_variables(*drills: Drill) -> Iterator[None]:
+    """Let errors name the variables of these drills instead of their values. The name of the
+    file stays readable."""
+    try:
+        yield
+    except ClusterError as error:
+        _hide_in(error, Secrets(tuple(variables_in(drills).items())) | inherited_credentials())
+        raise
+
+
+@contextmanager
+def hiding_secrets(client: ClusterClient, known: Secrets) -> Iterator[None]:
+    """Keep a cluster's secrets out of errors, which may quote the log of a program."""
+    try:
+        yield
+    except ClusterError as error:
+        secrets = known | credentials_of(client)
+        with suppress(ClusterError):  # the cluster has ended
+            if part_names(client.status()):
+                secrets |= read_secrets(client)
+        _hide_in(error, secrets)
+        raise
+
+
+def _hide_in(error: ClusterError, secrets: Secrets) -> None:
+    hide = secrets.hide
+    position = f"{error.data['file']}:" if "file" in error.data else ""
+    kept = position if error.message.startswith(position) else ""
+    error.message, error.hint = kept + hide(error.message.removeprefix(kept)), hide(error.hint)
+    error.data, error.args = hidden_values(error.data, hide, ["file"]), (error.message,)
+
+
+def hidden(record: Record, hide: Callable[[str], str]) -> Record:
+    """Return a record without secrets. Pure."""
+    return replace(
+        record,
+        key=hide(record.key),
+        request=hide(record.request),
+        response=hide(record.response),
+        changes=hide(record.changes),
+        ranges=(),  # the end of a range may be almost a secret
+    )
