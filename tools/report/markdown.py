@@ -10,7 +10,7 @@ from conclave.tools.report.word import clipped, fit
 
 FINDINGS_MAX: Final = 10
 MARKS: Final = re.compile(r"([\\`*\[\]<>|#~&@]|\b_|_\b)")
-"""An underscore inside a word needs no escape."""
+"""Markdown's signs, as in `*a*` or `_a_`. The underscore in `a_b` needs no escape."""
 
 
 def bullets(items: Iterable[str]) -> str:
@@ -20,6 +20,7 @@ def bullets(items: Iterable[str]) -> str:
 
 def fenced(text: str, language: str = "") -> str:
     """Return a code block. Backticks in the text cannot end it."""
+    # A text with ``` needs a fence of four backticks.
     longest = max((len(run) for run in re.findall("`+", text)), default=0)
     fence = "`" * max(3, longest + 1)
     return f"{fence}{language}\n{fit(text).rstrip()}\n{fence}"

@@ -20,7 +20,7 @@ class Highlight(NamedTuple):
     label: str
     value: str
     below: str
-    """What puts the value into perspective."""
+    """A remark that puts the value into perspective."""
     colour: str = ""
 
 
@@ -33,7 +33,7 @@ class Verdict(NamedTuple):
     meaning: str
     """Sentences on the outcome, on whose writes were checked, and on what was not tested."""
     reasons: Sequence[str]
-    """Why the drill did not pass, the most important reason first."""
+    """The reasons why the drill or the search did not pass, the most important first."""
     facts: Sequence[str]
     """The conditions of the run."""
     highlights: Sequence[Highlight]

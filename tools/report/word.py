@@ -14,10 +14,11 @@ NONE: Final = "-"
 """A figure that is not known."""
 TEXT_MAX: Final = 2_000
 UNFIT: Final = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
-"""Control characters and lone surrogates, which HTML and XML do not allow."""
+"""Control characters, such as NUL and ESC, and lone surrogates, which HTML and XML do not allow."""
 LINES: Final = re.compile(r"\s*[\r\n]\s*")
+"""A line break with the space around it, such as CR LF and the next line's indentation."""
 DIRECTION: Final = re.compile("[\u202a-\u202e\u2066-\u2069]")
-"""Characters that reverse the direction of text, and so could disguise it."""
+"""Characters, such as U+202E, that reverse the direction of text, and so could disguise it."""
 
 
 def fit(text: str) -> str:

@@ -57,12 +57,12 @@ Effect = TypeVar("Effect", ServiceOutage, ServiceSpan)
 
 
 class ServiceRun(msgspec.Struct, frozen=True, kw_only=True):
-    """What is known about a service, besides its events."""
+    """The recording of a service, besides its events."""
 
     name: str
     budget: ServiceBudget = ServiceBudget()
     recovery_ms: float = RECOVERY_MS
-    """How long it had to recover after the last step."""
+    """The time that the service had to recover after the last step."""
     probes: int = 0
     failed: int = 0
     answers: tuple[ProbeResult, ...] = ()
@@ -70,7 +70,7 @@ class ServiceRun(msgspec.Struct, frozen=True, kw_only=True):
     early_errors: dict[str, str] = {}
     """The errors of outages that had begun before the load, by probe. They have no event."""
     down: str = ""
-    """Why it did not answer any more after all faults had ended; "" = it did."""
+    """Why the service did not answer any more after all faults had ended; "" = it did."""
     logs: dict[int, tuple[str, ...]] = {}
     """Its log lines around events, by the `seq` of the event."""
     lines: tuple[LogLine, ...] = ()

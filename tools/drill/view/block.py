@@ -53,21 +53,21 @@ class Row(NamedTuple):
     weight: float = 0.0
     """If there is no room for all rows, those with the largest weight are shown."""
     meaning: str = ""
-    """What the row shows, in small print on the page."""
+    """The row's explanation, in small print on the page."""
     part: bool = False
-    """It is a part of the row above it, and indented."""
+    """The row is a part of the row above it, and indented."""
 
 
 class Table(NamedTuple):
     """Rows with a title for each column. A table without rows is not shown."""
 
     name: str
-    """What the rows are, in the plural: "faults"."""
+    """The noun for the rows, in the plural: "faults"."""
     columns: Sequence[Column]
     rows: Sequence[Row]
     depth: Depth = Depth.SUMMARY
     folded: bool = False
-    """The page shows it only on request."""
+    """The page shows the table only on request."""
     whole: str = "report.json"
     """The file that has all rows."""
     left_out: int = 0
@@ -89,7 +89,7 @@ class Item(NamedTuple):
     tone: Tone | None = None
     meaning: str = ""
     findings: Sequence[str] = ()
-    """What was found, one line each. The terminal leaves it out."""
+    """The findings, one line each. The terminal leaves them out."""
 
 
 class Items(NamedTuple):
@@ -129,7 +129,7 @@ class Chart(NamedTuple):
 
     depth: Depth = Depth.SUMMARY
     services: bool = False
-    """It shows the user's services, instead of etcd."""
+    """The chart shows the user's services, instead of etcd."""
 
 
 class Lanes(NamedTuple):
@@ -163,7 +163,7 @@ class Section(NamedTuple):
     title: str
     blocks: Sequence[Block]
     folded: bool = False
-    """It shows conclave's own load, which matters little here. Such sections come last, on request;
+    """The section shows conclave's own load, not the user's. Such sections come last, on request;
     the terminal has one line for all of them."""
 
 

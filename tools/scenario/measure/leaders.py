@@ -40,7 +40,7 @@ class PromiseRun(msgspec.Struct, frozen=True, kw_only=True):
     """The answers to the promises of a service, as `PromisesDocument` on the report's clock."""
 
     keys: tuple[str, ...] = ()
-    """Which of `leads`, `writes` and `fresh` it has."""
+    """The service's checks, out of `leads`, `writes` and `fresh`."""
     since_ms: float = 0.0
     """When the service had become steady. Earlier answers are not judged."""
     leads: tuple[LeadsAnswer, ...] = ()

@@ -16,7 +16,7 @@ class Rollback(msgspec.Struct, frozen=True, kw_only=True):
     began_ns: int
     ended_ns: int
     revision: int
-    """The last revision that it kept, by its own account."""
+    """The last revision that the step kept, by its own account."""
     bumped_to: int
     held: int = 0
     """The revision of the snapshot or of the survivor before the step."""

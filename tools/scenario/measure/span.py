@@ -28,16 +28,18 @@ class ServiceSpan(msgspec.Struct, frozen=True, kw_only=True):
     """The unusual lines of the service's log since that fault."""
 
     def length_ms(self, run_ended_ms: float) -> float:
-        """Return its duration. One that lasts counts until the end of the run."""
+        """Return the span's duration. A span without an end counts until the end of the run."""
         return (run_ended_ms if self.ended_ms is None else self.ended_ms) - self.began_ms
 
 
 def span_of(kind: SpanKind, began_ms: float, ended_ms: float, *replicas: str) -> ServiceSpan:
+    """Return a span. An infinite `ended_ms` means that it lasts until the end of the run."""
     until_ms = None if ended_ms == inf else ended_ms
     return ServiceSpan(kind=kind, began_ms=began_ms, ended_ms=until_ms, replicas=replicas)
 
 
 def span_end_ms(span: ServiceSpan) -> float:
+    """Return the span's end; infinite = it lasts until the end of the run."""
     return inf if span.ended_ms is None else span.ended_ms
 
 
@@ -56,6 +58,7 @@ def merged_spans(spans: Iterable[ServiceSpan]) -> list[ServiceSpan]:
 
 
 def spans_within(spans: Iterable[ServiceSpan], lo_ms: float, hi_ms: float) -> Iterator[ServiceSpan]:
+    """Yield the parts of the spans between two times. A span without an end stays open."""
     for span in spans:
         if span.began_ms < hi_ms and span_end_ms(span) > lo_ms:
             ended_ms = inf if span.ended_ms is None else min(span.ended_ms, hi_ms)

@@ -29,7 +29,7 @@ def loses_data(step: Step) -> bool:
 
 
 def has_data_loss(drill: Drill) -> bool:
-    """Return whether a drill has such a step. Those of a drill in Python are not known."""
+    """Return whether a drill has a step that loses data. The steps of Python drills are unknown."""
     return any(loses_data(step) for _, step in single_steps(drill.steps, "steps"))
 
 

@@ -1,4 +1,4 @@
-"""A drill as a value: its load, its steps, and what it may cost.
+"""The content of a drill file or a scenario: its cluster, load, services, steps and budget.
 
 Durations are milliseconds, sizes bytes, rates per second, shares parts of one. `file` reads these
 values from YAML. The docstrings of the fields are the text of `docs/reference/drill-files.md`.

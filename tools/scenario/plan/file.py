@@ -1,4 +1,4 @@
-"""Reads drills from YAML, with errors that name file, line and key, and writes them.
+"""Reads and writes drill files and scenarios. Errors name the file, the line and the key.
 
     steps:
       - kill: leader                                # one value: the first field of the step
@@ -97,7 +97,7 @@ def load_drill(
 
 
 def read_file(text: str, path: Path, kind: FileKind, read: Callable[[str], Some]) -> Some:
-    """Return what `read` makes of the text of a file.
+    """Parse the text of a file with `read`.
 
     Raises:
         BadDrill: with the real cause, and a command for this kind of file.
@@ -193,6 +193,7 @@ def _port_hint(variable: str | None, services: YamlValue | None) -> str:
     if not (variable and services and services.is_mapping):
         return ""
     names = "|".join(re.escape(name.replace("-", "_").upper()) for name in services.items())
+    # For a service `db`: DB_PORT, DB_2_PORT, DB_PORT_PEER, DB_ANNOUNCE_PEER.
     if not re.fullmatch(rf"({names})(_\d+)?_(PORT|(PORT|ANNOUNCE)_\w+)", variable):
         return ""
     return (
@@ -373,7 +374,7 @@ def _null_node() -> yaml.Node:
 
 
 class DrillDumper(yaml.SafeDumper):
-    """Uses braces only for mappings with several short values."""
+    """A YAML writer that uses braces only for mappings with several short values."""
 
     def represent_mapping(self, tag: str, mapping: Any, flow_style: bool | None = None) -> Any:
         node = super().represent_mapping(tag, mapping, flow_style)

@@ -1,4 +1,4 @@
-"""The setting `jobs` of a search, as a file, an option and pytest write it."""
+"""Parses `jobs`, the number of runs that a search performs in parallel: a number, or `auto`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ JOBS_MAX: Final = 64
 
 
 def read_jobs(text: str) -> str:
-    """Return a valid setting.
+    """Return a valid value of `jobs`.
 
     Raises:
         ValueError: it is neither `auto` nor a possible number.

@@ -43,6 +43,7 @@ def naming_lines(path: Path, variables: Mapping[str, str] = os.environ) -> Itera
 
 def _add_position(error: ClusterError, root: YamlValue) -> None:
     value, key = root, error.data["key"]
+    # `steps[2].for` has the parts `steps`, `[2]` and `for`.
     for part in re.findall(r"\[\d+\]|[^.[]+", key):
         # Short forms lack parts of a path: `{repeat: 2, kill: n1}` has no `steps[0]`.
         value = _child(value, part) or value

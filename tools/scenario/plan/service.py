@@ -1,4 +1,4 @@
-"""The services of a drill: programs of the user that run beside the nodes, or containers.
+"""The services of a drill or a scenario: the user's programs or containers beside the nodes.
 
     services:
       lockd:

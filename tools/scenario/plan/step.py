@@ -1,4 +1,4 @@
-"""The steps of a drill, as values.
+"""The steps of a drill or a scenario, such as `kill` or `exec`, as values.
 
 A `Command` is one call of the management API. It has the parameters of the call, from
 `cluster.management.params`, and adds what the report needs: whether it is a fault, and which events

@@ -13,6 +13,7 @@ TOKEN: Final = re.compile(
     r"|#[^\n]*|[\w-]+|\S|\n",
     re.DOTALL,
 )
+"""A string, comment, word, sign or line end. `a = "b c" # d` has four tokens."""
 ValuePath = tuple[str | int, ...]
 """Keys, and indexes of arrays."""
 
@@ -28,7 +29,7 @@ class _Scanner:
         self._line = 0
         self._lines: dict[ValuePath, int] = {(): 0}
         self._lengths = Counter[ValuePath]()
-        """Of the arrays of tables so far."""
+        """The lengths of the arrays of tables so far."""
 
     def document(self) -> dict[ValuePath, int]:
         table: ValuePath = ()

@@ -14,6 +14,7 @@ from conclave.tools.settings.yaml_tree import DEPTH_MAX, BadYaml
 from conclave.transport.text_file import DEEP_KEY
 
 LINE = re.compile(r"at line (\d+)")
+"""The position in an error of `tomllib`: `Invalid value (at line 3, column 7)`."""
 
 
 def parse_toml(text: str) -> yaml.Node:

@@ -85,7 +85,7 @@ FAULT_EXAMPLES: Final[Mapping[type[Step], str]] = {
 
 @dataclass(slots=True)
 class ExpectedState:
-    """What is certain about the cluster before a step."""
+    """The facts about the cluster that are certain before a step."""
 
     names: list[str]
     down: dict[str, str] = field(default_factory=dict)
@@ -221,6 +221,7 @@ def refuse_unsupported(
 
 def _names_only(ways: Iterable[str], services: Collection[str]) -> bool:
     """Return whether each link selector has one of these services at an end."""
+    # The service `db` is at an end of `db-n1` and of `n1:db,web`.
     patterns = [rf"(^|[-:,]){re.escape(name)}($|[-:,])" for name in services]
     return all(any(re.search(pattern, way) for pattern in patterns) for way in ways)
 
@@ -241,6 +242,7 @@ def _unsupported(step: Step, client_links: bool) -> str:
             return "duplicated, reordered or corrupted data, which TCP repairs"
         case Link() if step.count and not step.answer:
             return "'count' without 'answer', because its links use TCP"
+        # `client-n1,n2` has the ends `client`, `n1` and `n2`.
         case Link() if not client_links and any(CLIENT in re.split("[-:,]", w) for w in step.ways):
             return "faults on client links without `client-links: true`"
         case Partition() if not client_links and any(CLIENT in group for group in step.groups):

@@ -23,7 +23,9 @@ from typing import Any, Final
 import msgspec
 
 VARIABLE: Final = re.compile(r"(?<!\$)\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
+"""A variable: `${TOKEN}`, but not `$${TOKEN}`."""
 ESCAPED: Final = re.compile(r"\$(\$\{[A-Za-z_][A-Za-z0-9_]*\})")
+"""An escaped variable: `$${TOKEN}`."""
 LATE: Final = {"KUBECONFIG": "${KUBECONFIG}"}
 
 
@@ -86,7 +88,9 @@ def fill(written: str, variables: Mapping[str, str]) -> str:
 def _sets(command: str, name: str) -> bool:
     """Whether a shell command sets a variable before its first use."""
     before = command.partition(f"${{{name}}}")[0]
+    # `for i in 1 2`, or `read -r i`
     loop = rf"\bfor\s+{name}\b|\bread\s[^;\n]*\b{name}\b"
+    # `i=1;`
     assignment = rf"(?<![^\s;&|(]){name}=[^;&\n]*[;&\n]"
     return re.search(f"{loop}|{assignment}", before) is not None
 

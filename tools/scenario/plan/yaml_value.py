@@ -30,9 +30,9 @@ class YamlValue:
     variables: Mapping[str, str]
     """Values for `${NAME}`."""
     used: Mapping[str, str]
-    """Those of them that occur in the file."""
+    """The variables that occur in the file."""
     path: str = ""
-    """Such as `steps[2].for`; "" = the whole file."""
+    """The value's path, such as `steps[2].for`; "" = the whole file."""
     line: int = 1
     """The line of the key, if there is one. The value may begin on a later line."""
 

@@ -48,6 +48,7 @@ def cluster_config(plan: ClusterPlan, name: str, *, judges_service: bool = False
     try:
         return config_from(name, arguments)
     except BadRequest as error:
+        # The options in the message: `--election-timeout` is the key `election-timeout`.
         named = [it for it in re.findall(r"--(\w[\w-]*)", error.message) if it in plan.settings]
         key = f"cluster.settings.{named[0]}" if named else "cluster"
         raise BadDrill(f"cluster: {error.message}", hint=error.hint, data={"key": key}) from error

@@ -45,7 +45,7 @@ class SecretWatch:
         self._client = client
         self._known = known | credentials_of(client)
         self._watched = Secrets()
-        """Only the watch's thread changes it."""
+        """Only the watch's thread changes this attribute."""
         self._watcher: Watcher | None = None
 
     def start(self) -> None:

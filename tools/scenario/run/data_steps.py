@@ -37,7 +37,7 @@ class DataSteps:
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
         self._snapshots: dict[str, tuple[Source, int]] = {}
-        """By name, each with the time of its request; "" = the latest."""
+        """The snapshots by name, each with the time of its request; "" = the latest."""
         self._ids = count(READ_IDS)
         self.rollbacks: list[Rollback] = []
         self.reads: list[Operation] = []

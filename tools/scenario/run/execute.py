@@ -1,4 +1,4 @@
-"""Runs a command of the user in a drill, and keeps its output."""
+"""Runs a user's shell command, such as that of a step `exec`, and keeps its output."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def _end(process: subprocess.Popen[bytes]) -> None:
 
 
 def _read(process: subprocess.Popen[bytes], pipe: int, output: bytearray, wait_s: float) -> None:
-    """Add what the command has written since."""
+    """Append the command's new output to `output`."""
     ready = readable(pipe, timeout_s=wait_s)
     more = os.read(pipe, CHUNK_BYTES) if ready else b""
     if ready and not more:  # it has closed its output

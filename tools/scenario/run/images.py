@@ -128,6 +128,7 @@ def _require_machine() -> None:
     if reason := refusal():
         raise BadDrill(f"'images' cannot work: {reason}", hint=HOW_TO_ALLOW, data=KEY)
     release = os.uname().release
+    # `6.1.0-18-amd64` is (6, 1).
     if tuple(map(int, re.findall(r"\d+", release)[:2])) < LINUX_MIN:
         raise BadDrill(
             f"'images' needs Linux 5.12 or later, but this is {release}",
@@ -137,7 +138,8 @@ def _require_machine() -> None:
 
 
 def _require_program(text: str) -> None:
-    """Otherwise the mistake would show only as a pod in CrashLoopBackOff."""
+    """Refuse a missing program, which would otherwise show only as a pod in CrashLoopBackOff."""
+    # Shell syntax, as in `cd src && ./app` or `$HOME/app`.
     if re.search(r"[$`;&|(\n]", text) or variables_in(text):
         return  # only the shell knows, or `setup` may still build it
     with suppress(ValueError, StopIteration):

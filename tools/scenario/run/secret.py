@@ -67,7 +67,7 @@ def _hide_in(error: ClusterError, secrets: Secrets) -> None:
 
 
 def hidden(record: Record, hide: Callable[[str], str]) -> Record:
-    """Return a record without secrets. Pure."""
+    """Return a trace record without secrets. Pure."""
     return replace(
         record,
         key=hide(record.key),

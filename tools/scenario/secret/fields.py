@@ -30,33 +30,55 @@ DEPTH_MAX: Final = 6
 YAML_MAX: Final = 1 << 16
 """The parser is slow. A longer text is read line by line only."""
 PEM: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----([\w\s+/=]*)-----END \1-----")
+"""A block such as `-----BEGIN CERTIFICATE-----MIIB-----END CERTIFICATE-----`."""
 URI: Final = re.compile(r"://[^\s\"<>]+")
+"""A URI after its scheme: `://db/shop?ssl=on`."""
 LOGINS: Final = (
+    # postgres://app:secret@db
     re.compile(r"://[^\s:/]*:([^\s/]+)@"),
-    re.compile(r"://[^\s:/@]*:([^\s@]{1,256})@"),  # with a slash that is not escaped
-    re.compile(r"\A[\w.@-]*:(?!//)(\S+)@"),  # Go's DSN for MySQL
+    # With a slash that is not escaped: postgres://app:sec/ret@db
+    re.compile(r"://[^\s:/@]*:([^\s@]{1,256})@"),
+    # Go's DSN for MySQL: app:secret@tcp(db)/shop
+    re.compile(r"\A[\w.@-]*:(?!//)(\S+)@"),
+    # Oracle: jdbc:oracle:thin:app/secret@db
     re.compile(r"\A(?:jdbc:oracle:\w+:)?\w+/([^\s@/]+)@(?!sha256:)"),
-    re.compile(r"(?m)^[^\s:]+:(?:\d+|\*):[^\s:]+:[^\s:]+:(.+)"),  # .pgpass
-    re.compile(r'(?m)^"[^"\n]+" +"([^"\n]+)"'),  # PgBouncer's users
-    re.compile(r"(?m)^user .*? >(\S+)"),  # Redis' users
+    # .pgpass: db:5432:shop:app:secret
+    re.compile(r"(?m)^[^\s:]+:(?:\d+|\*):[^\s:]+:[^\s:]+:(.+)"),
+    # PgBouncer's users: "app" "secret"
+    re.compile(r'(?m)^"[^"\n]+" +"([^"\n]+)"'),
+    # Redis' users: user app on >secret
+    re.compile(r"(?m)^user .*? >(\S+)"),
+    # SQL: CREATE USER app IDENTIFIED BY 'secret'
     re.compile(r"(?i)\bIDENTIFIED (?:WITH \w+ )?BY '([^'\n]+)'"),
+    # HTTP: Bearer secret
     re.compile(r"\A(?:Basic|Bearer) (\S+)"),
 )
 """In these formats, the position marks a password."""
 KEY: Final = r"(?<![\w.-])([\w.-]+)"
+"""A whole key: `db.password`."""
 QUOTED: Final = r""""(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.|'')*'"""
+"""A text in double or single quotes, with escapes: `"a b"`, `'it''s'`."""
 PAIRS: Final = (
-    re.compile(rf"(?m)^[ \t]*(?:export |- )?{KEY}[ \t]*(?:=|:(?!//))(.+)"),  # env, INI, properties
-    re.compile(rf"{KEY}[ \t]*=[ \t]*({QUOTED}|\S+)"),  # libpq, options, attributes
-    re.compile(rf"{KEY}=(?![\"'])([^\s&;,#\"']+)"),  # query strings, lists
-    re.compile(rf"{KEY} *=(\{{[^{{}}\n]*\}}|[^;=\n]+)(?=;|\Z)"),  # ODBC
-    re.compile(rf"{KEY}[\"']?(?:: *| +(?:=> *)?)({QUOTED})"),  # source code, SQL
-    re.compile(rf"(?m)^[ \t]*{KEY}[ \t]+([^\s=]+?);?[ \t\r]*$"),  # redis.conf
-    re.compile(r"(?<!\S)(?:--|login +\S+ +)([\w-]+) +([^\s-]\S*)"),  # options, .netrc
-    re.compile(r"<([\w.:-]+)(?: [^<>]*)?>([^<]+)</"),  # XML
+    # env, INI, properties: export KEY=a b
+    re.compile(rf"(?m)^[ \t]*(?:export |- )?{KEY}[ \t]*(?:=|:(?!//))(.+)"),
+    # libpq, options, attributes: host=db password='a b'
+    re.compile(rf"{KEY}[ \t]*=[ \t]*({QUOTED}|\S+)"),
+    # Query strings, lists: user=app&password=secret
+    re.compile(rf"{KEY}=(?![\"'])([^\s&;,#\"']+)"),
+    # ODBC: Uid=app;Pwd={a;b}
+    re.compile(rf"{KEY} *=(\{{[^{{}}\n]*\}}|[^;=\n]+)(?=;|\Z)"),
+    # Source code, SQL: 'password' => 'secret'
+    re.compile(rf"{KEY}[\"']?(?:: *| +(?:=> *)?)({QUOTED})"),
+    # redis.conf: requirepass secret
+    re.compile(rf"(?m)^[ \t]*{KEY}[ \t]+([^\s=]+?);?[ \t\r]*$"),
+    # Options, .netrc: --password secret
+    re.compile(r"(?<!\S)(?:--|login +\S+ +)([\w-]+) +([^\s-]\S*)"),
+    # XML: <password>secret</password>
+    re.compile(r"<([\w.:-]+)(?: [^<>]*)?>([^<]+)</"),
 )
-"""They differ in where a value ends."""
+"""The formats of a key with its value. They differ in where a value ends."""
 COMMENT: Final = re.compile(r"\s[#;].*")
+"""The comment in `secret # rotated monthly`."""
 
 
 @lru_cache(maxsize=4_096)  # each run of a search has mostly the same Secrets
@@ -91,7 +113,9 @@ def _fields(key: str, text: str) -> Iterator[Named]:
 
 
 def _of_yaml(key: str, text: str) -> Iterator[Named]:
-    """`BaseLoader` builds no objects, and keeps a password such as `0123` as it is written."""
+    """Parse a text as a document. YAML's `BaseLoader` builds no objects, and keeps a password such
+    as `0123` as it is written."""
+    # YAML has `key: value`, or begins with `- item`.
     if len(text) <= YAML_MAX and re.search(r":\s|^- ", text):
         with suppress(yaml.YAMLError, ValueError, OverflowError, RecursionError):
             for document in yaml.load_all(text, yaml.BaseLoader):
@@ -99,7 +123,8 @@ def _of_yaml(key: str, text: str) -> Iterator[Named]:
 
 
 def _leaves(key: str, node: object, seen: set[int]) -> Iterator[Named]:
-    """`seen` has the collections so far, which YAML's aliases may repeat without end."""
+    """Yield a document's fields. `seen` has the collections so far, which YAML's aliases may repeat
+    without end."""
     if isinstance(node, str):
         yield key, node
     elif isinstance(node, list) and id(node) not in seen:
@@ -126,7 +151,8 @@ def _of_base64(key: str, text: str) -> Iterator[Named]:
 
 
 def _of_uris(text: str) -> Iterator[Named]:
-    """Over HTTP, a user without a password or a segment of the path may be a token."""
+    """Yield the fields of URIs. Over HTTP, a user without a password or a segment of the path may
+    be a token."""
     for found in URI.finditer(text):
         if text.endswith(("http", "https", "nats"), 0, found.start()):
             authority, *segments = found[0].removeprefix("://").partition("?")[0].split("/")
@@ -144,6 +170,7 @@ def _of_logins(key: str, text: str) -> Iterator[Named]:
 def _readings(written: str) -> set[str]:
     """Return a value without its quotes, and with each kind of escapes decoded."""
     text, found = written.strip(), set[str]()
+    # Such as "a b", 'a b', or ODBC's {a;b}.
     if re.fullmatch(rf"{QUOTED}|\{{[^:]*\}}", text):
         text = text[1:-1]
     else:
@@ -152,5 +179,6 @@ def _readings(written: str) -> set[str]:
         found.add(json.loads(f'"{text}"'))
     with suppress(ValueError):  # a character's number is too long
         found.add(html.unescape(text))
+    # a\"b becomes a"b.
     unescaped = re.sub(r"\\(.)", r"\1", text).replace("''", "'")
     return found | {text, unescaped, unquote(text), unquote_plus(text)}

@@ -38,22 +38,26 @@ PARTS_MAX: Final = 32_000
 """Of a longer value, only evenly spaced parts are remembered. They find the text around them."""
 PLAIN_LETTERS_MAX: Final = 15
 PLAIN_WORD: Final = re.compile("[A-Za-z][a-z]{,14}|[A-Z]{,15}")
-"""Such a value also occurs in other words, as `finalizer` does in `finalizers`."""
+"""A value that also occurs in other words, as `finalizer` does in `finalizers`."""
 USUAL_WORD: Final = re.compile(rf"(?:{PLAIN_WORD.pattern})\d{{,2}}|\d{{,5}}|[a-z]\d\w")
 """A word of a path, a host or an image, such as `cluster1`, `5432` or `k8s`."""
 WORD: Final = re.compile(r"[^\W_]+")
+"""Letters and digits: `db_user1` has the words `db` and `user1`."""
 IN_LOGIN: Final = r""":({0})@|(?:(?:pass|passw(?:or)?d|pwd)[\\"']* ?[=:] ?[\\"']*| -p)({0})(?!\w)"""
-"""Here, one of the known passwords is certainly used as a password."""
+"""A known password `{0}` that is used as one: `app:abc@db`, `password=abc`, `mysql -pabc`."""
 IN_URI: Final = re.compile(r"://[^\s:/@]*:([^\s/@]{4,})@")
-"""This password is hidden if any Secret has it, even in a format that no parser knows."""
+"""The password in `redis://app:s3cret@db`. It is hidden if any Secret has it, even in a format that
+no parser knows."""
 WEB_TOKEN: Final = re.compile(r"eyJhbGciOi[\w.-]+")
-"""The API server issues a ServiceAccount's token (a JWT) without storing it."""
+"""A JWT: `eyJhbGciOiJSUzI1NiJ9.e30.c2ln`. The API server issues a ServiceAccount's token without
+storing it."""
 LETTER: Final = "[A-Za-z]"
 AFTER_ESCAPE: Final = (
     r"(?<=\\[a-z])|(?<=\\x[0-9a-f]{2})|(?<=\\u[0-9a-f]{4})|(?<=%[0-9a-f]{2})|(?<=[0-9[]m)"
 )
-"""A word also begins after an escaped character or a terminal's colour code."""
+"""A word also begins after an escaped character or a terminal's colour code: `%20`, `[31m`."""
 WORD_START: Final = re.compile(f"(?<!{LETTER})|{AFTER_ESCAPE}")
+"""The position before `abc` in `x=abc` and in `x%3dabc`, but not in `xabc`."""
 GO_ESCAPES: Final = {ord(sign): f"\\u{ord(sign):04x}" for sign in "<>&"}
 """Go's JSON encoder adds these."""
 
@@ -66,9 +70,9 @@ class Secrets:
     """The values that a report must not contain. `a | b` has those of both."""
 
     variables: tuple[Named, ...] = ()
-    """They become `${NAME}`. Of several names with the same value, the last one counts."""
+    """Values that become `${NAME}`. Of several names with the same value, the last one counts."""
     values: frozenset[Named] = frozenset()
-    """They become `(hidden)`. Each has its key, such as `password`."""
+    """Values that become `(hidden)`. Each has its key, such as `password`."""
     object_names: frozenset[str] = frozenset()
     """Secrets often hold the name of an object or a namespace. Such a value stays readable."""
     api_names: frozenset[str] = frozenset()
@@ -140,7 +144,7 @@ class _Value(NamedTuple):
     label: str
     is_password: bool
     is_whole: bool
-    """False = it may occur within another secret."""
+    """False = the value may occur within another secret."""
 
 
 class _Form(NamedTuple):
@@ -149,7 +153,7 @@ class _Form(NamedTuple):
     text: str
     folded: str
     label: str
-    """The text that replaces it."""
+    """The text that replaces the secret."""
     is_credential: bool
 
 
@@ -176,7 +180,7 @@ class _Search:
         self._whole = set[str]()
         """The forms of the values with `is_whole`."""
         self._labels: dict[str, str] = {}
-        """By each form, and by each line of a value."""
+        """The labels by each form, and by each line of a value."""
         self._parts: dict[str, tuple[_Form, int]] = {}
         """By `PART_MIN` characters: a form that has them, and their position in it."""
         values = list(_values_of(secrets, password_min))
@@ -188,11 +192,12 @@ class _Search:
         self._short = [each for each in self._longest_first if len(each) < PART_MIN]
         self._by_beginning = defaultdict[str, list[str]](list)
         self._by_end = defaultdict[str, list[str]](list)
-        """Both have the forms by `CHARACTERS_MIN` of their characters."""
+        """Both indexes have the forms by `CHARACTERS_MIN` of their characters."""
         for form in self._labels:
             self._by_beginning[form[:CHARACTERS_MIN]].append(form)
             self._by_end[form[-CHARACTERS_MIN:]].append(form)
         labels = [HIDDEN, *(f"${{{name}}}" for name, _ in secrets.variables)]
+        # Such as `${TOKEN}` or `(hidden)`.
         self._any_label = re.compile("|".join(map(re.escape, labels)))
 
     def _add(self, value: _Value) -> None:
@@ -407,6 +412,7 @@ def _plain_words(values: Collection[_Value]) -> set[str]:
 
 
 def _pattern(form: str, words: Collection[str]) -> str:
+    """Return the pattern of a form. A short one matches only as a word: `abcd`, not `abcde`."""
     text = re.escape(form)
     if len(form) >= PART_MIN and form not in words:
         return text

@@ -16,9 +16,11 @@ NAME_MAX: Final = 253
 TOKENS: Final = tuple(
     re.compile(rf"[^\W_]+(?:{sign}[^\W_]+)*") for sign in ("(?!)", "[_-]", "[_.-]")
 )
-"""A name may be one word, or have hyphens, or also dots."""
+"""A name may be one word, or have hyphens, or also dots: `shop`, `shop-db`, `shop-db.example`."""
 BEFORE_NAME: Final = re.compile(r"(?:[\w\]][./]|\bkubectl \w+ (?:\S+ )?(?:\S+ -n )?)\Z")
+"""The text before a name: `spec.`, `pods/`, `kubectl get `."""
 AFTER_NAME: Final = re.compile(r'[./]\w|=|\\?":')
+"""The text after a name: `.size`, `/status`, `=`, or the `":` of a JSON key."""
 
 
 @cache
