@@ -142,6 +142,10 @@ The response is `{"id": …, "ok": true, "result": {…}}`. It arrives when the 
 the client disconnects, the method stops waiting, but any work it has started continues. Unknown
 keys and parameters are rejected. Faults without `for_ms` last until `heal`.
 
+To follow a long call, send the header `Progress: report`. Interim responses (102) then have the
+header `progress`: JSON with `activity`, `done` and `total` (0 = unknown). With `Progress: extend`,
+each of them also restarts `deadline_ms`.
+
 `nodes` takes names and [selectors](cli.md#nodes). `start`, `stop`, `restart`, `kill`, `pause`,
 `resume` and `logs` also take names of services.
 """
@@ -200,9 +204,7 @@ ENVELOPE = {
     "method causes directly, up to 64 characters.",
     "params": "The parameters.",
     "deadline_ms": "Timeout for the call. It must be longer than the method's own `timeout_ms`. "
-    "Default: 60 s without progress. With the header `Progress: report`, each progress arrives as "
-    "an interim response (102) with the header `progress`: JSON with `activity`, `done` and "
-    "`total` (0 = unknown). `Progress: extend` also restarts this timeout at each.",
+    "Default: 60 s without progress.",
 }
 
 

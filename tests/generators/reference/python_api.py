@@ -76,13 +76,15 @@ CLASSES: Mapping[type, str] = {
     DrillCluster: "It has all methods and attributes of `Cluster`, plus:\n",
     Load: "Returned by `DrillCluster.load`.\n",
     PytestCluster: """\
-In each run, the program is the service `app`. `scenario(cluster, service)` exercises it, and fails
-by raising an exception. It receives the run's [Cluster](#cluster) and
-[ServiceHandle](#servicehandle).
-`setup(cluster)` is called before the program starts. `expect(cluster, service)` is retried at the
-end until it neither raises an exception nor returns False. Without a scenario, the program must run
-to completion. `only` and `faults` take one or more names. `service_keys` are the parameters of
-`Cluster.service`. The report has the fields of `conclave explore --json` as attributes.
+In each run, the program is the service `app`. The report has the fields of
+`conclave explore --json` as attributes. These parameters differ from the command's options:
+
+- `setup(cluster)` runs before the program starts.
+- `scenario(cluster, service)` gets a [Cluster](#cluster) and a [ServiceHandle](#servicehandle), and
+  fails by raising an exception. Without a scenario, the program must run to completion.
+- `expect(cluster, service)` is retried at the end while it raises an exception or returns False.
+- `only` and `faults` take one or more names.
+- `service_keys` are the parameters of `Cluster.service`.
 """,
     PytestKube: """\
 It has all methods of a [control plane](control-plane.md#python). The controller
@@ -92,12 +94,14 @@ or a function that optionally takes the control plane and the [ServiceHandle](#s
 parameters are the same as for [PytestCluster](#pytestcluster).
 """,
     AsyncCluster: """\
-It has the methods of `Cluster` as coroutines, with the same parameters, except for `kube`, `leader`
-and `followers`. The table lists only the differences. Methods that return a `NodeHandle` in
-`Cluster` return a name here. `up`, `attach`, `service` and the methods that return a `Fault` also
-work with `async with`. The attribute `blocking` is a blocking `Cluster` for the same cluster. `kv`
-has the methods of [KeyValues](#keyvalues) as coroutines, and its `watch` works with `async with`
-and `async for`.
+It has the methods of `Cluster` as coroutines, except for `kube`, `leader` and `followers`.
+The differences are:
+
+- Methods return a node's name instead of a `NodeHandle`.
+- `up`, `attach`, `service` and the methods that return a `Fault` also work with `async with`.
+- `kv` has the methods of [KeyValues](#keyvalues) as coroutines. Its `watch` works with
+  `async with` and `async for`.
+- `blocking` is a `Cluster` for the same cluster.
 """,
     NodeHandle: """\
 Returned by `cluster["n2"]`, `cluster.leader` and `cluster.add()`. The methods shared with `Cluster`
