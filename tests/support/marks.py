@@ -4,6 +4,8 @@ e2e      The test starts a cluster, a server or a container. A fixture that does
          fixture `clusters`, which gives the mark to all its tests. A test that starts one without
          the mark fails.
 smoke    One of the few tests with the mark `e2e` that `make test` runs.
+quiet    The test needs a CPU of its own. Its own file sets the mark, so that `-m quiet` can skip
+         the import of all other files.
 
 An `e2e` test also fails if it runs a container without the mark `needs_containers`, or a program
 of Kubernetes without the mark `needs_kubernetes`.
@@ -15,6 +17,7 @@ import os
 import re
 import sys
 from collections.abc import Generator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -57,11 +60,24 @@ def _note_cluster(event: str, details: tuple[Any, ...]) -> None:
         _needed.update({mark: line for mark, pattern in NEEDS.items() if pattern.search(line)})
 
 
+def _sets_quiet(file: Path) -> bool:
+    return b"mark.quiet" in file.read_bytes()
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """None leaves the decision to pytest's other rules."""
+    if config.option.markexpr == "quiet" and collection_path.match("test_*.py"):
+        return None if _sets_quiet(collection_path) else True
+    return None
+
+
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if "clusters" in getattr(item, "fixturenames", ()):
             item.add_marker("e2e")
+        if item.get_closest_marker("quiet") and not _sets_quiet(item.path):
+            raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.quiet` in its own file")
         for mark in list(item.iter_markers("needs_kubernetes")):
             if missing := ", ".join(mark.kwargs.get("missing", ())):
                 item.add_marker(pytest.mark.skip(f"needs {missing} on PATH or in KUBE_BIN"))

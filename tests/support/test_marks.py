@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -46,6 +47,7 @@ def run(directory: Path, *options: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "pytest", "-v", *(f"-p{x}" for x in plugins), *options, directory],
         cwd=Path(__file__).parents[2],
+        env=os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},  # they are slow to load
         capture_output=True,
         text=True,
     )
@@ -56,6 +58,25 @@ def test_cluster_needs_the_mark_which_its_fixture_gives(tmp_path: Path) -> None:
 
     assert "test_cluster_of_fixture PASSED" in output
     assert "test_cluster_without_mark FAILED" in output
+
+
+def test_run_of_the_quiet_tests_imports_only_their_files(tmp_path: Path) -> None:
+    (tmp_path / "test_own.py").write_text("import pytest\n@pytest.mark.quiet\ndef test_a(): pass")
+    (tmp_path / "test_other.py").write_text("raise ImportError")
+
+    ended = run(tmp_path, "-m", "quiet")
+
+    assert (ended.returncode, "test_a PASSED" in ended.stdout) == (0, True)
+
+
+def test_quiet_mark_from_another_file_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "common.py").write_text("import pytest\nalone = pytest.mark.quiet")
+    (tmp_path / "test_other.py").write_text("from common import alone\n@alone\ndef test_a(): pass")
+
+    ended = run(tmp_path, "-m", "not quiet")
+
+    assert ended.returncode == pytest.ExitCode.USAGE_ERROR
+    assert "in its own file" in ended.stderr
 
 
 @pytest.mark.parametrize(
