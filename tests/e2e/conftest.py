@@ -28,6 +28,8 @@ STABLE_LEADER = ("--election-timeout", "3000")
 at once."""
 on_every_engine = pytest.mark.parametrize("shared", ENGINES, indirect=True)
 """For tests of `cluster` that must also pass with a real etcd."""
+on_own_engine = pytest.mark.parametrize("shared", ["conclave"], indirect=True)
+"""Shares the cluster of `on_every_engine`, instead of starting a third."""
 WORKER = os.environ.get("PYTEST_XDIST_WORKER", "main")
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from conclave.cluster.model.errors import NoSuchNode
 from conclave.tools.settings.service_declaration import build_settings
-from tests.e2e.conftest import on_every_engine
+from tests.e2e.conftest import on_every_engine, on_own_engine
 from tests.support.live_cluster import LiveCluster
 from tests.support.writers import Writers
 
@@ -17,6 +17,7 @@ pytestmark = pytest.mark.e2e
 
 
 @pytest.mark.parametrize("way", ["leader:followers", "followers:leader"])
+@on_own_engine
 def test_leader_that_is_cut_off_is_replaced_and_nothing_is_lost(
     cluster: LiveCluster, way: str
 ) -> None:
@@ -63,6 +64,7 @@ def rounds(log: Path) -> int:
     return len(lines)
 
 
+@on_own_engine
 def test_node_that_is_removed_takes_its_faults_along(cluster: LiveCluster) -> None:
     added = cluster.client.add()["node"]
     cluster.client.partition([[added]])
@@ -76,6 +78,7 @@ def test_node_that_is_removed_takes_its_faults_along(cluster: LiveCluster) -> No
         cluster.client.slow([added], cpu=0.5)
 
 
+@on_own_engine
 def test_leader_without_clients_is_ready_through_its_followers(cluster: LiveCluster) -> None:
     leader, successor = cluster.leader, cluster.followers[0]
     cluster.client.link([f"client-{successor}"], blocked=True)
@@ -85,6 +88,7 @@ def test_leader_without_clients_is_ready_through_its_followers(cluster: LiveClus
     assert cluster.new_leader(leader) == successor
 
 
+@on_own_engine
 def test_leader_whose_disk_hangs_transfers_leadership(cluster: LiveCluster) -> None:
     """Heartbeats do not wait for the disk, so the leader can still transfer. An election after
     missed heartbeats would begin with a pre-vote."""
@@ -101,6 +105,7 @@ def test_leader_whose_disk_hangs_transfers_leadership(cluster: LiveCluster) -> N
     writers.assert_nothing_lost(cluster.assert_equal_contents())
 
 
+@on_own_engine
 def test_power_loss_of_all_keeps_what_was_acknowledged(cluster: LiveCluster) -> None:
     since = cluster.last_event()
     with Writers(cluster.endpoints, prefix="power") as writers:

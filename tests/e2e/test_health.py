@@ -24,14 +24,12 @@ from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.api.async_cluster import AsyncCluster
 from conclave.tools.api.cluster import Cluster
-from tests.e2e.conftest import ENGINES, on_every_engine
+from tests.e2e.conftest import ENGINES, on_every_engine, on_own_engine
 from tests.support.certificates import expire
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
 
 pytestmark = pytest.mark.e2e
-on_own_engine = pytest.mark.parametrize("shared", ["conclave"], indirect=True)
-"""Shares the cluster of `on_every_engine`, instead of starting a third."""
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import pytest
 
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
-from tests.e2e.conftest import on_every_engine
+from tests.e2e.conftest import on_every_engine, on_own_engine
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
 from tests.support.watchers import Change, Watcher
@@ -37,6 +37,7 @@ def assert_ordered(changes: Sequence[Change]) -> None:
     assert len(set(changes)) == len(changes)
 
 
+@on_own_engine
 def test_watchers_of_every_node_see_everything_across_a_leader_kill(
     cluster: LiveCluster,
 ) -> None:
@@ -67,6 +68,7 @@ def test_watchers_of_every_node_see_everything_across_a_leader_kill(
         assert history(cluster, name, b"kill/", last) == expected, name
 
 
+@on_own_engine
 def test_etcdctl_resumes_its_watch_on_another_endpoint(cluster: LiveCluster) -> None:
     """etcdctl is connected to the node that is killed."""
     leader = cluster.leader
