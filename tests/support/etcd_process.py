@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import http.client
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
@@ -15,6 +14,7 @@ from google.protobuf.message import Message
 
 from conclave.node.proto import rpc
 from conclave.tools.bench.etcd import EtcdCluster
+from tests.support.polling import until
 
 M = TypeVar("M", bound=Message)
 BINARY = Path(sys.executable).with_name("etcd")
@@ -66,31 +66,27 @@ def running_etcd(directory: Path, *flags: str, binary: str = "") -> Iterator[Etc
     cluster.start(0)
     try:
         [address] = cluster.endpoints
+        # After a refused connection, a gRPC channel would wait a second for its next attempt.
+        until(lambda: _has_cluster_version(address), "etcd's cluster version", START_SECONDS_MAX)
         with grpc.insecure_channel(address) as channel:
             etcd = EtcdProcess(channel, address)
-            _await_service(etcd)
+            until(lambda: _serves(etcd), "a read from etcd", START_SECONDS_MAX)
             yield etcd
     finally:
         cluster.stop()
 
 
-def _await_service(etcd: EtcdProcess) -> None:
-    deadline = time.monotonic() + START_SECONDS_MAX
-    probe = rpc.RangeRequest(key=b"probe")
-    while not _serves(etcd.call("/etcdserverpb.KV/Range", probe, rpc.RangeResponse)):
-        assert time.monotonic() < deadline, "etcd does not serve"
-    # The first leader sets the cluster's version later. Until then, some calls fail differently.
-    while b"not_decided" in _versions(etcd.address):
-        assert time.monotonic() < deadline, "etcd has no cluster version"
-        time.sleep(0.01)
-
-
-def _versions(address: str) -> bytes:
+def _has_cluster_version(address: str) -> bool:
+    """The first leader sets the cluster's version. Until then, some calls fail differently."""
     with contextlib.closing(http.client.HTTPConnection(address, timeout=10)) as connection:
-        connection.request("GET", "/version")
-        return connection.getresponse().read()
+        try:
+            connection.request("GET", "/version")
+            return b"not_decided" not in connection.getresponse().read()
+        except OSError:
+            return False
 
 
-def _serves(answer: object) -> bool:
-    """Whether it answers. A restored etcd may know users and refuse the request."""
+def _serves(etcd: EtcdProcess) -> bool:
+    """Whether etcd responds. A restored etcd may know users and refuse the request."""
+    answer = etcd.call("/etcdserverpb.KV/Range", rpc.RangeRequest(key=b"probe"), rpc.RangeResponse)
     return not isinstance(answer, str) or "user name is empty" in answer

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from time import monotonic
+from time import sleep
 
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.bench.etcd import EtcdCluster
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
+from tests.support.polling import pauses
 
 
 class JudgedServer:
@@ -44,13 +45,13 @@ class JudgedServer:
 
     def leader(self) -> int:
         """The number of the leader, as soon as one of the members leads."""
-        deadline = monotonic() + DEADLINE_S
-        while monotonic() < deadline:
+        for pause_s in pauses(DEADLINE_S):
             for member, endpoint in enumerate(self.endpoints):
                 with suppress(ClientError), EtcdClient([endpoint], timeout_s=1.0) as client:
                     status = client.status()
                     if status.leader == status.header.member_id:
                         return member
+            sleep(pause_s)
         raise AssertionError("no member leads")
 
     def kill(self, *members: int) -> None:
@@ -87,9 +88,9 @@ class JudgedServer:
 
 def await_reads(endpoint: str) -> None:
     """Wait until a member answers a linearizable read."""
-    deadline = monotonic() + DEADLINE_S
-    while monotonic() < deadline:
+    for pause_s in pauses(DEADLINE_S):
         with suppress(ClientError), EtcdClient([endpoint], timeout_s=1.0) as client:
             client.range(rpc.RangeRequest(key=b"absent"))
             return
+        sleep(pause_s)
     raise AssertionError(f"{endpoint} does not serve")

@@ -20,9 +20,11 @@ def pauses(deadline_s: float) -> Iterator[float]:
         yield min(max(PAUSE_MIN_S, waited_s / 5), PAUSE_MAX_S)
 
 
-def until(check: Callable[[], Found], what: str = "a condition") -> Found:
+def until(
+    check: Callable[[], Found], what: str = "a condition", deadline_s: float = DEADLINE_S
+) -> Found:
     """Repeat a check until its result is true, and return that result."""
-    for pause_s in pauses(DEADLINE_S):
+    for pause_s in pauses(deadline_s):
         if found := check():
             return found
         time.sleep(pause_s)

@@ -6,7 +6,6 @@ import contextlib
 import socket
 import ssl
 import subprocess
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +18,7 @@ from conclave.transport.tls.context import client_context
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.certificates import ServerCertificates
 from tests.support.etcd_process import BINARY, START_SECONDS_MAX
+from tests.support.polling import until
 
 GET = b"GET /version HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"
 Client = Callable[["CertificateSet"], ssl.SSLContext | None]
@@ -148,9 +148,7 @@ def test_the_same_clients_are_admitted(cast: CertificateSet, kind: str, tmp_path
     with ServedMember(ApiMember(), tls=files) as served:
         ours = {name: is_admitted(served.port, make(cast)) for name, make in CLIENTS.items()}
     with secure_etcd(tmp_path, files) as port:
-        deadline = time.monotonic() + START_SECONDS_MAX
-        while not is_admitted(port, new_protocol(cast)):
-            assert time.monotonic() < deadline, "etcd does not serve"
+        until(lambda: is_admitted(port, new_protocol(cast)), "etcd", START_SECONDS_MAX)
         theirs = {name: is_admitted(port, make(cast)) for name, make in CLIENTS.items()}
 
     assert ours == theirs
