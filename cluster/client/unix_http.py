@@ -1,8 +1,8 @@
-"""A blocking HTTP/1.1 client for unix sockets: one request per connection.
+"""Sends requests to a supervisor's management socket, one request per connection.
 
-The standard library's client would take a fifth of the command line's time budget to import. This
-one talks only to the supervisor, which answers with a Content-Length or in chunks. For the same
-reason, the code for failures and for rolling commands is imported where it is needed.
+This module checks the socket's owner, notices a supervisor that hangs, and turns each failure into
+a `ClusterError`. Every command loads it, so the code for failures and for rolling commands is
+imported where it is needed.
 """
 
 from __future__ import annotations
@@ -24,9 +24,15 @@ from conclave.cluster.host.accounts import is_trusted, user_name
 from conclave.cluster.host.ownership import listening_pid, peer_uid
 from conclave.cluster.host.places import SOCKET_PATH_MAX
 from conclave.cluster.model.errors import ClusterError, Forbidden, NotRunning, error_from
+from conclave.transport.http1_blocking import (
+    LINE_BYTES_MAX,
+    IncompleteResponse,
+    InvalidResponse,
+    Response,
+    encode_request,
+)
 from conclave.transport.readable import readable
 
-LINE_BYTES_MAX = 64 * 1024
 FORBIDDEN = 403
 REFUSED = 400
 """The lowest HTTP status of an error."""
@@ -34,7 +40,8 @@ LOOK_S = 0.1
 """Time between two looks at a supervisor that has not responded yet."""
 PING_S = 1.0
 """During a long command, the client asks this often whether the supervisor still responds."""
-PING = b"GET /livez HTTP/1.1\r\nHost: conclave\r\nConnection: close\r\n\r\n"
+HEADERS = {"Host": "conclave", "Connection": "close"}
+PING = encode_request("GET", "/livez", HEADERS)
 INTERIM = b"HTTP/1.1 102 Processing\r\nprogress: "
 
 
@@ -45,24 +52,23 @@ class HttpAnswer:
         self._connection = connection
         self._path = path
         self._stream: BinaryIO = connection.makefile("rb")
-        version, _, rest = self._line().partition(b" ")
-        if not version:
-            raise NotRunning("the supervisor exited before it completed its response")
-        if not version.startswith(b"HTTP/1."):
-            raise ClusterError("the management socket sent an invalid HTTP response")
-        self.status = int(rest.partition(b" ")[0])
-        self.headers = dict(self._headers())
+        try:
+            self._response = Response(self._stream)
+        except IncompleteResponse:
+            raise NotRunning("the supervisor exited before it completed its response") from None
+        except InvalidResponse:
+            raise ClusterError("the management socket sent an invalid HTTP response") from None
+        self.status, self.headers = self._response.status, self._response.headers
 
     def body(self) -> bytes:
         """The whole body. Closes the connection."""
         with self:
             if self.headers.get("transfer-encoding") == "chunked":
                 return b"".join(self._chunks())
-            length = int(self.headers.get("content-length", "0"))
-            content = self._stream.read(length)
-            if len(content) < length:
-                raise NotRunning("the supervisor exited before it completed its response")
-            return content
+            try:
+                return self._response.body()
+            except IncompleteResponse:
+                raise NotRunning("the supervisor exited before it completed its response") from None
 
     def lines(self) -> Iterator[bytes]:
         """The body line by line, as it arrives, until the supervisor ends it or exits."""
@@ -82,22 +88,9 @@ class HttpAnswer:
                 waited_s = connection.gettimeout() or 0.0
                 raise unresponsive(self._path, listening_pid(connection), waited_s) from None
 
-    def _headers(self) -> Iterator[tuple[str, str]]:
-        while line := self._line():
-            name, _, value = line.partition(b":")
-            yield name.decode("ascii").lower(), value.strip().decode("latin-1")
-
     def _chunks(self) -> Iterator[bytes]:
-        while text := self._line():
-            length = int(text, 16)
-            content = self._stream.read(length)
-            self._line()
-            if length == 0:
-                return
-            yield content
-
-    def _line(self) -> bytes:
-        return self._stream.readline(LINE_BYTES_MAX).rstrip(b"\r\n")
+        with suppress(IncompleteResponse):  # a stream ends when the supervisor exits
+            yield from self._response.chunks()
 
 
 def dial(path: Path, timeout_s: float | None) -> socket.socket:
@@ -199,12 +192,11 @@ def request(
     patience = timeout_s if isinstance(timeout_s, Patience) else Patience(timeout_s)
     countdown, read_s = Countdown(patience), min(patience.total_s, patience.silence_s)
     connection, path = connect(path, countdown, otherwise)
-    head = (
-        f"{method} {target} HTTP/1.1\r\nHost: conclave\r\nConnection: close\r\n"
-        "Interrupt: half-close\r\n"
-        f"Progress: {'extend' if patience.extends else 'report'}\r\n"
-        f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
-    )
+    headers = HEADERS | {
+        "Interrupt": "half-close",
+        "Progress": "extend" if patience.extends else "report",
+        "Content-Type": "application/json",
+    }
     with ExitStack() as on_failure:
         on_failure.enter_context(connection)
         try:
@@ -213,7 +205,7 @@ def request(
                 # The supervisor may refuse and close before it has read everything. Its answer
                 # still counts.
                 with suppress(BrokenPipeError):
-                    connection.sendall(head.encode("ascii") + body)
+                    connection.sendall(encode_request(method, target, headers, body))
                 _await_response(connection, path, countdown)
             answer = HttpAnswer(connection, path)
         except TimeoutError:
@@ -315,7 +307,7 @@ def _reporting(connection: socket.socket, path: Path) -> Iterator[None]:
 
 
 def checked(answer: HttpAnswer) -> HttpAnswer:
-    """The response, if it is no error.
+    """Return the response, unless it is an error.
 
     Raises:
         ClusterError: the error that the supervisor answered.

@@ -1,13 +1,16 @@
-"""A blocking HTTP request, for pages such as /health and /metrics."""
+"""Reads an HTTP page of an etcd member, such as /health or /metrics, without an event loop."""
 
 from __future__ import annotations
 
 import ssl
 from collections.abc import Mapping
-from contextlib import closing
-from http.client import HTTPConnection, HTTPException
+from contextlib import ExitStack
 
 from conclave.node.client.connection import Address, Unreachable, tls_context
+from conclave.transport.http1_blocking import (
+    Response,
+    encode_request,
+)
 from conclave.transport.tls.files import ClientFiles
 
 
@@ -40,12 +43,19 @@ def http_get(
     """
     address = Address.parse(endpoint)
     try:
-        with closing(HTTPConnection(address.host, address.port)) as http:
-            http.sock = address.connect(timeout_s)
+        with ExitStack() as exits:
+            connection = exits.enter_context(address.connect(timeout_s))
             if address.secure:
-                http.sock = http_context(tls).wrap_socket(http.sock, server_hostname=address.host)
-            http.request("GET", path, headers=headers or {})
-            answer = http.getresponse()
-            return answer.status, answer.read(bytes_max)
-    except (OSError, HTTPException) as error:
+                secured = http_context(tls).wrap_socket(connection, server_hostname=address.host)
+                connection = exits.enter_context(secured)
+            head = {"Host": _authority(address), "Accept-Encoding": "identity", **(headers or {})}
+            connection.sendall(encode_request("GET", path, head))
+            response = Response(exits.enter_context(connection.makefile("rb")))
+            return response.status, response.body(bytes_max)
+    except OSError as error:
         raise Unreachable(str(error)) from error
+
+
+def _authority(address: Address) -> str:
+    host = address.host if address.host.isascii() else address.host.encode("idna").decode()
+    return f"[{host}]:{address.port}" if ":" in host else f"{host}:{address.port}"

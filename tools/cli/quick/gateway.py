@@ -1,9 +1,9 @@
 """Reads or writes one key through a member's JSON gateway.
 
 Protobuf and the gRPC codec take longer to import than the rest of `conclave kv get` takes to run.
-This needs a socket and `json`. It serves the usual case, and returns None to leave a request to the
-gRPC client, which has TLS, users, failover and the limits of a target. A write that was sent is
-never left to it.
+This module needs only a socket and `json`. It serves the usual case, and returns None to leave a
+request to the gRPC client, which has TLS, users, failover and the limits of a target. A write that
+was sent is never left to that client.
 
 Requests and responses have the fields of the protobuf messages. In JSON, bytes are base64, large
 numbers are strings, and empty fields are missing. Source: protobuf's JSON mapping.
@@ -17,6 +17,7 @@ import time
 from binascii import a2b_base64, b2a_base64
 from collections.abc import Mapping
 from contextlib import suppress
+from io import BytesIO
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -29,6 +30,10 @@ from conclave.tools.cli.framework.etcd_failures import (
     unreachable,
 )
 from conclave.tools.cli.own_tap import through_own_tap
+from conclave.transport.http1_blocking import (
+    Response,
+    encode_request,
+)
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
@@ -36,6 +41,7 @@ if TYPE_CHECKING:
 REQUEST_BYTES_MAX = 64 * 1024
 """Larger requests go through gRPC, which costs the member less."""
 RECEIVE_BYTES = 256 * 1024
+NOT_FOUND = 404
 CANCELLED = 1
 UNANSWERED = (CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE)
 """gRPC status codes that do not say whether a request had an effect."""
@@ -107,19 +113,16 @@ def _call(endpoints: list[str], method: str, request: Fields, timeout_s: float) 
     if not endpoints or size > REQUEST_BYTES_MAX or timeout_s <= 0:
         raise NotSent
     body = json.dumps(request, default=lambda data: b2a_base64(data, newline=False).decode())
-    # With HTTP/1.0, the response has no chunks and ends with the connection.
-    head = (
-        f"POST /v3/kv/{method} HTTP/1.0\r\nHost: {endpoints[0]}\r\n"
-        f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
-    )
+    headers = {"Host": endpoints[0], "Connection": "close", "Content-Type": "application/json"}
+    encoded = encode_request("POST", f"/v3/kv/{method}", headers, body.encode())
     try:
-        response = _exchange(endpoints[0], (head + body).encode(), timeout_s)
+        response = Response(BytesIO(_exchange(endpoints[0], encoded, timeout_s)))
     except TimeoutError:
         return {"code": DEADLINE_EXCEEDED, "message": "context deadline exceeded"}
     with suppress(ValueError):
-        found: dict[str, Any] = json.loads(response.partition(b"\r\n\r\n")[2])
+        found: dict[str, Any] = json.loads(response.body())
         return found
-    if response.split(b" ", 2)[1:2] == [b"404"]:  # etcd --enable-grpc-gateway=false
+    if response.status == NOT_FOUND:  # etcd --enable-grpc-gateway=false
         raise NotSent
     raise ConnectionResetError
 

@@ -33,7 +33,7 @@ OWN = """
     cluster.client.(client|patience|unix_http) cluster.directories.known_clusters
     cluster.host.(accounts|exit_message|ownership|places)
     cluster.model.(errors|hints|names|node_choice|request_id)
-    node.machine.interval transport.(readable|text_file)
+    node.machine.interval transport.(http1_blocking|readable|text_file)
 """
 """The modules that a quick command may load. Measure with `make bench` before you add one."""
 LIST_MODULES = """
