@@ -127,6 +127,9 @@ _PACKAGES = {
         "tools.terminal.view",
     ): "colour event_view fault_view kv_view log_view status_view table",
     ("node.watch", "node.watch"): "replay=batch",
+    ("tools.kube", "tools.kube"): "rest=idle",
+    ("tools.kube", "tools.kube.client"): "kubeconfig",
+    ("tools.kube.rest", "tools.kube.idle"): "access delayed kinds look queues",
     ("tools.kube.stand_in", "tools.kube.stand_in.files"): "mounts volumes",
     ("tools.kube.stand_in", "tools.kube.stand_in.pod_network"): "cable ports wiring",
     ("tools.kube", "tools.pytest"): "shared_plane=kube",
@@ -266,6 +269,16 @@ MOVED_NAMES = {
     "tools.explore.properties.schema.Field": "tools.explore.properties.schema.fields",
     "tools.explore.properties.schema.fields_in": "tools.explore.properties.schema.fields",
     "tools.explore.resume.takeover.Takeover": "tools.explore.report.resume:EarlierResults",
+    "tools.kube.client.ApiConnection": "tools.kube.client.client",
+    "tools.kube.client.BODY_BYTES_MAX": "tools.kube.client.client",
+    "tools.kube.client.CALL_S": "tools.kube.client.client",
+    "tools.kube.client.IDLE_MAX": "tools.kube.client.client",
+    "tools.kube.client.KubeClient": "tools.kube.client.client",
+    "tools.kube.client.MERGE": "tools.kube.client.client",
+    "tools.kube.client.NETWORK_ERRORS": "tools.kube.client.client",
+    "tools.kube.client.STRATEGIC_MERGE": "tools.kube.client.client",
+    "tools.kube.client.WATCH_GRACE_S": "tools.kube.client.client",
+    "tools.kube.client.WATCH_S": "tools.kube.client.client",
 }
 """Classes and functions that have left a module, with their present module and name."""
 for (_before, _now), _names in _PACKAGES.items():

@@ -21,7 +21,7 @@ PORTS: Final = range(1, 1 << 16)
 
 
 class ControlPlane:
-    """The files may appear and change at any time. `data` is the cluster's data directory."""
+    """A control plane's files, which may change at any time. `data` is the cluster's directory."""
 
     def __init__(self, data: Path) -> None:
         self._folder = data / KUBE_FOLDER
@@ -54,16 +54,21 @@ class ControlPlane:
             Conflict: the original is not a kubeconfig.
             OSError: it cannot be read, or the copy cannot be written.
         """
-        import yaml  # most clusters have no control plane
+        # Most clusters have no control plane, and need no YAML.
+        from conclave.cluster.settings.kubeconfig import (
+            clusters_in,
+            format_kubeconfig,
+            parse_kubeconfig,
+        )
 
         try:
-            document = yaml.safe_load(read_own(self._kubeconfig))
-            for entry in document["clusters"]:
-                entry["cluster"]["server"] = f"https://{HOST}:{port}"
-        except (yaml.YAMLError, LookupError, TypeError, ValueError) as error:
+            document = parse_kubeconfig(read_own(self._kubeconfig))
+            for cluster in clusters_in(document).values():
+                cluster["server"] = f"https://{HOST}:{port}"
+        except (LookupError, TypeError, ValueError) as error:
             text = f"{self._kubeconfig} is not a valid kubeconfig"
             raise Conflict(text, hint=f"conclave restart {APISERVER}") from error
         unfinished = path.with_name(f"{path.name}.new")
-        with open(open_new(unfinished), "w", encoding="utf-8") as file:
-            yaml.safe_dump(document, file, sort_keys=False)
+        with open(open_new(unfinished), "wb") as file:
+            file.write(format_kubeconfig(document))
         os.replace(unfinished, path)

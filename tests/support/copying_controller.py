@@ -23,10 +23,10 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
+from conclave.tools.kube.client.kubeconfig import load_kubeconfig
 from conclave.tools.kube.errors import KubeError
 from conclave.tools.kube.informer import Changed, Listed, follow
-from conclave.tools.kube.kubeconfig import load_kubeconfig
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 SECRETS = "/api/v1/namespaces/default/secrets?fieldManager=copier"

@@ -7,8 +7,8 @@ import asyncio
 import json
 from contextlib import asynccontextmanager
 
-from conclave.tools.kube.client import KubeClient
-from conclave.tools.kube.kubeconfig import Server
+from conclave.tools.kube.client.client import KubeClient
+from conclave.tools.kube.client.kubeconfig import Server
 from conclave.transport.http1 import Http1Protocol
 
 PARTS = ("status", "binding")

@@ -45,9 +45,9 @@ from conclave.tools.kube.control_plane.kubeconfig_file import server_url
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, FAKE_NODES_MAX
 from conclave.tools.kube.control_plane.preset import preset
 from conclave.tools.kube.control_plane.programs import find_with_preset
-from conclave.tools.kube.rest.access import OBJECTS, Access
-from conclave.tools.kube.rest.kinds import Kinds
-from conclave.tools.kube.rest.look import Rest
+from conclave.tools.kube.idle.access import OBJECTS, Access
+from conclave.tools.kube.idle.kinds import Kinds
+from conclave.tools.kube.idle.look import Rest
 from conclave.tools.settings.quantity import parse_duration
 
 C = TypeVar("C", bound=Nodes)

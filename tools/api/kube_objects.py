@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from conclave.tools.kube.rest.access import OBJECTS
+from conclave.tools.kube.idle.access import OBJECTS
 
 Objects = Mapping[bytes, bytes]
 Changes = dict[bytes, bytes | None]

@@ -2,7 +2,7 @@
 
 Writing the old objects is not enough. A controller that has begun to create 500 pods goes on after
 their replica set is gone. So a restore also waits until the control plane is at rest
-(`tools.kube.rest`).
+(`tools.kube.idle`).
 
 1. Write the saved objects. Repeat until two polls in a row find rest and no difference.
 2. If that takes more than a few seconds, or the controllers' caches may be stale: stop the
@@ -30,9 +30,9 @@ from conclave.tools.api.kube_objects import (
 )
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
-from conclave.tools.kube.rest.access import Access
-from conclave.tools.kube.rest.kinds import Kinds
-from conclave.tools.kube.rest.look import POLL_S, Rest
+from conclave.tools.kube.idle.access import Access
+from conclave.tools.kube.idle.kinds import Kinds
+from conclave.tools.kube.idle.look import POLL_S, Rest
 
 BUSY_POLLS: Final = 25
 """A controller manager that still works after this many polls is restarted. That is two or three

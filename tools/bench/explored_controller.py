@@ -9,9 +9,10 @@ import os
 from pathlib import Path
 from typing import Final
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
+from conclave.tools.kube.client.kubeconfig import load_kubeconfig
 from conclave.tools.kube.informer import Changed, follow
-from conclave.tools.kube.kubeconfig import load_kubeconfig
 
 CONFIG_MAPS: Final = "/api/v1/namespaces/default/configmaps"
 DEPLOYMENTS: Final = "/apis/apps/v1/namespaces/default/deployments"

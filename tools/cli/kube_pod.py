@@ -13,7 +13,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.kube_probe import kube_client
 
 if TYPE_CHECKING:
-    from conclave.tools.kube.client import KubeClient
+    from conclave.tools.kube.client.client import KubeClient
 
 LOOP_S = "1s"
 """The containers of a crash loop run for this time."""
@@ -63,7 +63,7 @@ async def change(client: KubeClient, path: str, chosen: dict[str, Any]) -> None:
         KubeError: there is no such pod, or the API server does not answer.
         Failure: the pod does not run.
     """
-    from conclave.tools.kube.client import MERGE
+    from conclave.tools.kube.client.client import MERGE
     from conclave.tools.kube.fake_behaviour import PREFIX
     from conclave.tools.kube.fake_nodes.pod_status import evicted_status, exited_status
 

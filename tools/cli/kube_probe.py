@@ -15,7 +15,7 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.settings.click_types import duration
 
 if TYPE_CHECKING:
-    from conclave.tools.kube.client import KubeClient
+    from conclave.tools.kube.client.client import KubeClient
 
 SERVICES = ("create", "get", "list", "watch", "reconcile")
 
@@ -146,7 +146,7 @@ def kube_client(session: Session) -> KubeClient:
     Raises:
         NoControlPlane: the cluster has none.
     """
-    from conclave.tools.kube.client import KubeClient
+    from conclave.tools.kube.client.client import KubeClient
     from conclave.tools.kube.control_plane.address import own_server
     from conclave.tools.kube.control_plane.files import PlaneFiles
 

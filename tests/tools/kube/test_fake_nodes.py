@@ -6,11 +6,11 @@ from contextlib import nullcontext, suppress
 
 import pytest
 
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
+from conclave.tools.kube.client.kubeconfig import Server
 from conclave.tools.kube.errors import Refused, Unavailable
 from conclave.tools.kube.fake_nodes.__main__ import run
 from conclave.tools.kube.fake_nodes.node import LEASES, NODES
-from conclave.tools.kube.kubeconfig import Server
 from tests.support.small_api_server import SmallApiServer
 
 PODS = "/api/v1/namespaces/default/pods"

@@ -3,10 +3,10 @@
 import asyncio
 import json
 
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
+from conclave.tools.kube.client.kubeconfig import Server
 from conclave.tools.kube.errors import Refused, Unavailable
 from conclave.tools.kube.informer import Changed, Deleted, Failed, Listed, follow
-from conclave.tools.kube.kubeconfig import Server
 
 PLAIN = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n"
 CHUNKED = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"

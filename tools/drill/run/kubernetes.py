@@ -73,8 +73,8 @@ def discover_kinds(client: ClusterClient) -> None:
     Raises:
         WaitTimeout: as `Kinds.discover`.
     """
-    from conclave.tools.kube.rest.access import Access  # few drills need them
-    from conclave.tools.kube.rest.kinds import Kinds
+    from conclave.tools.kube.idle.access import Access  # few drills need them
+    from conclave.tools.kube.idle.kinds import Kinds
 
     Kinds(Access(client)).discover()
 

@@ -13,6 +13,7 @@ import ssl
 from contextlib import suppress
 from pathlib import Path
 
+from conclave.tools.kube.client.kubeconfig import Server, load_kubeconfig
 from conclave.tools.kube.control_plane.files import ADMIN, PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import (
     HOST,
@@ -22,7 +23,6 @@ from conclave.tools.kube.control_plane.kubeconfig_file import (
     write_kubeconfig,
 )
 from conclave.tools.kube.errors import BadKubeconfig, NoControlPlane
-from conclave.tools.kube.kubeconfig import Server, load_kubeconfig
 
 
 def publish(files: PlaneFiles, cluster: str, port: int) -> None:

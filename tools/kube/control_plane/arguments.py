@@ -39,7 +39,7 @@ def arguments_of(
     # Each part has one process. With leader election, a restarted one would wait 15 s for the lease
     # of the old one.
     common += [f"--kubeconfig={files.part_config(part.name)}", "--leader-elect=false"]
-    # `tools.kube.rest` reads /metrics without a token, to see whether the part has work.
+    # `tools.kube.idle` reads /metrics without a token, to see whether the part has work.
     common.append("--authorization-always-allow-paths=/healthz,/readyz,/livez,/metrics")
     return common + (_controller_manager(files) if part is CONTROLLER_MANAGER else [])
 

@@ -34,7 +34,7 @@ import yaml
 from conclave import syscalls
 from conclave.cluster.host.places import SOCKET_PATH_MAX
 from conclave.node.kernel import name_process
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import SERVICE_RANGE, PlaneFiles
 from conclave.tools.kube.errors import NOT_READY, KubeError

@@ -12,10 +12,9 @@ from base64 import b64encode
 from pathlib import Path
 from typing import Any, Final
 
-import yaml
-
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.settings.certificate import write_private
+from conclave.cluster.settings.kubeconfig import clusters_in, format_kubeconfig, parse_kubeconfig
 from conclave.tools.kube.control_plane.files import ADMIN
 
 HOST: Final = "127.0.0.1"
@@ -53,15 +52,15 @@ def read(path: Path, context: str) -> tuple[dict[str, Any], dict[str, Any]] | No
     """The document of a file, and the entry of our cluster in it; None = there is no file.
 
     Raises:
-        Conflict: the file is no kubeconfig with our cluster.
+        Conflict: the file is not a kubeconfig with our cluster.
     """
     try:
-        document = yaml.safe_load(path.read_bytes())
-        clusters = {entry["name"]: entry["cluster"] for entry in document["clusters"]}
+        document = parse_kubeconfig(path.read_bytes())
+        clusters = clusters_in(document)
         clusters[context]["server"]
     except FileNotFoundError:
         return None
-    except (yaml.YAMLError, KeyError, TypeError, ValueError, OSError) as error:
+    except (KeyError, TypeError, ValueError, OSError) as error:
         raise Conflict(
             f"{path} is not a kubeconfig for cluster {context!r}; refusing to overwrite it",
             hint=f"mv {path} {path}.old, then rerun the command",
@@ -73,7 +72,7 @@ def write_kubeconfig(path: Path, context: str, port: int, authority: bytes, toke
     """Write the user's file, or the new port into one that exists.
 
     Raises:
-        Conflict: the file is no kubeconfig with our cluster. It is not overwritten.
+        Conflict: the file is not a kubeconfig with our cluster. It is not overwritten.
         OSError: it cannot be written.
     """
     found = read(path, context)
@@ -90,5 +89,5 @@ def write_kubeconfig(path: Path, context: str, port: int, authority: bytes, toke
 def replace_document(path: Path, document: dict[str, Any]) -> None:
     """Write a kubeconfig in one step, so that no program reads half of it."""
     unfinished = path.with_name(path.name + ".new")
-    write_private(unfinished, yaml.safe_dump(document, sort_keys=False).encode())
+    write_private(unfinished, format_kubeconfig(document))
     os.replace(unfinished, path)

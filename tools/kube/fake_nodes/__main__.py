@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.errors import KubeError

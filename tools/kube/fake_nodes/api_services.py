@@ -14,7 +14,8 @@ from http import HTTPStatus
 from typing import Final
 
 from conclave.tools.kube.api import condition_status, conditions_of
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.errors import Refused
 from conclave.tools.kube.fake_nodes.events import Events
 from conclave.tools.kube.fake_nodes.reconciler import Later, Reconciler

@@ -9,7 +9,8 @@ from hashlib import sha256
 from http import HTTPStatus
 from typing import Final
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.errors import KubeError, Refused
 from conclave.tools.kube.fake_nodes.node import timestamp
 

@@ -14,7 +14,8 @@ from http import HTTPStatus
 from typing import Final
 
 from conclave.tools.kube.api import condition_status
-from conclave.tools.kube.client import MERGE, Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import MERGE, KubeClient
 from conclave.tools.kube.errors import KubeError, Refused
 from conclave.tools.kube.fake_nodes.events import Events
 from conclave.tools.kube.fake_nodes.machines import Machines

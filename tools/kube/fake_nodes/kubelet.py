@@ -11,7 +11,8 @@ from http import HTTPStatus
 from typing import Final
 from urllib.parse import quote
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.errors import Refused
 from conclave.tools.kube.fake_nodes.addresses import Addresses
 from conclave.tools.kube.fake_nodes.events import Events

@@ -14,7 +14,8 @@ from http import HTTPStatus
 from typing import Final
 from zlib import crc32
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.errors import KubeError, Refused
 from conclave.tools.kube.fake_nodes.events import API_VERSIONS, Events
 from conclave.tools.kube.informer import PAUSE_S, Cache

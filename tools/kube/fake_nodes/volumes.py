@@ -15,7 +15,8 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Final
 
-from conclave.tools.kube.client import MERGE, Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import MERGE, KubeClient
 from conclave.tools.kube.errors import KubeError, Refused
 from conclave.tools.kube.fake_nodes.claim import (
     IS_DEFAULT,

@@ -12,7 +12,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
 
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.fake_nodes.reconciler import Reconciler
 from conclave.transport.http1 import Request, Responder
 

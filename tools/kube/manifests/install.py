@@ -20,7 +20,9 @@ from urllib.parse import quote
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.kube.api import conditions_of
-from conclave.tools.kube.client import MERGE, Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import MERGE, KubeClient
+from conclave.tools.kube.client.discovery import Discovery, Resource
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.errors import BadManifest, Refused
@@ -34,6 +36,10 @@ MANAGER: Final = "fieldManager=conclave-install"
 """A search would take the objects of the manager `conclave` for those of the fake nodes."""
 OF_SERVER: Final = frozenset({"namespace", "resourceVersion", "uid", "managedFields"})
 """Metadata that is not sent. The path has the namespace, if the kind needs one."""
+WEBHOOK_FAILED: Final = re.compile("(calling|conversion) webhook")
+"""Matches in `failed calling webhook "check.example.com"`."""
+UNKNOWN_FIELD: Final = re.compile(r'unknown field "[^"]*"')
+"""Matches `unknown field "spec.size"`."""
 SERVED_S: Final = 60.0
 POLL_S: Final = 0.05
 
@@ -47,8 +53,7 @@ class Installation:
         status = client.status()
         self._api = KubeClient(own_server(PlaneFiles(Path(status["directory"])), client.name))
         self._manifests = manifests
-        self._resources: dict[tuple[str, str], Document] = {}
-        """The API server's discovery, by API version and kind."""
+        self._discovery = Discovery(self._api)
         self._namespaces = set[str]()
         self._new_webhooks = list[str]()
         self._say = say
@@ -69,7 +74,7 @@ class Installation:
                 self._say(f"the webhooks of {path.rpartition('/')[2]} end with their stand-in")
 
     def _run(self, work: Callable[[], Awaitable[object]]) -> None:
-        """The caller's thread may have an event loop already."""
+        """Run `work` in a new thread, because the caller's may have an event loop already."""
 
         async def run() -> None:
             with closing(self._api):
@@ -86,7 +91,7 @@ class Installation:
                 raise BadManifest(
                     f"cannot install {title_of(document)}: {error.message}",
                     hint="create it in a step"
-                    if re.search("(calling|conversion) webhook", error.message)
+                    if WEBHOOK_FAILED.search(error.message)
                     else "correct the manifest, or delete an earlier object with that name",
                 ) from error
 
@@ -97,7 +102,7 @@ class Installation:
                 reason = f"the API server has no such kind in {document['apiVersion']}"
                 self._say(f"{title_of(document)} is skipped: {reason}")
             return
-        if resource["namespaced"]:
+        if resource.is_namespaced:
             await self._create_namespace(document["metadata"]["namespace"])
         if document in self._manifests.served:
             await self._create_pods(document)
@@ -124,7 +129,7 @@ class Installation:
             if error.status == HTTPStatus.CONFLICT:  # Kubernetes has just created it
                 await self._api.patch(f"{path}?{options}", content, MERGE)
                 return False
-            unknown = re.findall(r'unknown field "[^"]*"', error.message)
+            unknown = UNKNOWN_FIELD.findall(error.message)
             if not unknown or validation != "Strict":
                 raise
             self._say(f"{title_of(document)}: the API server drops the {unknown[0]}")
@@ -132,7 +137,7 @@ class Installation:
         return True
 
     async def _create_namespace(self, name: str) -> None:
-        """Helm charts have none. A pod needs its ServiceAccount before a controller creates it."""
+        """Create a namespace, which Helm charts lack, and the ServiceAccount that its pods need."""
         if name not in self._namespaces:
             self._namespaces.add(name)
             accounts = f"/api/v1/namespaces/{quote(str(name), safe='')}/serviceaccounts"
@@ -177,19 +182,19 @@ class Installation:
             if policies:
                 await self._api.patch(f"{path}?{MANAGER}", {"webhooks": policies})
 
-    async def _resource_of(self, document: Document) -> Document | None:
-        key = version, _ = document["apiVersion"], document["kind"]
-        if key not in self._resources:
-            listed = (await self._find(_group_path(version))).get("resources") or ()
-            self._resources |= {(version, it["kind"]): it for it in listed if "/" not in it["name"]}
-        return self._resources.get(key)
+    async def _resource_of(self, document: Document) -> Resource | None:
+        try:
+            return await self._discovery.find(document["apiVersion"], document["kind"])
+        except Refused as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            return None
 
     async def _path_of(self, document: Document) -> str:
         resource, metadata = await self._resource_of(document), document["metadata"]
         assert resource is not None
-        scope = ["namespaces", str(metadata["namespace"])] if resource["namespaced"] else []
-        parts = *scope, resource["name"], metadata.get("name", "")
-        return "/".join([_group_path(document["apiVersion"]), *(quote(it, "") for it in parts)])
+        namespace = str(metadata["namespace"]) if resource.is_namespaced else None
+        return f"{resource.collection(namespace)}/{quote(metadata.get('name', ''), safe='')}"
 
     async def _find(self, path: str) -> Document:
         """Return {} if nothing is at the path."""
@@ -199,7 +204,3 @@ class Installation:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return {}
-
-
-def _group_path(version: str) -> str:
-    return quote(f"/apis/{version}" if "/" in version else f"/api/{version}")

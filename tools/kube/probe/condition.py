@@ -9,7 +9,8 @@ from typing import Any, Final, Protocol
 
 from conclave.cluster.model.service_settings import Check
 from conclave.cluster.probes.check import CheckFailed, CheckTimedOut, ask
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.errors import BadProbe, Refused, Unavailable
 from conclave.tools.kube.probe.field import Field, contains, shown, text_of
 from conclave.tools.settings.shell_command import shell_command

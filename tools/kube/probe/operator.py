@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from conclave.tools.kube.client import MERGE, Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import MERGE, KubeClient
 from conclave.tools.kube.errors import KubeError
 from conclave.tools.kube.informer import Backoff, Changed, Failed, Listed, follow
 from conclave.tools.kube.probe.objects import DEPLOYMENTS

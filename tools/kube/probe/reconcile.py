@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final
 
-from conclave.tools.kube.client import MERGE, Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import MERGE, KubeClient
 from conclave.tools.kube.errors import BadProbe, KubeError, Refused
 from conclave.tools.kube.probe.condition import (
     OTHER_WAIT,

@@ -14,10 +14,10 @@ from typing import Final
 
 import msgspec
 
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
+from conclave.tools.kube.client.kubeconfig import Server
 from conclave.tools.kube.errors import KubeError, Refused, Unavailable
 from conclave.tools.kube.informer import Backoff
-from conclave.tools.kube.kubeconfig import Server
 from conclave.tools.kube.probe.field import Field
 from conclave.tools.kube.probe.objects import (
     CONFIG_MAPS,

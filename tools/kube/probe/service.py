@@ -18,7 +18,8 @@ from typing import Final
 
 import msgspec
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.errors import BadProbe, KubeError, Refused
 from conclave.tools.kube.informer import Backoff, Failed, follow
 from conclave.tools.kube.probe.field import Field

@@ -22,11 +22,11 @@ from conclave import syscalls
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
+from conclave.tools.kube.client.kubeconfig import load_kubeconfig
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
-from conclave.tools.kube.kubeconfig import load_kubeconfig
 from conclave.tools.kube.stand_in import namespaces
 from conclave.tools.kube.stand_in.launch import Request
 from conclave.tools.kube.stand_in.pod import bare_pod, read_pod

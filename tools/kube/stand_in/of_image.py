@@ -22,7 +22,7 @@ from threading import Thread
 from typing import Final, NoReturn
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.images import CANNOT_START, REPORT_PREFIX, Change, stand_in_name

@@ -18,7 +18,8 @@ from math import ceil
 from typing import Final
 from urllib.parse import quote
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.errors import BadManifest, Refused, Unavailable
 from conclave.tools.kube.fake_nodes.references import first_missing, of_environment, of_volumes

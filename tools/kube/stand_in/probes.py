@@ -14,7 +14,8 @@ from string import punctuation
 from typing import Final
 from urllib.parse import quote, urljoin, urlsplit
 
-from conclave.tools.kube.client import NETWORK_ERRORS, Document
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import NETWORK_ERRORS
 from conclave.tools.kube.images import Change
 from conclave.tools.kube.stand_in.container import Container, request_of
 from conclave.tools.kube.stand_in.network import Side

@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
 from conclave.tools.kube.api import ADMISSION, API_SERVICES, condition_status
-from conclave.tools.kube.client import MERGE, KubeClient
+from conclave.tools.kube.client.client import MERGE, KubeClient
 from conclave.tools.kube.control_plane.egress import ACCEPTED, is_service
 from conclave.tools.kube.errors import KubeError
 from conclave.tools.kube.stand_in.container import selects

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from conclave.cluster.directories.removal import remove_tree
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.control_plane.egress import socket_address
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.stand_in.files.storage import Storage

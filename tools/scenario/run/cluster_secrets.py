@@ -21,7 +21,7 @@ from conclave.tools.api.kv import KeyValues
 from conclave.tools.api.watcher import Watcher
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.plane import part_names
-from conclave.tools.kube.rest.access import OBJECTS
+from conclave.tools.kube.idle.access import OBJECTS
 from conclave.tools.scenario.secret.fields import Named
 from conclave.tools.scenario.secret.hiding import Secrets
 from conclave.tools.scenario.secret.keys import CREDENTIAL_NAME

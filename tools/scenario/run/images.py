@@ -108,7 +108,7 @@ def offering(images: Images, client: ClusterClient) -> Iterator[None]:
 
 def _await_programs(client: ClusterClient) -> None:
     """Let the fake nodes read the offer, and wait until no program is starting or stopping."""
-    from conclave.tools.kube.rest.access import Access  # few drills need it
+    from conclave.tools.kube.idle.access import Access  # few drills need it
 
     access, deadline_s = Access(client), time.monotonic() + WAIT_S
     nodes = access.parts().get(FAKE_NODES)

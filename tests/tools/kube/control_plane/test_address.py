@@ -5,10 +5,10 @@ import ssl
 import pytest
 import yaml
 
+from conclave.tools.kube.client.kubeconfig import load_kubeconfig
 from conclave.tools.kube.control_plane.address import kubeconfig_here, own_server, publish
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.errors import NoControlPlane
-from conclave.tools.kube.kubeconfig import load_kubeconfig
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import threading
 import pytest
 import yaml
 
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.control_plane.egress import (
     NO_CONTAINERS,
     Egress,

@@ -29,13 +29,14 @@ from conclave.tools.explore.model.waits import TTL_MAX_S
 from conclave.tools.explore.objects.expected import OwnValues
 from conclave.tools.explore.objects.fields import INJECTED_FINALIZERS
 from conclave.tools.explore.objects.store import Store
-from conclave.tools.kube.client import MERGE, Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import MERGE, KubeClient
+from conclave.tools.kube.client.kubeconfig import load_kubeconfig
 from conclave.tools.kube.control_plane.files import CUT_OFF, PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
 from conclave.tools.kube.errors import KubeError, Refused
+from conclave.tools.kube.idle.access import OBJECTS, Access
 from conclave.tools.kube.images import stand_in_name
-from conclave.tools.kube.kubeconfig import load_kubeconfig
-from conclave.tools.kube.rest.access import OBJECTS, Access
 from conclave.tools.kube.stand_in.namespaces import refusal
 from conclave.tools.kube.stand_in.pod_network.failures import Failure, read_failures
 from conclave.tools.kube.stand_in.report import image_reports, read_report

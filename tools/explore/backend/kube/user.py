@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
-from conclave.tools.kube.client import MERGE, Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import MERGE, KubeClient
+from conclave.tools.kube.client.discovery import Discovery
+from conclave.tools.kube.client.kubeconfig import load_kubeconfig
 from conclave.tools.kube.errors import Refused
-from conclave.tools.kube.kubeconfig import load_kubeconfig
 
 AS_USER: Final = "?fieldManager=kubectl-explore"
 """An object that only `conclave` has written would count as one of the fake nodes."""
@@ -18,11 +20,11 @@ JSON_PATCH: Final = "application/json-patch+json"
 
 
 class User:
-    """A document names an object by its version, kind and metadata. Methods raise `KubeError`."""
+    """Writes the objects that documents name by version, kind and metadata. Raises `KubeError`."""
 
     def __init__(self, kubeconfig: Path) -> None:
         self._kubeconfig = kubeconfig
-        self._resources: dict[tuple[str, str], str] = {}
+        self._discovery: Discovery | None = None
         self._api: KubeClient | None = None
         self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
 
@@ -55,16 +57,11 @@ class User:
 
     def _collection(self, document: Document) -> str:
         version, kind = document["apiVersion"], document["kind"]
-        root = f"/apis/{version}" if "/" in version else f"/api/{version}"
-        if (version, kind) not in self._resources:
-            for each in self._request("GET", root)["resources"]:
-                if "/" not in each["name"]:  # a subresource has the kind of its parent
-                    self._resources[version, each["kind"]] = each["name"]
-        if (version, kind) not in self._resources:
+        self._discovery = self._discovery or Discovery(self._client())
+        resource = self._runner.run(self._discovery.find(version, kind))
+        if resource is None:
             raise Refused(HTTPStatus.NOT_FOUND, f"{version} does not serve the kind {kind}")
-        namespace = document["metadata"].get("namespace")
-        scope = f"/namespaces/{namespace}" if namespace else ""
-        return f"{root}{scope}/{self._resources[version, kind]}"
+        return resource.collection(document["metadata"].get("namespace") or None)
 
     def _request(
         self,
@@ -73,5 +70,8 @@ class User:
         content: Document | list[Document] | None = None,
         kind: str = "application/json",
     ) -> Document:
+        return self._runner.run(self._client().request(method, path, content, kind))
+
+    def _client(self) -> KubeClient:
         self._api = self._api or KubeClient(load_kubeconfig(self._kubeconfig))
-        return self._runner.run(self._api.request(method, path, content, kind))
+        return self._api

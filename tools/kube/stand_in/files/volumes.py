@@ -14,7 +14,8 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import Final, NamedTuple
 
-from conclave.tools.kube.client import Document, KubeClient
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.errors import BadManifest
 from conclave.tools.kube.informer import Cache
 from conclave.tools.kube.stand_in.container import WITH_FILES, kind_of_volume

@@ -11,7 +11,7 @@ import socket
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.informer import Cache
 from conclave.tools.kube.stand_in.pod_network.failures import Failures
 from conclave.tools.kube.stand_in.pod_network.packets import BYTES_MAX

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.model.errors import Conflict
-from conclave.tools.kube.client import KubeClient
+from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.control_plane.files import API_NAMES, CUT_OFF
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.stand_in.namespaces import HOW_TO_ALLOW, isolate_network, isolate_thread

@@ -1,4 +1,4 @@
-"""Makes new kinds of objects usable at once.
+"""Makes a new kind of Kubernetes object, such as a custom resource, usable without a delay.
 
 The garbage collector looks for new kinds only every 30 s, and at its start. After the deletion of
 a kind, it tries to watch it again with growing pauses. So the controller manager is restarted for
@@ -23,18 +23,14 @@ from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.tools.kube.api import API_SERVICES, DEFINITIONS, condition_status
 from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.discovery import DISCOVERY, paths_in
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
 from conclave.tools.kube.errors import KubeError, Refused, Unavailable
-from conclave.tools.kube.rest.access import OBJECTS, Access
-from conclave.tools.kube.rest.look import NAMES_ONLY, POLL_S, is_starting
+from conclave.tools.kube.idle.access import OBJECTS, Access
+from conclave.tools.kube.idle.look import NAMES_ONLY, POLL_S, is_starting
 
 DEFINITION_KEYS: Final = f"{OBJECTS}api"
 """The prefix of the groups apiextensions.k8s.io and apiregistration.k8s.io."""
-DISCOVERY: Final = ",".join(
-    f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
-    for version in ("v2", "v2beta1")
-)
-"""Asks for all resources in one document, as the garbage collector does."""
 WAIT_S: Final = 120.0
 LIST_S: Final = 10.0
 """Limit of the first lists. They never succeed while a conversion webhook is down."""
@@ -47,7 +43,7 @@ class Kind:
 
     path: str
     uid: str
-    """Of its definition or APIService."""
+    """The UID of the kind's definition or APIService."""
     generation: int
 
 
@@ -60,7 +56,7 @@ class Kinds:
         """The revisions of the definitions at the last `discover`."""
         self._listed: set[Kind] = set()
         self._watched: set[tuple[str, str]] = set()
-        """Path and UID."""
+        """The path and UID of each kind that the garbage collector watches."""
 
     def discover(self) -> None:
         """Return when all kinds have been listed, and the garbage collector watches them.
@@ -171,14 +167,6 @@ def aggregated_kinds(api: Document, served: Iterable[str]) -> list[Kind]:
         return []
     prefix = f"/apis/{spec['group']}/{spec['version']}/"
     return [Kind(path, api["metadata"]["uid"], 0) for path in served if path.startswith(prefix)]
-
-
-def paths_in(discovery: Document) -> Iterator[str]:
-    """Yield the path of each resource in the API server's aggregated discovery."""
-    for group in discovery.get("items") or ():
-        for version in group.get("versions") or ():
-            for each in version.get("resources") or ():
-                yield f"/apis/{group['metadata']['name']}/{version['version']}/{each['resource']}"
 
 
 def _wait(waits_for: Callable[[], str], hint: str) -> None:

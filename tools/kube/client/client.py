@@ -1,4 +1,4 @@
-"""A small client of the Kubernetes API: JSON over HTTP/1.1, for one event loop.
+"""A small client of the Kubernetes API: JSON over HTTP/1.1.
 
     client = KubeClient(load_kubeconfig(Path("kubeconfig")))
     await client.create("/api/v1/namespaces", {"metadata": {"name": "mine"}})
@@ -6,6 +6,7 @@
         print(event["type"], event["object"]["metadata"]["name"])
 
 Requests run at the same time on connections of their own. Idle connections are used again.
+The coroutines belong to one event loop. `read_page` blocks, and works in any thread.
 """
 
 from __future__ import annotations
@@ -13,23 +14,25 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
+from contextlib import ExitStack
 from typing import Any, Final
 
 import h11
 
+from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.kubeconfig import Server
 from conclave.tools.kube.errors import Refused, Unavailable
-from conclave.tools.kube.kubeconfig import Server
+from conclave.transport.http1_blocking import Response, encode_request
 from conclave.transport.http1_client import Http1Client
-
-Document = dict[str, Any]
 
 CALL_S: Final = 30.0
 IDLE_MAX: Final = 16
 """Connections that are kept for later requests."""
 BODY_BYTES_MAX: Final = 1 << 28
-"""Limit of an answer, and of one line in a watch."""
+"""Limit of a response, and of one line in a watch."""
 WATCH_S: Final = 60
 """The API server is asked to end a watch after this time. `informer` then starts the next one."""
 WATCH_GRACE_S: Final = 10
@@ -44,9 +47,7 @@ class ApiConnection(Http1Client):
 
     def __init__(self, server: Server, *streams: Any) -> None:
         super().__init__(*streams)
-        self._head = {"Host": f"{server.host}:{server.port}", "User-Agent": "conclave"}
-        if server.token:
-            self._head["Authorization"] = f"Bearer {server.token}"
+        self._head = _headers(server)
 
     @classmethod
     async def open(cls, server: Server) -> ApiConnection:
@@ -57,16 +58,18 @@ class ApiConnection(Http1Client):
         return cls(server, *streams)
 
     async def send(self, method: str, target: str, body: bytes, kind: str) -> int:
-        """Send a request, and return the status of the answer."""
+        """Send a request, and return the status of the response."""
         return await self.request(method, target, {**self._head, "Content-Type": kind}, body)
 
 
 class KubeClient:
-    """Sends requests to one API server."""
+    """Sends requests to one API server, or reads the pages of another component."""
 
     def __init__(self, server: Server) -> None:
         self.server = server
         self._idle: list[ApiConnection] = []
+        self._idle_sockets: list[socket.socket] = []
+        """The connections of `read_page`."""
 
     async def get(self, path: str, timeout_s: float = CALL_S) -> Document:
         """Return an object or a list. Errors are those of `request`."""
@@ -102,7 +105,7 @@ class KubeClient:
 
         Raises:
             Refused: the API server answered with an error.
-            Unavailable: it did not answer in time.
+            Unavailable: the API server did not respond in time.
         """
         body = b"" if content is None else json.dumps(content).encode()
         connection: ApiConnection | None = None
@@ -151,10 +154,53 @@ class KubeClient:
             if connection is not None:
                 connection.close()
 
+    def read_page(self, path: str, accept: str, timeout_s: float) -> tuple[int, bytes]:
+        """Return the status and body of a page in any format, such as /metrics.
+
+        This method uses no event loop, because the blocking Python API may be called inside one.
+
+        Args:
+            timeout_s: limit of each step, such as the connection or one read.
+
+        Raises:
+            OSError: the server did not respond.
+        """
+        request = encode_request("GET", path, _headers(self.server) | {"Accept": accept})
+        if idle := self._take_socket():
+            try:
+                return self._exchange(idle, request, timeout_s)
+            except TimeoutError:
+                raise
+            except OSError:
+                pass  # the server has closed the idle connection
+        return self._exchange(_open_socket(self.server, timeout_s), request, timeout_s)
+
     def close(self) -> None:
         """Close all idle connections."""
         while self._idle:
             self._idle.pop().close()
+        while idle := self._take_socket():
+            idle.close()
+
+    def _take_socket(self) -> socket.socket | None:
+        try:
+            return self._idle_sockets.pop()  # one step, because threads share the list
+        except IndexError:
+            return None
+
+    def _exchange(
+        self, connection: socket.socket, request: bytes, timeout_s: float
+    ) -> tuple[int, bytes]:
+        with ExitStack() as exits, connection.makefile("rb") as stream:
+            exits.enter_context(connection)
+            connection.settimeout(timeout_s)
+            connection.sendall(request)
+            response = Response(stream)
+            body = response.body()
+            if response.headers.get("connection") != "close":
+                exits.pop_all()
+                self._idle_sockets.append(connection)
+        return response.status, body
 
     async def _connection(self) -> ApiConnection:
         while self._idle:
@@ -169,6 +215,21 @@ class KubeClient:
             self._idle.append(connection)
         else:
             connection.close()
+
+
+def _headers(server: Server) -> dict[str, str]:
+    headers = {"Host": f"{server.host}:{server.port}", "User-Agent": "conclave"}
+    if server.token:
+        headers["Authorization"] = f"Bearer {server.token}"
+    return headers
+
+
+def _open_socket(server: Server, timeout_s: float) -> socket.socket:
+    connection = socket.create_connection((server.host, server.port), timeout_s)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if server.tls is None:
+        return connection
+    return server.tls.wrap_socket(connection, server_hostname=server.tls_name or server.host)
 
 
 async def _whole(content: AsyncIterator[bytes]) -> bytes:
@@ -195,10 +256,10 @@ async def _lines(content: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
 
 
 def _checked(status: int, body: bytes) -> Document:
-    """Return the document of a successful answer.
+    """Return the document of a successful response.
 
     Raises:
-        Refused: it was not successful.
+        Refused: the response is an error.
     """
     if status < 300:
         return _parsed(body)

@@ -5,8 +5,8 @@ from base64 import b64encode
 import pytest
 import yaml
 
+from conclave.tools.kube.client.kubeconfig import load_kubeconfig
 from conclave.tools.kube.errors import BadKubeconfig
-from conclave.tools.kube.kubeconfig import load_kubeconfig
 from tests.support.certificates import ServerCertificates
 
 

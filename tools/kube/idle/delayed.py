@@ -26,7 +26,8 @@ def of_namespace(namespace: Document, keys: Iterable[str], now: datetime) -> str
     """Return the work that is due for a namespace; "" = none.
 
     Args:
-        keys: of all objects. Those that outlast the controller's first pass wait for a finalizer.
+        keys: the keys of all objects. An object that outlasts the namespace controller's first
+            pass waits for a finalizer.
     """
     name, deleted = key_of(namespace), time_of(namespace["metadata"], "deletionTimestamp")
     if not _is_recent(deleted, now, NAMESPACE_S):

@@ -4,8 +4,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from conclave.tools.kube.rest import delayed, queues
-from conclave.tools.kube.rest.kinds import kinds_of
+from conclave.tools.kube.idle import delayed, queues
+from conclave.tools.kube.idle.kinds import kinds_of
 
 THEN = "2026-01-01T00:00:00Z"
 SOON = datetime(2026, 1, 1, 0, 0, 1, tzinfo=UTC)

@@ -1,4 +1,7 @@
-"""Reads the state of a control plane: its keys in etcd, and the pages of its parts."""
+"""Reads the state of a Kubernetes control plane: its keys in etcd, and its parts' HTTP pages.
+
+A part is one component, such as the API server, the scheduler or the fake nodes.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,6 @@ import time
 import weakref
 from contextlib import ExitStack
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +22,8 @@ from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
 from conclave.tools.kube.client import Document
+from conclave.tools.kube.client.client import KubeClient
+from conclave.tools.kube.client.kubeconfig import Server
 from conclave.tools.kube.control_plane.files import ADMIN, PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES
@@ -30,7 +34,8 @@ HAS_PROCESS: Final = ("starting", "running", "paused")
 RESPONSE_S: Final = 5.0
 READ_S: Final = 30.0
 REUSE_S: Final = 0.5
-"""Shorter than a restore of the cluster, after which a revision may have other keys."""
+"""How long a read is reused. A restore of the cluster takes longer, and may give the same revision
+other keys."""
 JSON: Final = "application/json"
 
 
@@ -42,15 +47,15 @@ class Access:
         files = PlaneFiles(Path(client.status()["directory"]))
         self._tls = ssl.create_default_context(cafile=files.path("ca.crt"))
         self._token = files.token(ADMIN)
-        self._idle: dict[int, HTTPConnection] = {}
-        """By port."""
+        self._clients: dict[tuple[str, int], KubeClient] = {}
+        """The client of each part, by name and port."""
         self._etcd: EtcdClient | None = None
         self._members: object = None
         """The leader and the processes for which `_etcd` was made."""
         self._trusted_until_s = 0.0
         self._last_reads: dict[tuple[str, bool], tuple[float, rpc.RangeResponse]] = {}
         self._reading, self._closing = threading.Lock(), ExitStack()
-        weakref.finalize(self, _close_all, self._idle, self._closing)
+        weakref.finalize(self, _close_all, self._clients, self._closing)
 
     def parts(self) -> dict[str, ServiceDocument]:
         """Return the services that have a process, by name."""
@@ -67,7 +72,7 @@ class Access:
         return {pair.key: pair.value for pair in self._range(OBJECTS, keys_only=False).kvs}
 
     def _range(self, prefix: str, *, keys_only: bool) -> rpc.RangeResponse:
-        """A wait reads all keys again and again, and mostly none has changed."""
+        """Read the keys with a prefix. A recent result is reused if the revision is the same."""
         key, end = prefix_range(prefix.encode())
         with self._reading, cluster_errors("get"):
             etcd, now_s = self._connected(), time.monotonic()
@@ -104,35 +109,25 @@ class Access:
 
         Raises:
             Refused: the part responded with an error.
-            Unavailable: it did not respond.
+            Unavailable: the part did not respond.
         """
-        headers = {"Accept": accept}
-        if part["name"] == APISERVER.name:
-            headers["Authorization"] = f"Bearer {self._token}"
-        idle = self._idle.pop(part["port"], None)
-        connection = idle or self._connection(part)
         try:
-            connection.request("GET", path, headers=headers)
-            response = connection.getresponse()
-            text = response.read().decode(errors="replace")
-        except (OSError, HTTPException) as error:
-            connection.close()
-            if idle and not isinstance(error, TimeoutError):  # the part has closed it meanwhile
-                return self.page(part, path, accept)
+            status, body = self._client_of(part).read_page(path, accept, RESPONSE_S)
+        except OSError as error:
             raise Unavailable(f"{part['name']} is not responding: {error}") from error
-        if self._idle.setdefault(part["port"], connection) is not connection:
-            connection.close()
-        if response.status != HTTPStatus.OK:
-            raise Refused(response.status, f"{part['name']} rejected the request for {path}")
-        return text
+        if status != HTTPStatus.OK:
+            raise Refused(status, f"{part['name']} rejected the request for {path}")
+        return body.decode(errors="replace")
 
-    def _connection(self, part: ServiceDocument) -> HTTPConnection:
-        if part["name"] == FAKE_NODES:
-            return HTTPConnection(HOST, part["port"], timeout=RESPONSE_S)
-        return HTTPSConnection(HOST, part["port"], timeout=RESPONSE_S, context=self._tls)
+    def _client_of(self, part: ServiceDocument) -> KubeClient:
+        name, port = part["name"], part["port"]
+        tls = None if name == FAKE_NODES else self._tls
+        token = self._token if name == APISERVER.name else ""
+        server = Server(host=HOST, port=port, tls=tls, token=token)
+        return self._clients.setdefault((name, port), KubeClient(server))
 
 
-def _close_all(connections: dict[int, HTTPConnection], others: ExitStack) -> None:
+def _close_all(clients: dict[tuple[str, int], KubeClient], others: ExitStack) -> None:
     others.close()
-    while connections:
-        connections.popitem()[1].close()
+    while clients:
+        clients.popitem()[1].close()

@@ -1,7 +1,7 @@
 """Reads a kubeconfig: where the API server is, and the credentials of the current context.
 
 Supported are client certificates and tokens, in files or in the kubeconfig itself. Relative paths
-start at the folder of the kubeconfig, as for kubectl.
+start at the kubeconfig's directory, as for kubectl.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
-import yaml
 
+from conclave.cluster.settings.kubeconfig import InvalidYaml, parse_kubeconfig
 from conclave.tools.kube.errors import BadKubeconfig
 
 
 class ClusterEntry(msgspec.Struct, frozen=True, rename="kebab"):
-    """How to reach an API server."""
+    """The address and the CA of an API server."""
 
     server: str
     certificate_authority: str = ""
@@ -31,7 +31,7 @@ class ClusterEntry(msgspec.Struct, frozen=True, rename="kebab"):
 
 
 class UserEntry(msgspec.Struct, frozen=True, rename="kebab"):
-    """Credentials."""
+    """The credentials of a user."""
 
     token: str = ""
     token_file: str = msgspec.field(default="", name="tokenFile")
@@ -100,7 +100,7 @@ def load_kubeconfig(path: Path) -> Server:
         BadKubeconfig: with the file and the reason.
     """
     try:
-        config = msgspec.convert(yaml.safe_load(path.read_bytes()), Kubeconfig)
+        config = msgspec.convert(parse_kubeconfig(path.read_bytes()), Kubeconfig)
         context = _find(config.contexts, config.current_context, "context").context
         cluster = _find(config.clusters, context.cluster, "cluster").cluster
         user = _find(config.users, context.user, "user").user if context.user else UserEntry()
@@ -108,8 +108,8 @@ def load_kubeconfig(path: Path) -> Server:
     except OSError as error:  # ssl.SSLError too
         place = f" {error.filename}" if error.filename and error.filename != str(path) else ""
         text = f"cannot read {path}:{place} {error.strerror or error}"
-    except yaml.YAMLError as error:
-        text = f"{path} is not valid YAML: {' '.join(str(error).split())}"
+    except InvalidYaml as error:
+        text = f"{path} is not valid YAML: {error}"
     except (msgspec.ValidationError, ValueError) as error:
         text = f"{path} is not a valid kubeconfig: {error}"
     raise BadKubeconfig(text)

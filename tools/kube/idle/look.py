@@ -1,4 +1,4 @@
-"""Decides whether a control plane is *at rest*.
+"""Decides whether a Kubernetes control plane is idle (*at rest*), and waits until it is.
 
 One look reads the revisions of all objects, asks each part for its work, and reads the revisions
 again. An event on its way from one process to the next is in no queue. So a wait needs two looks
@@ -25,8 +25,8 @@ from conclave.tools.kube.control_plane.part import (
     SCHEDULER,
 )
 from conclave.tools.kube.errors import KubeError, Refused
-from conclave.tools.kube.rest import delayed, queues
-from conclave.tools.kube.rest.access import OBJECTS, Access
+from conclave.tools.kube.idle import delayed, queues
+from conclave.tools.kube.idle.access import OBJECTS, Access
 
 POLL_S: Final = 0.03
 POLL_MAX_S: Final = 0.25
@@ -54,7 +54,7 @@ Parts = Mapping[str, ServiceDocument]
 
 
 class Rest:
-    """Looks at one control plane. A part that does not run has no work."""
+    """Checks whether one control plane is idle. A part that does not run has no work."""
 
     def __init__(self, access: Access) -> None:
         self._access = access
@@ -62,7 +62,7 @@ class Rest:
         """The objects that the API server's caches are known to have."""
 
     def is_reached(self) -> bool:
-        """Look once."""
+        """Return whether a single look finds the control plane idle."""
         before = self.revisions()
         return not self.work(before) and self.revisions() == before
 
@@ -119,7 +119,7 @@ class Rest:
         if SCHEDULER.name in running and _has(objects, "pods/"):
             yield from self._work_of_scheduler(server, running[SCHEDULER.name])
         if FAKE_NODES in running:
-            with suppress(Refused):  # those of an earlier release
+            with suppress(Refused):  # fake nodes of an earlier release
                 state = f"{max(objects.values(), default=0)}-{len(objects)}"
                 yield self._access.page(running[FAKE_NODES], f"/work?state={state}")
 
@@ -134,7 +134,7 @@ class Rest:
         """Return the work in the queues of the controller manager; "" = none.
 
         Raises:
-            KubeError: it does not respond.
+            KubeError: the controller manager does not respond.
         """
         metrics = self._access.page(manager, "/metrics")
         if is_starting(manager, metrics):
@@ -154,7 +154,7 @@ class Rest:
         unbound = self._cached(server, "pods?fieldSelector=spec.nodeName%3D")
         for each in unbound:
             yield delayed.of_unbound_pod(each, datetime.now(UTC))
-        with suppress(Refused):  # one of an earlier release keeps its metrics to itself
+        with suppress(Refused):  # the scheduler of an earlier release refuses /metrics
             if unbound and queues.has_pods_to_place(self._access.page(part, "/metrics")):
                 yield "the scheduler has pods in its queue"
 

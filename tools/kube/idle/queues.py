@@ -9,10 +9,13 @@ from typing import Final
 QUEUE_COUNTER: Final = re.compile(
     r'\nworkqueue_(adds_total|work_duration_seconds_count)\{.*?name="(.*?)".*\} (\S+)'
 )
+"""Matches `workqueue_adds_total{name="deployment"} 12`."""
 COLLECTED: Final = re.compile(
     r'\nworkqueue_work_duration_seconds_count\{.*?name="garbage_collector_graph_changes".*\} [1-9]'
 )
+"""Matches `workqueue_work_duration_seconds_count{name="garbage_collector_graph_changes"} 7`."""
 WAITING_PODS: Final = re.compile(r'\nscheduler_pending_pods\{queue="(?:active|backoff)"\} [1-9]')
+"""Matches `scheduler_pending_pods{queue="active"} 2`."""
 
 
 def busy_queues(metrics: str) -> list[str]:
