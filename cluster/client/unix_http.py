@@ -19,7 +19,6 @@ from typing import Any, BinaryIO
 
 from conclave.cluster.client.patience import SILENCE_S, Countdown, Patience, unresponsive
 from conclave.cluster.directories.known_clusters import holder
-from conclave.cluster.host import exit_message
 from conclave.cluster.host.accounts import is_trusted, user_name
 from conclave.cluster.host.ownership import listening_pid, peer_uid
 from conclave.cluster.host.places import SOCKET_PATH_MAX
@@ -318,6 +317,8 @@ def checked(answer: HttpAnswer) -> HttpAnswer:
 
 
 def _not_running(path: Path, error: Exception) -> NotRunning:
+    from conclave.cluster.host import exit_message
+
     if ended := exit_message.read(path.parent):
         text = f"the supervisor exited: {ended}"
     elif isinstance(error, ConnectionRefusedError) and holder(path.parent / "pid") is None:

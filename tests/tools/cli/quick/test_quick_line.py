@@ -31,7 +31,7 @@ OWN = """
     tools.terminal.view.(colour|table|titled_table)
     tools.terminal.view.(fault|health|kv|leader|reach|service|status)_view
     cluster.client.(client|patience|unix_http) cluster.directories.known_clusters
-    cluster.host.(accounts|exit_message|ownership|places)
+    cluster.host.(accounts|ownership|places)
     cluster.model.(errors|hints|names|node_choice|request_id)
     node.machine.interval transport.(http1_blocking|readable|text_file)
 """
