@@ -7,6 +7,8 @@ from typing import Final
 
 STATE_KEY: Final = re.compile(r"(?i)(?:phase|state|status|stage|health)$")
 READY_KEY: Final = re.compile(r"(?i)(?<!un)(?<!not)(?:ready|available|healthy)")
+SUCCESS_KEY: Final = re.compile(r"(?i)(?<!un)(?<!not)(?:success|succeeded|reconciled|synced)")
+"""Matches the condition `ReconcileSuccess`, but not `NotSynced`."""
 REMARK_KEY: Final = re.compile(r"(?i)^(?:last|prev)|(?:reason|message|type|name|kind|id)$")
 SMALL_COUNT: Final = re.compile(r'[0-9]{1,2}|"[0-9]+/[0-9]+"')
 CONSTANT: Final = re.compile(r'true|false|"(?:[A-Z][a-z]{2,})+"')
@@ -35,5 +37,5 @@ def state_in(field: str, value: str) -> str | None:
 def looks_ready(field: str, value: str) -> bool:
     """Whether a state seems to be the one that a controller works towards."""
     if value.strip('"').lower() == "true":
-        return bool(READY_KEY.search(field))
+        return bool(READY_KEY.search(field) or SUCCESS_KEY.search(field))
     return bool(READY_VALUE.fullmatch(value))

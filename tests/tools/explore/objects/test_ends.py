@@ -46,3 +46,27 @@ def test_only_a_state_splits_the_clean_runs(first, second, is_split):
         ends.take(1, states_of(objects, expected.is_ignored), inf)
 
     assert any(each.is_final for each in ends.splits()) is is_split
+
+
+@pytest.mark.parametrize(
+    ("name", "waits"),
+    [
+        ("Ready", False),
+        ("ReconcileSuccess", False),
+        ("Synced", False),
+        ("NotSynced", True),
+        ("Unsuccessful", True),
+        ("Running", True),
+    ],
+)
+def test_run_that_reports_success_does_not_wait_for_the_failure_of_another(name, waits):
+    def states(status):
+        database = thing("Database", "a", status={"conditions": [{"type": name, "status": status}]})
+        return states_of(Expected([]).objects_of(Snapshot([database])), lambda *_: False)
+
+    ends = Ends()
+    ends.take(1, states("False"), 2.0)
+    assert ends.needs_wait(1, states("True")) is waits
+
+    ends.take(1, states("True"), 2.0)
+    assert ends.needs_wait(1, states("False"))
