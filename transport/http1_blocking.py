@@ -18,6 +18,7 @@ LINE_BYTES_MAX = 64 * 1024
 HEADERS_MAX = 100
 READ_BYTES = 1 << 20
 """Limit of one read, because a read allocates its memory before any byte has arrived."""
+CONTINUE = 100
 WITHOUT_BODY = (204, 304)
 
 
@@ -57,6 +58,8 @@ class Response:
         self.status = self._read_status()
         self.headers = dict(self._read_headers())
         """The names are in lower case."""
+        if self.status == CONTINUE:
+            self.status, self.headers = self._read_status(), dict(self._read_headers())
 
     def body(self, bytes_max: int | None = None) -> bytes:
         """Return the body, or only its first `bytes_max` bytes."""

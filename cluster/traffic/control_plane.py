@@ -55,16 +55,12 @@ class ControlPlane:
             OSError: it cannot be read, or the copy cannot be written.
         """
         # Most clusters have no control plane, and need no YAML.
-        from conclave.cluster.settings.kubeconfig import (
-            clusters_in,
-            format_kubeconfig,
-            parse_kubeconfig,
-        )
+        from conclave.cluster.settings.kubeconfig import format_kubeconfig, parse_kubeconfig
 
         try:
             document = parse_kubeconfig(read_own(self._kubeconfig))
-            for cluster in clusters_in(document).values():
-                cluster["server"] = f"https://{HOST}:{port}"
+            for entry in document["clusters"]:
+                entry["cluster"]["server"] = f"https://{HOST}:{port}"
         except (LookupError, TypeError, ValueError) as error:
             text = f"{self._kubeconfig} is not a valid kubeconfig"
             raise Conflict(text, hint=f"conclave restart {APISERVER}") from error

@@ -56,3 +56,9 @@ def test_response_leaves_the_next_one_in_the_stream():
 def test_broken_response_is_an_error(content, error):
     with pytest.raises(error):
         Response(BytesIO(content)).body()
+
+
+def test_interim_response_is_skipped():
+    response = Response(BytesIO(b"HTTP/1.1 100 Continue\r\n\r\n" + SIZED))
+
+    assert (response.status, response.body()) == (200, b"hello")
