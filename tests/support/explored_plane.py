@@ -33,6 +33,13 @@ NEEDS_KOPF = needs_installed(".cache/kopf-1.42.2")
 @contextmanager
 def explored_plane(directory):
     """Provide the control plane. Meanwhile, the working directory is that of the controllers."""
+    with shared_plane(directory) as shared, shared.lend() as lent:
+        yield lent
+
+
+@contextmanager
+def shared_plane(directory):
+    """As `explored_plane`, for tests that each borrow the control plane in its initial state."""
     home = ConclaveHome(directory)
     own = {"PATH": SEARCH_PATH, "HOME": str(home.directory)}
     with pytest.MonkeyPatch.context() as patch:
@@ -42,12 +49,8 @@ def explored_plane(directory):
             patch.setenv(name, value)
         patch.chdir(EXPLORED)
         try:
-            with (
-                new_cluster({"nodes": 1}) as cluster,
-                unprobed_plane(cluster) as kube,
-                SharedPlane(kube).lend() as lent,
-            ):
-                yield lent
+            with new_cluster({"nodes": 1}) as cluster, unprobed_plane(cluster) as kube:
+                yield SharedPlane(kube)
         finally:
             home.close()
 
@@ -65,6 +68,10 @@ def summary_of(report):
 
 def outcomes_of(report):
     return {run.name: run.outcome for run in report.runs}
+
+
+def remarks_of(report):
+    return {row.name.split()[-1]: row.remark.kind for row in report.runs if row.remark}
 
 
 def only_finding(report):

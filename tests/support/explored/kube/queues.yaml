@@ -1,4 +1,4 @@
-# BUG selects the planted bugs of queues.py.
+# BUG selects the planted bugs of queue_controller.py.
 kubernetes: {install: [queue-crd.yaml]}
 properties: all
 services:
