@@ -287,26 +287,6 @@ def test_search_without_a_request_is_inconclusive(search):
     assert (report.exit_code, report.reason) == (12, "no request to etcd was seen")
 
 
-def test_point_that_is_not_reached_does_not_pass(search, tmp_path):
-    step = f"if [ {next_count(tmp_path)} -le {CLEAN_RUNS} ]; then {ask('put:a')}; fi"
-
-    report = search(server(), {"exec": step}, only=["lost at app put a"])
-
-    assert ([each.outcome for each in report.runs], report.exit_code) == (["not-reached"], 12)
-
-
-def test_failure_that_does_not_repeat_is_flaky(search, tmp_path):
-    in_one_run = f"[ {next_count(tmp_path)} -eq {CLEAN_RUNS + 1} ] && export ON_ERROR=exit"
-    app = server(restart="never", run=f"{in_one_run}; exec {server()['run']}")
-
-    report = search(app, {"exec": ask("put:a")}, only=["lost at app put a"])
-
-    (run,) = report.runs
-    assert (report.exit_code, report.findings, run.outcome) == (0, (), "flaky")
-    assert run.note.startswith("app exits in 1 of 2 runs")
-    assert run.note.endswith(f"\n{run.name}")  # the command of the fixture
-
-
 # Leases.
 
 
@@ -332,16 +312,13 @@ def test_run_does_not_wait_for_a_lease_that_is_renewed_replaced_or_left(perform,
     assert run.ended_ms - run.injection.time_ms < 1e3 * TTL_MAX_S / 2
 
 
-def test_failure_that_a_revocation_alone_causes_is_not_a_finding(search):
-    """After the crash, the service exits if its key is gone."""
-    app = server(env={"TTL": "86400", "ON_ERROR": "exit"}, restart="never")
-    steps = once(ask("renew:mine,put:a")), {"exec": ask("get:mine")}
+def test_crash_revokes_a_long_lease_of_the_dead_process(perform):
+    steps = once(ask("renew:mine,put:a")), {"exec": f"! {ask('get:mine')}"}
 
-    report = search(app, *steps, only=["crash at app put a"])
+    run = perform("crash at app put a", server(env={"TTL": "86400"}), *steps)
 
-    (run,) = report.runs
-    assert (report.findings, run.outcome) == ((), "flaky")
-    assert "conclave revoked the lease of mine (TTL 86400 s)" in run.note
+    assert run.symptom is None
+    assert "conclave revoked the lease of mine (TTL 86400 s)" in str(run.leases.revoked[0])
 
 
 # The command.

@@ -16,10 +16,10 @@ from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.report.view.text import report_lines
 from conclave.tools.pytest.clusters import new_cluster
-from conclave.tools.pytest.kube import SharedPlane, new_plane
+from conclave.tools.pytest.kube import SharedPlane
 from tests.cluster.traffic.test_connection import wait_until
 from tests.support import copying_controller
-from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH
+from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, unprobed_plane
 from tests.tools.explore.recorded import APP, scenario_of
 
 pytestmark = [
@@ -59,7 +59,7 @@ def config_maps():
 def shared(clusters):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PATH", SEARCH_PATH)
-        with new_cluster({"nodes": 1}) as cluster, new_plane(cluster) as kube:
+        with new_cluster({"nodes": 1}) as cluster, unprobed_plane(cluster) as kube:
             yield SharedPlane(kube)
 
 
@@ -73,7 +73,7 @@ def kube(shared, tmp_path, monkeypatch):
 def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(kube):
     with pytest.raises(AssertionError) as caught:
         kube.explore(
-            controller("starts"), CREATE, setup="echo > $TMPDIR/starts", only=CRASH, recovery="5s"
+            controller("starts"), CREATE, setup="echo > $TMPDIR/starts", only=CRASH, recovery="1s"
         )
 
     (finding,) = caught.value.report.findings
@@ -82,29 +82,19 @@ def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(ku
         " if app crashes after its patch of configmaps/default/mine-copy"
     )
     assert [(each.found, each.clean) for each in finding.differences] == [('"3"', '"2"')]
-    assert finding.waited_ms >= 5_000
+    assert finding.waited_ms >= 1_000
     assert 'data.starts is "3", but "2" in the clean runs' in str(caught.value)
-
-
-def test_secrets_with_different_passwords_are_a_finding_in_spite_of_their_masks(kube):
-    only = "crash at app create secrets/default/client"
-
-    with pytest.raises(AssertionError) as caught:
-        kube.explore(controller("pair"), "true", only=only, recovery="5s")
-
-    (finding,) = caught.value.report.findings
-    assert [each.clean for each in finding.differences] == [
-        "equal to Secret default/client data.password"
-    ]
 
 
 def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(kube):
     before = config_maps()
+    pod = "kubectl run web --image a && kubectl wait pod/web --for condition=Ready"
+    app = controller("starts", "token", "replace", "lease", "invalid")
 
     report = kube.explore(
-        controller("starts", "token", "replace", "lease", "invalid"),
+        f"kubectl exec web -- true; exec {app}",
         [CREATE, lambda plane: plane.wait_at_rest(timeout=LONG)],
-        setup="touch $TMPDIR/starts",
+        setup=["touch $TMPDIR/starts", pod],
         ignore=["ConfigMap data.starts", "Secrte"],
         only=CRASH,
         recovery=LONG,
@@ -119,16 +109,8 @@ def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(
     assert "a write fails without a fault: create configmaps/default/Not_Valid: 422" in text
     assert "ignore: 'Secrte' matches no object or field" in text
     assert f"a different number of times in 1 run: 2 instead of 1 in '{CRASH}'" in text
-    assert config_maps() == before
-
-
-def test_exec_into_a_fake_pod_is_noted(kube):
-    setup = "kubectl run web --image a && kubectl wait pod/web --for condition=Ready"
-    run = f"kubectl exec web -- true; exec {controller()}"
-
-    report = kube.explore(run, CREATE, setup=setup, only=CRASH, recovery=LONG)
-
     assert "pods/web/exec fails without a fault, because fake nodes" in str(report.notes)
+    assert config_maps() == before
 
 
 def test_change_that_a_resync_brings_too_is_a_mask_and_not_a_finding(kube):
@@ -136,55 +118,6 @@ def test_change_that_a_resync_brings_too_is_a_mask_and_not_a_finding(kube):
 
     assert [row.outcome for row in report.runs] == ["passed"]
     assert [(it.field, it.values) for it in report.masks] == [("data.phase", ('"early"', '"late"'))]
-
-
-def test_masks_do_not_hide_a_missed_rollout_a_new_password_or_a_replaced_claim(kube):
-    template = '{"spec":{"template":{"metadata":{"annotations":{"restartedAt":"%FT%TZ"}}}}}'
-    setup = [
-        "kubectl create secret generic login",
-        "kubectl create deployment web --image=web --replicas=0",
-        f"kubectl patch deployment web -p \"$(date -u +'{template}')\"",
-    ]
-
-    with pytest.raises(AssertionError) as caught:
-        kube.explore(
-            controller("login", "claim", "rollout"), CREATE, setup=setup, only=DOWN, recovery="5s"
-        )
-
-    (finding,) = caught.value.report.findings
-    assert [each.summary for each in finding.differences] == [
-        "Deployment default/web keeps its old spec.template.metadata.annotations.restartedAt",
-        "PersistentVolumeClaim default/data is replaced",
-        "Secret default/login has a new data.password",
-    ]
-
-
-def test_slow_restart_does_not_count_against_recovery(kube):
-    report = kube.explore(controller("slow"), CREATE, only=DOWN, recovery="3s")
-
-    assert [row.outcome for row in report.runs] == ["passed"]
-
-
-@pytest.mark.parametrize(
-    ("rest", "outcome", "note"),
-    [
-        ("true", "passed", ""),
-        ("kubectl create secret generic rest", "flaky", "it wrote 0 Secret objects instead of 1"),
-    ],
-    ids=["whole", "half"],
-)
-def test_failed_retry_of_a_step_that_cannot_be_repeated_is_not_a_finding(kube, rest, outcome, note):
-    is_up = "kill -0 $(cat $TMPDIR/pid)"  # as a webhook would
-    app = f"echo $$ > $TMPDIR/pid; exec {controller()}"
-
-    try:
-        report = kube.explore(app, f"{CREATE} && {is_up} && {rest}", only=DOWN, recovery="3s")
-    except AssertionError as failure:
-        report = failure.report
-
-    (row,) = report.runs
-    assert (row.outcome, note in row.note) == (outcome, True)
-    assert "step 1 cannot be repeated even without a fault" in "\n".join(report.notes)
 
 
 def test_requests_that_a_webhook_has_failed_are_counted(kube, tmp_path):

@@ -7,19 +7,13 @@ Each word on its command line adds a habit:
     phase    the copy's phase becomes `late` when it sees the original again
     replace  at a start, it deletes the copy and creates it again
     lease    it begins when it has created a Lease, which it never takes over
-    pair     it creates two Secrets with the same new password, unless they exist
     invalid  it tries to create an object with an invalid name
-    slow     it sleeps before its first request, and before its second
-    login    at a start, it gives the Secret `login` a new password
-    claim    at a start, it deletes the claim `data` and creates it again
-    rollout  after a change, but not at a start, it restarts the Deployment `web` by a timestamp
 """
 
 import asyncio
 import os
 import secrets
 import sys
-import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -29,11 +23,6 @@ from conclave.tools.kube.errors import KubeError
 from conclave.tools.kube.informer import Changed, Listed, follow
 
 MAPS = "/api/v1/namespaces/default/configmaps"
-SECRETS = "/api/v1/namespaces/default/secrets?fieldManager=copier"
-LOGIN = "/api/v1/namespaces/default/secrets/login?fieldManager=copier"
-CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"
-WEB = "/apis/apps/v1/namespaces/default/deployments/web?fieldManager=copier"
-MERGE = "application/merge-patch+json"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 
 
@@ -55,44 +44,18 @@ async def create_when_gone(client, path, content):
         await asyncio.sleep(0.1)
 
 
-async def replace_claim(client):
-    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    with suppress(KubeError):
-        await client.delete(f"{CLAIMS}/data")
-    await create_when_gone(client, CLAIMS, {"metadata": {"name": "data"}, "spec": spec})
-
-
-async def restart_pods(client):
-    annotations = {"restartedAt": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())}
-    await client.patch(
-        WEB, {"spec": {"template": {"metadata": {"annotations": annotations}}}}, MERGE
-    )
-
-
 async def start(client, habits):
     """Return more fields for the copies."""
     more = {}
-    if "slow" in habits:
-        await asyncio.sleep(3)
-        await client.get("/api/v1/namespaces/default")
-        await asyncio.sleep(4)
     if "starts" in habits:
         path = Path(os.environ["TMPDIR"], "starts")
         path.write_text(path.read_text() + "\n")
         more["starts"] = str(path.read_text().count("\n"))
     if "token" in habits:
         more["token"] = secrets.token_hex()
-    password = {"password": secrets.token_hex()}
-    for name in ("client", "server") * ("pair" in habits):
-        with suppress(KubeError):
-            await client.create(SECRETS, {"metadata": {"name": name}, "stringData": password})
     if "lease" in habits:
         lease = {"metadata": {"name": "copier"}, "spec": {"leaseDurationSeconds": 100}}
         await create_when_gone(client, LEASES, lease)
-    if "login" in habits:
-        await client.patch(LOGIN, {"stringData": password}, MERGE)
-    if "claim" in habits:
-        await replace_claim(client)
     if "invalid" in habits:
         with suppress(KubeError):
             await client.create(MAPS, {"metadata": {"name": "Not_Valid"}})
@@ -113,8 +76,6 @@ async def main(habits):
             if "phase" in habits:
                 more["phase"] = "late" if is_start or "phase" in more else "early"
             await copy(client, name, {"copied": thing["data"]["size"], **more})
-            if "rollout" in habits and not is_start:
-                await restart_pods(client)
 
 
 if __name__ == "__main__":

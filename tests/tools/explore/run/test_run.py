@@ -187,6 +187,23 @@ def test_run_without_its_request_has_no_fault(backend_of):
     assert (run.symptom, run.injection) == (None, None)
 
 
+def test_point_that_is_not_reached_does_not_pass(search):
+    report = search(scenario({"run": "watch a; ready", **READY}, "ask runs 1,2,3 put a"), LOST)
+
+    assert (outcomes(report), report.exit_code) == (["not-reached"], 12)
+
+
+def test_failure_that_does_not_repeat_is_flaky(search):
+    app = {"run": "watch a; ready; await a; sleep 0.5; runs 4 exit 1", **READY, **NEVER}
+
+    report = search(scenario(app, "ask put a | sleep 1"), LOST)
+
+    (run,) = report.runs
+    assert (report.exit_code, report.findings, run.outcome) == (0, (), "flaky")
+    assert run.note.startswith("app exits in 1 of 2 runs")
+    assert run.note.endswith(f"\n{run.name}")  # the command of the fixture
+
+
 # Services and their starts.
 
 
@@ -316,7 +333,7 @@ def test_crash_waits_for_the_leases_of_the_dead_process(
 def test_failure_that_a_revocation_alone_causes_is_not_a_finding(search):
     report = search(scenario("watch a", "~ask lease mine 86400; ask put a | has mine"), CRASH)
 
-    assert outcomes(report) == ["flaky"]
+    assert (report.findings, outcomes(report)) == ((), ["flaky"])
     assert "conclave revoked the lease of mine (TTL 86400 s)" in report.runs[0].note
 
 
@@ -377,6 +394,7 @@ def test_second_run_of_a_program_has_to_complete_its_work(search, program, outco
         ("watch maps; again sleep 80; copy a b", {}, "failed", "ConfigMap default/b is missing"),
         ("watch maps; again sleep 5; copy a b", {"recovery": "3s"}, "failed", "ConfigMap"),
         ("sleep 9; watch maps; copy a b", {"recovery": "3s"}, "passed", ""),
+        ("sleep 3; range own; sleep 4; watch maps; copy a b", {"recovery": "3s"}, "passed", ""),
         ("first watch maps; copy a b", {}, "failed", "app stops watching maps"),
         (
             "watch maps; again put b 1; again sleep 1; again put c; copy a b",
@@ -417,6 +435,23 @@ def test_clean_run_that_never_becomes_ready_is_a_result(search, habit, recovery,
     assert (report.exit_code, report.masks, outcomes(report)) == (code, (), ["passed"])
     words = "default/db: status.phase", '"Pending"', '"Running"', "`expect`", "`ignore`"
     assert all(each in f"{report.detail} {report.hint}" for each in words) == bool(code)
+
+
+@pytest.mark.parametrize(
+    ("rest", "outcome", "note"),
+    [("sleep 0", "passed", ""), ("create c", "flaky", "it wrote 1 ConfigMap object instead of 2")],
+    ids=["whole", "half"],
+)
+def test_failed_retry_of_a_step_that_cannot_be_repeated_is_not_a_finding(
+    search, rest, outcome, note
+):
+    steps = f"create a; needs-app refused; {rest}"
+
+    report = search(scenario("watch maps; copy a b", steps, kubernetes=True, recovery="3s"), DOWN)
+
+    (row,) = report.runs
+    assert (row.outcome, note in row.note) == (outcome, True)
+    assert "step 1 cannot be repeated even without a fault" in "\n".join(report.notes)
 
 
 def test_search_finds_a_bug_although_its_clean_runs_end_differently(search):
