@@ -1,4 +1,7 @@
-"""A search says that an operator is stuck at a call to its pod. With `images`, it gets further."""
+"""A search says that an operator is stuck at a call to its pod.
+
+`test_stand_in_search` has the searches that get further with `images`.
+"""
 
 import json
 import shutil
@@ -24,7 +27,6 @@ QUEUES = Path(__file__).parents[1] / "support" / "explored" / "queues"
 OPERATOR = f"{sys.executable} queue_operator.py"
 BROKER = f"{sys.executable} broker.py"
 CREATE = "sed 's/, storageClass: fast//' queue.yaml | kubectl apply -n mail -f -"
-CRASH = "crash before operator create secrets/mail/mine"
 
 
 @pytest.fixture
@@ -42,25 +44,21 @@ def conclave(clusters, tmp_path):
     home.close()
 
 
-@pytest.fixture
-def explore(conclave, tmp_path):
-    def run(*options, images=None, operator=OPERATOR, steps=({"exec": CREATE},)):
-        scenario = {
-            "kubernetes": {"install": ["install.yaml"], "images": images or {}},
-            "services": {"operator": {"run": operator, "deployment": "queue-operator"}},
-            "steps": list(steps),
-            "recovery": "5s",
-        }
-        (tmp_path / "s.yaml").write_text(yaml.safe_dump(scenario))
-        return conclave("explore", "s.yaml", *options)
-
-    return run
+def queue_scenario(images, operator=OPERATOR, steps=({"exec": CREATE},), recovery="5s"):
+    return {
+        "kubernetes": {"install": ["install.yaml"], "images": images},
+        "services": {"operator": {"run": operator, "deployment": "queue-operator"}},
+        "steps": list(steps),
+        "recovery": recovery,
+    }
 
 
-def test_search_without_images_says_where_the_operator_is_stuck(explore, tmp_path):
+def test_search_without_images_says_where_the_operator_is_stuck(conclave, tmp_path):
+    (tmp_path / "s.yaml").write_text(yaml.safe_dump(queue_scenario({})))
+    only = "--only=crash at operator create services/mail/mine"
     reports = "--report=r.json", "--junit=r.xml", "--html=r.html"
 
-    result = explore("--only=crash at operator create services/mail/mine", *reports)
+    result = conclave("explore", "s.yaml", only, *reports)
 
     assert result.returncode == 0, result.stdout + result.stderr
     said = " ".join(result.stderr.split())
@@ -76,37 +74,6 @@ def test_search_without_images_says_where_the_operator_is_stuck(explore, tmp_pat
     skipped = ElementTree.parse(tmp_path / "r.xml").find(".//testcase[@name='progress']/skipped")
     assert skipped.get("message") == "the operator is stuck after step 1"
     assert "NO FINDING, STUCK" in (tmp_path / "r.html").read_text()
-
-
-def test_search_with_images_finds_the_bug_behind_the_call(explore):
-    result = explore("--json", f"--only={CRASH}", images={"*/broker:*": BROKER})
-
-    report = json.loads(result.stdout)
-    assert (result.returncode, report["stuck"]) == (11, []), report
-    assert report["progress"][0]["text"].endswith("Queue mine has Ready=True; 1 of 1 pod ready")
-    assert report["findings"][0]["title"].startswith("Secret mail/mine is missing after step 1")
-
-
-def test_fixed_operator_passes_with_images(explore):
-    only = f"--only={CRASH}", "--only=lost at operator create secrets/mail/mine"
-
-    result = explore("--json", *only, images={"broker": BROKER}, operator=f"{OPERATOR} fixed")
-
-    report = json.loads(result.stdout)
-    assert [each["outcome"] for each in report["runs"]] == ["passed", "passed"], report
-    assert (report["stuck"], report["masks"]) == ([], [])
-
-
-def test_failed_expectation_names_the_program_that_exits(explore):
-    crashes = {"command": "kubectl get pods -n mail | grep CrashLoopBackOff", "timeout": "5m"}
-    ready = {"command": "kubectl get secret mine -n mail", "timeout": "1s"}
-    steps = {"exec": CREATE}, {"expect": crashes}, {"expect": ready}
-    broken = f"{sys.executable} -c 'raise SystemExit(\"no licence\")'"
-
-    result = explore(images={"broker": broken}, steps=steps)
-
-    assert result.returncode == 12
-    assert "the program in Pod mail/mine-0 exits with code 1: no licence" in result.stdout
 
 
 def test_written_scenario_gets_the_watched_namespace_and_the_storage_class(conclave, tmp_path):

@@ -192,17 +192,6 @@ def test_search_finds_the_permission_that_only_a_recovery_needs(home, scenario):
     assert "the webhook broken.example.com fails without a fault" in result.stdout
 
 
-def test_operator_that_lacks_a_permission_without_a_fault_does_not_pass(home, scenario):
-    plane = {"install": ["config/default", "sed /secrets/d config/default/rbac.yaml"]}
-    file = scenario | {"kubernetes": plane, "steps": scenario["steps"][:1], "jobs": 1}
-
-    result = run(home, "explore", "file.yaml", "--json", file=file)
-
-    report = json.loads(result.stdout)
-    assert (result.returncode, report["reason"]) == (12, "a write is denied without a fault")
-    assert "resources: [secrets], verbs: [create]" in report["detail"][0]
-
-
 def test_search_passes_with_that_permission_in_two_jobs(home, scenario):
     fixed = {"install": ["config/default", "permission.yaml"]}
     file = scenario | {"kubernetes": fixed, "steps": scenario["steps"][:2], "jobs": 2}

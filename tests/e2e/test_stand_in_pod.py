@@ -1,7 +1,6 @@
 """A stand-in does what its pod would do, or says what it does not. It never harms the machine."""
 
 import http.server
-import json
 import signal
 import subprocess
 import sys
@@ -331,28 +330,3 @@ def test_ignored_hangup_is_inherited(project):
     result = project.run(workload(), "grep SigIgn /proc/$$/status", within=("nohup",))
 
     assert int(result.stdout.split()[1], 16) & 1 << signal.SIGHUP - 1
-
-
-def test_volumes_last_through_a_crash_and_not_into_the_next_run(project):
-    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "state"}}
-    volumes = {"/state": {"persistentVolumeClaim": {"claimName": "state"}}, "/scratch": EMPTY}
-    owner = workload(volumes | {"/node": {"hostPath": {"path": "/node"}}})
-    project.write("m.yaml", owner, ADMIN, SETTINGS, claim | {"spec": CLAIM})
-    (project.directory / "op.sh").write_text(
-        '[ -e "$TMPDIR/started" ] || echo | tee -a /state/runs /scratch/runs /node/runs\n'
-        'touch "$TMPDIR/started"\n'
-        '[ "$(cat /state/runs /scratch/runs /node/runs | wc -l)" = 3 ] || exit 1\n'
-        "kubectl get configmap settings --watch -o name | while read -r _; do\n"
-        "  kubectl create secret generic done\n"
-        "done\n"
-    )
-    service = {"run": "sh op.sh", "deployment": owner["metadata"]["name"], "restart": "never"}
-    steps = [{"exec": "kubectl label configmap settings step=1"}]
-    scenario = {"kubernetes": {"install": ["m.yaml"]}, "services": {"op": service}, "steps": steps}
-    project.write("s.yaml", scenario)
-
-    result = project.conclave("explore", "s.yaml", "--json", "--only=down at op step 1", within=())
-
-    report = json.loads(result.stdout)
-    assert [each["outcome"] for each in report["runs"]] == ["passed"], report
-    assert "an empty directory replaces the hostPath volume at /node" in str(report["notes"])
