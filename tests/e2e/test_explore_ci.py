@@ -5,6 +5,7 @@ import re
 import shutil
 import sys
 import time
+from contextlib import closing
 
 import pytest
 import yaml
@@ -33,6 +34,14 @@ class Checkout:
     def __init__(self, home, path):
         self._home = home
         self.path = shutil.copytree(ROOT / "docs/guide/examples/bank", path)
+        self._shorten_failures()
+
+    def _shorten_failures(self):
+        """Unlike the step's timeout, `recovery` does not apply to the clean runs."""
+        scenario = yaml.safe_load(self.read("bank.yaml")) | {"recovery": "2s"}
+        del scenario["steps"][1]["expect"]["timeout"]
+        scenario["services"]["bank"]["ready"]["timeout"] = "1m"
+        (self.path / "bank.yaml").write_text(yaml.safe_dump(scenario))
 
     def start(self, command):
         summary = "export GITHUB_STEP_SUMMARY=summary.md GITHUB_WORKSPACE=$PWD"
@@ -64,12 +73,25 @@ def checkout(tmp_path):
     home.close()
 
 
-def test_finding_is_accepted_fixed_and_kept_as_a_regression_test(checkout):
+@pytest.fixture(scope="module")
+def searched(tmp_path_factory):
+    """A checkout after a search of all crashes, with `whole.txt` and `whole.json`."""
+    with closing(ConclaveHome(tmp_path_factory.mktemp("searched"))) as home:
+        bank = Checkout(home, home.directory / "bank")
+        bank.run(f"{CRASHES} -v --report whole.json > whole.txt", 11)
+    return bank
+
+
+def commands_in(output):
+    """Return the command that repeats a finding, and that of its regression test."""
+    return re.findall(r"^  (conclave explore .*)", output, re.MULTILINE)
+
+
+def test_finding_is_accepted_fixed_and_kept_as_a_regression_test(checkout, searched):
     bank = checkout()
     scenario = bank.read("bank.yaml")
-    found = bank.run(f"{CRASHES} -v 2>/dev/null", 11)
-    one_run, regression = re.findall(r"^  (conclave explore .*)", found, re.MULTILINE)
-    bank.run(regression, 11)
+    found = searched.read("whole.txt")
+    one_run, regression = commands_in(found)
 
     (bank.path / "bank.yaml").write_text(scenario + re.search(r"accept:\n( .*\n)+", found)[0])
     accepted = bank.run(CRASHES, 0)
@@ -99,10 +121,9 @@ def test_whole_search_fits_one_screen(checkout):
     assert sum("(never: put bank/b)" in line for line in lines) == 1
 
 
-def test_killed_search_resumes_with_the_same_findings(checkout):
+def test_killed_search_resumes_with_the_same_findings(checkout, searched):
     bank = checkout()
     command = f"{CRASHES} --report it.json --resume it.json"
-    bank.run(f"{CRASHES} --report whole.json", 11)
     with bank.start(command) as search:
         outcomes = []
         while not {"passed", "failed"} <= set(outcomes):
@@ -115,7 +136,7 @@ def test_killed_search_resumes_with_the_same_findings(checkout):
 
     output = bank.run(f"{command} -v", 11)
 
-    whole, resumed = (json.loads(bank.read(name)) for name in ("whole.json", "it.json"))
+    whole, resumed = json.loads(searched.read("whole.json")), json.loads(bank.read("it.json"))
     for key, fields in {"findings": ("title", "run", "also"), "runs": ("name", "outcome")}.items():
         for field in fields:
             assert [it[field] for it in resumed[key]] == [it[field] for it in whole[key]]
@@ -132,10 +153,12 @@ def command_of(job, shard=0):
     return command.replace("${{ matrix.shard }}", str(shard)) + " --faults crash,lost"
 
 
-def test_workflow_annotates_a_pull_request(checkout):
+def test_workflow_annotates_a_pull_request_whose_regression_test_fails(checkout, searched):
     bank = checkout()
+    _, regression = commands_in(searched.read("whole.txt"))
+    selection = regression.removeprefix("conclave explore bank.yaml")
 
-    output = bank.run(command_of("short"), 11)
+    output = bank.run(command_of("short") + selection, 11)
 
     assert "\n::error file=bank.yaml,title=step 2 fails if bank crashes" in output
     assert "### step 2 fails if bank crashes" in bank.read("summary.md")
