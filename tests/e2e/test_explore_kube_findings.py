@@ -1,7 +1,8 @@
 """`conclave explore` finds known bugs of Kubernetes clients, and their twins pass.
 
 `tests/support/explored/kube/README.md` describes the programs. All searches share one control
-plane, as with the fixture `conclave_kube`.
+plane, as with the fixture `conclave_kube`. Each program sends a request during a step. A search
+would otherwise wait 15 s for the rest of its start.
 """
 
 from __future__ import annotations
@@ -142,18 +143,13 @@ def test_controller_that_reacts_to_changes_only_misses_one(explore):
 
 
 @NEEDS_KOPF
-def test_controller_that_compares_states_misses_no_change(explore):
-    report = explore("states.yaml", steps=2, only=CHANGE_IS_MISSED, recovery=LONG)
-
-    assert_passed(report, CHANGE_IS_MISSED)
-
-
-@NEEDS_KOPF
-def test_search_passes_a_correct_controller_that_loses_each_response(explore):
-    report = explore("states.yaml", steps=1, faults="lost", recovery=LONG)
+def test_controller_that_compares_states_survives_missed_changes_and_lost_responses(explore):
+    only = [*CHANGE_IS_MISSED, "lost during step 1"]
+    report = explore("states.yaml", steps=2, only=only, recovery=LONG)
 
     outcomes = outcomes_of(report)
     assert (report.outcome, report.count("flaky")) == ("passed", 0), summary_of(report)
+    assert [outcomes[each] for each in CHANGE_IS_MISSED] == ["passed", "passed"], outcomes
     # Whether a write is repeated depends on the controller's speed, so only these are certain.
     for write in ("create configmaps/default/mine", "patch databases/default/mine/status"):
         assert outcomes.get(f"lost at app {write}") == "passed", outcomes
@@ -230,7 +226,7 @@ def test_controller_with_preconditions_survives_a_stale_list_and_a_conflict(expl
 @needs("kubectl")
 def test_exit_after_a_fault_is_listed_with_its_last_lines(kube):
     words = "leader election lost"  # the trace shows no Lease, so they excuse nothing
-    program = f"kubectl get secrets --watch; echo {words}; exit 3"
+    program = f"kubectl get secrets --watch -o name | xargs -rn1 kubectl get; echo {words}; exit 3"
 
     report = report_of(
         kube,
@@ -248,9 +244,10 @@ def test_exit_after_a_fault_is_listed_with_its_last_lines(kube):
 @NEEDS_NEW_KOPF
 def test_watch_that_survives_only_a_regular_end_is_found(kube):
     watch = "watch.Watch().stream(client.CoreV1Api().list_namespaced_secret, 'default')"
+    reads = f"[client.CoreV1Api().read_namespace('default') for _ in {watch}]"
     code = (
         "import threading, time; from kubernetes import client, config, watch;"
-        f" config.load_kube_config(); threading.Thread(target=lambda: list({watch})).start();"
+        f" config.load_kube_config(); threading.Thread(target=lambda: {reads}).start();"
         " time.sleep(600)"
     )
     program = shlex.join([str(ROOT / ".cache/kopf-1.45.2/bin/python"), "-c", code])
@@ -274,8 +271,9 @@ def test_sweep_leads_to_the_crash_that_loses_a_write(kube, monkeypatch):
     monkeypatch.setattr(search, "SWEEPS_FROM_S", 0.0)
     program = f"{ROOT}/.cache/kopf-1.42.2/bin/python parts.py"
     steps = ["kubectl create -f database.yaml"]
+    crd = "kopf-crd.yaml"  # without a status subresource, so the search awaits no status
 
-    report = report_of(kube, program, steps, install="crd.yaml", faults="crash", recovery=SHORT)
+    report = report_of(kube, program, steps, install=crd, faults="crash", recovery=SHORT)
 
     assert only_finding(report).run == "crash at app create configmaps/default/third"
     first, third, *_ = sorted(report.runs, key=lambda row: row.performed)

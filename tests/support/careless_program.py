@@ -123,7 +123,9 @@ def operate():
     kubectl("patch", "configmap", "settings", "--patch", json.dumps({"data": data}))
     show(values)
     Path(os.environ["TMPDIR"], "ready").touch()
-    kubectl("get", "configmaps", "--watch")  # a search waits longer for a program that polls
+    # A search waits longer for a program that polls, or that sends nothing during a step.
+    reacts = "kubectl get configmaps --watch-only --output=name | xargs -rn1 kubectl get"
+    subprocess.check_output(reacts, shell=True)
 
 
 if __name__ == "__main__":
