@@ -66,3 +66,11 @@ def test_exit_after_a_change_is_found_with_its_log(kube):
 
     assert finding.title == "app exits (exit code 1) after spec.comment is set"
     assert "invalid literal for int()" in "\n".join(finding.log)
+
+
+def test_ignored_change_is_found(kube):
+    only = "updates of Queue default/mine spec.owner"
+
+    finding = only_finding(search(kube, "ignores-owner", only=only, recovery="1s"))
+
+    assert finding.title == "ConfigMap default/mine is not updated after spec.owner is changed"
