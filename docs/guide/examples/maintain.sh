@@ -4,12 +4,13 @@ set -eu
 backup="${1:?usage: maintain.sh DIRECTORY}/$(date +%Y%m%d-%H%M%S).db"
 alert() { echo "ALERT: $*" >&2; }
 
-conclave wait healthy --timeout 1m -q
+# If this wait fails, the next command reports why.
+conclave wait healthy --timeout 1m -q || true
 
 code=0
-health=$(conclave health --heartbeat-max "${HEARTBEAT_MAX:-100ms}" --json) || code=$?
+health=$(conclave health --heartbeat-max "${HEARTBEAT_MAX:-100ms}" --json 2>&1) || code=$?
 if [ "$code" != 0 ]; then
-    alert "$(printf %s "$health" | jq -r '.reasons[].text')"
+    alert "$(printf %s "$health" | jq -r '.message // .reasons[].text')"
     exit "$code"
 fi
 
