@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import Any, Final
 
 import click
@@ -47,8 +48,8 @@ def require_report_files(file: str | None, options: Mapping[str, Any]) -> None:
         taken[str(path)] = f"--{option}"
         with writing(options[option]):
             if not options[option].exists():
-                path.touch(exist_ok=False)
-                path.unlink()
+                # An empty file under the report's own name would be an invalid report.
+                TemporaryFile(dir=path.parent).close()
             elif options[option].is_file():
                 path.open("a").close()
             elif option == "report":
