@@ -31,7 +31,8 @@ class StoreConfig:
 
     write_buffer_bytes: int = 16 * MIB
     """LevelDB's memtable. Also the size of a write-ahead log, and so of what a restart replays. See
-    `write_buffer_of`."""
+    `write_buffer_of`. 64 MiB would save a third of a bulk load's writes, but take 100 MiB more
+    memory."""
     block_cache_bytes: int = 16 * MIB
     block_bytes: int = 2 * KIB
     """Bytes that one get reads and verifies. A get costs a quarter less than with 4 KiB, a scan the
