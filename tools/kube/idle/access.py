@@ -121,6 +121,8 @@ class Access:
 
     def _client_of(self, part: ServiceDocument) -> KubeClient:
         name, port = part["name"], part["port"]
+        if known := self._clients.get((name, port)):
+            return known
         tls = None if name == FAKE_NODES else self._tls
         token = self._token if name == APISERVER.name else ""
         server = Server(host=HOST, port=port, tls=tls, token=token)
