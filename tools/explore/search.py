@@ -52,6 +52,7 @@ from conclave.tools.explore.run.kinds import CleanRun, PropertyTest, RunKind, Su
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
 from conclave.tools.explore.verdict.confirm import Rules, run_without_fault
+from conclave.tools.explore.verdict.queue.shares import fraction_of_faults
 from conclave.tools.explore.verdict.queue.source import Order
 from conclave.tools.explore.verdict.rule import Rule, RunVerdict
 from conclave.tools.explore.verdict.schedule import Schedule
@@ -415,9 +416,7 @@ class Search:
         if not self._scenario.compares_objects:
             return False
         first_pass_s = self._dispatcher.run_s * sum(each.is_first_pass for each in tasks)
-        if any(each.planned.is_of_property for each in tasks):
-            left_s /= 2  # the faults get about half of the time
-        return first_pass_s > min(SWEEPS_FROM_S, left_s)
+        return first_pass_s > min(SWEEPS_FROM_S, left_s * fraction_of_faults(tasks))
 
     def _note_overrun(self, schedule: Schedule, *, began_late: bool) -> None:
         """Say why the search goes on after its time limit, once for each reason."""

@@ -7,6 +7,7 @@ A plan has a word for each task: a property or a fault, its step or its number, 
 """
 
 import re
+from collections import Counter
 from dataclasses import replace
 from math import inf
 from string import ascii_lowercase
@@ -164,11 +165,11 @@ def test_survey_keeps_a_job_beside_several_confirmations(jobs):
     assert [it.verdict.finding for it in search.tasks[:3]] == [1, 2, 3]
 
 
-def test_creations_of_a_batch_count_for_its_share():
+def test_creations_of_a_batch_precede_further_faults():
     runs = Timed("lost1*9 updates*16", 1, 300, sweeps=False).runs
 
     shares = "".join(it.task.share[0] for it in runs)
-    assert "f" in shares.strip("f")
+    assert re.fullmatch("fuuu+f+", shares)
 
 
 def test_run_alone_leaves_no_job_idle_for_a_sweep():
@@ -183,3 +184,20 @@ def test_first_suspect_waits_for_no_batch(jobs):
     search = Timed("lost1x! updates*60", jobs, 300)
 
     assert next(began_s for it, (began_s, _) in search.runs.items() if it.confirms) == RUN_S
+
+
+def test_fields_get_most_of_a_time_limit():
+    runs = Timed("updates*600 lost1*26 lost2*26", 3, 300, sweeps=False).runs
+
+    used_s = Counter()
+    for order, (began_s, ended_s) in runs.items():
+        used_s[order.task.share] += ended_s - began_s
+    assert 2.5 < used_s["updates"] / used_s[OF_FAULTS] < 3.5
+
+
+def test_crashes_of_the_first_step_may_exceed_the_share_of_the_faults():
+    missed = " ".join(f"crash1{it}?" for it in "uvwxyz")
+    search = Timed(f"alive updates*600 crash1*9 {missed}", 2, 215)
+
+    assert all(it.is_swept or it.verdict for it in search.tasks if it.share == OF_FAULTS)
+    assert search.decided("updates") >= 40

@@ -51,6 +51,8 @@ class Row(NamedTuple):
     limit: Limit
     reason: str
     applies: Callable[[Order, Facts], bool]
+    is_pressing: bool = False
+    """Its runs may exceed the usual time of their share."""
 
 
 TABLE: Final = (
@@ -87,20 +89,23 @@ TABLE: Final = (
     Row(
         6,
         Limit.GRACE,
-        "a share decides the tasks and batches that it has begun before it begins others",
+        "the work on a task or batch that has begun is lost unless it is decided in time",
         lambda it, _: it.purpose is Purpose.FOLLOW_UP,
+        is_pressing=True,
     ),
     Row(
         6,
         Limit.MUST_FIT,
         "a fault of a failed sweep probably fails by itself too",
         lambda it, now: it.task in now.leads,
+        is_pressing=True,
     ),
     Row(
         6,
         Limit.MUST_FIT,
         "the first step creates the objects, so even a short search crashes at each of its writes",
         lambda it, now: it.task in now.first_crashes and it.task not in now.swept,
+        is_pressing=True,
     ),
     Row(
         6,

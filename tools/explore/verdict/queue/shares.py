@@ -8,19 +8,33 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.verdict.queue.source import Order, Room
-from conclave.tools.explore.verdict.task import OF_FAULTS
+from conclave.tools.explore.verdict.task import OF_FAULTS, Task
 
 WEIGHTS: Final[Mapping[str, int]] = {
     **{name: 1 for name, each in BY_NAME.items() if not each.shares_runs},  # they have few cases
-    OF_FAULTS: 10,
-    "updates": 10,
+    OF_FAULTS: 5,
+    "updates": 15,  # it has the most cases, and finds the most bugs of real operators
     "repair": 1,
 }
 """In the order of their first runs."""
+PRESSING_WEIGHT: Final = 30
+"""Replaces the weight for a run that `ranks` calls pressing. Its share repays that time later."""
+
+
+class Claim(NamedTuple):
+    """The pressing runs of a share, or its other runs."""
+
+    share: str
+    is_pressing: bool
+
+    @property
+    def weight(self) -> int:
+        """The parts of the time that the share may use before these runs have to wait."""
+        return PRESSING_WEIGHT if self.is_pressing else WEIGHTS[self.share]
 
 
 class Shares:
@@ -34,13 +48,20 @@ class Shares:
         if not order.confirms:
             self._used_s[order.task.share] += took_s
 
-    def turns(self, orders: Iterable[Order], room: Room) -> dict[str, int]:
-        """Number the shares, the next one first. Without a time limit, the faults are last."""
+    def turns(self, orders: Iterable[Order], room: Room) -> dict[Claim, int]:
+        """Number the claims, the next one first. Without a time limit, the faults are last."""
+        claims = [Claim(name, is_pressing) for name in WEIGHTS for is_pressing in (True, False)]
         if room.left_s == inf:
-            return {name: int(name == OF_FAULTS) for name in WEIGHTS}
+            return {it: int(it.share == OF_FAULTS) for it in claims}
         used_s = dict(self._used_s)
         for order in orders:
             if order.has_begun and not order.confirms:
                 used_s[order.task.share] += room.run_s
-        names = sorted(WEIGHTS, key=lambda name: used_s[name] / WEIGHTS[name])
-        return {name: turn for turn, name in enumerate(names)}
+        claims.sort(key=lambda it: used_s[it.share] / it.weight)
+        return {it: turn for turn, it in enumerate(claims)}
+
+
+def fraction_of_faults(tasks: Iterable[Task]) -> float:
+    """Estimate the fraction of a time limit that the faults among some tasks get."""
+    shares = {OF_FAULTS, *(each.share for each in tasks)}
+    return WEIGHTS[OF_FAULTS] / sum(WEIGHTS[each] for each in shares)
