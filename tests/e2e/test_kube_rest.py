@@ -15,6 +15,7 @@ from conclave.tools.kube.control_plane.programs import require
 from conclave.tools.scenario.plan.file import read_drill
 from tests.support.control_plane import DEADLINE_S, NEEDS_ALL, PLACES, SEARCH_PATH
 from tests.support.kube_client import KubeClient, Refused
+from tests.support.polling import until
 
 pytestmark = [pytest.mark.e2e, NEEDS_ALL]
 
@@ -45,6 +46,7 @@ def plane(clusters):
             bin_folder=str(require("kube-apiserver", PLACES).parent),
             flags=["--storage-media-type=application/json"],
             at_once=True,
+            quick_claims=True,
             probe=False,
         )
         yield KubeControlPlane(cluster, parts, 1).save()
@@ -92,6 +94,18 @@ def test_rollout_is_complete_at_rest_and_blocked_ones_do_not_prevent_rest(kube, 
 
     assert before == [1, 0, 0, 0]
     assert available(client, "waiting") == 1
+
+
+def test_unbound_claim_is_retried_often_and_does_not_prevent_rest(kube, client):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    client.create(f"{CORE}/persistentvolumeclaims", "data", spec=spec | {"storageClassName": "no"})
+
+    def attempts():
+        events = client.get(f"{CORE}/events?fieldSelector=reason%3DProvisioningFailed")["items"]
+        return sum(each["count"] for each in events)
+
+    until(lambda: attempts() >= 6, deadline_s=45)  # Kubernetes' default needs over a minute
+    kube.wait_at_rest(timeout=DEADLINE_S)
 
 
 def test_wait_names_the_object_that_keeps_changing(kube):

@@ -57,6 +57,7 @@ def unprobed_plane(cluster: Cluster) -> PytestKube[Cluster]:
         bin_folder=None,
         flags=[STORES_JSON],
         probe=False,
+        quick_claims=True,
     )
     return PytestKube(cluster, parts, FAKE_NODES)
 

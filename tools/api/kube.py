@@ -186,6 +186,7 @@ def start_parts(
     flags: Sequence[str],
     trace: bool = False,
     at_once: bool = False,
+    quick_claims: bool = False,
     probe: bool = True,
     controllers: bool = True,
 ) -> list[plane.Started]:
@@ -193,6 +194,7 @@ def start_parts(
 
     Args:
         at_once: pods on fake nodes take no time, unless their annotations say so.
+        quick_claims: the volume controller retries an unbound claim each second.
         probe: measure the outages of the API server.
         controllers: False = start neither the controller manager nor the scheduler.
 
@@ -214,6 +216,7 @@ def start_parts(
             arguments=flags,
             trace=trace,
             at_once=at_once,
+            quick_claims=quick_claims,
             probe=probe,
             fake_nodes=fake_nodes,
             node_timeout_ms=node_timeout_ms,

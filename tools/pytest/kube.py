@@ -129,6 +129,7 @@ def new_plane(cluster: Some) -> PytestKube[Some]:
         node_timeout_ms=NODE_TIMEOUT_MS,
         bin_folder=None,
         flags=[STORES_JSON],
+        quick_claims=True,
     )
     return PytestKube(cluster, parts, FAKE_NODES)
 

@@ -62,6 +62,10 @@ EVICTED_AT_ONCE: Final = (
 """Otherwise, pods stay on a lost node for five more minutes. Fake nodes do not need this."""
 NO_ACCOUNTS: Final = "--disable-admission-plugins=ServiceAccount"
 """Without a controller manager, namespaces get no default account, and no pod would be admitted."""
+QUICK_CLAIMS: Final = "--pvclaimbinder-sync-period=1s"
+"""If an operator updates a new claim, the volume controller's own update may conflict. It tries
+again only at its next resync, by default after up to 15 s. A search would take the pod for stuck.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,6 +89,8 @@ class Wanted:
     """Record the requests of the API server. The other parts send none to etcd."""
     at_once: bool = False
     """Pods on fake nodes take no time, unless their annotations say so."""
+    quick_claims: bool = False
+    """See `QUICK_CLAIMS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,6 +245,8 @@ def _services(
             f"--node-monitor-grace-period={timeout_s:g}s",
             f"--node-monitor-period={timeout_s / RENEWALS:g}s",
         ]
+    if wanted.quick_claims:
+        flags[CONTROLLER_MANAGER].append(QUICK_CLAIMS)
     flags[APISERVER] += wanted.arguments  # last, so that they take precedence
     for part, program in wanted.programs.items():
         command = [part.name, "--port", "{port}", "--bin", str(program.path.parent)]

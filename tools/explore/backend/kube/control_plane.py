@@ -73,6 +73,7 @@ def new_kube(config: ClusterConfig, plan: KubernetesPlan) -> Iterator[KubeContro
             bin_folder=bin_directory(plan),
             flags=[*plan.flags, STORES_JSON],
             at_once=True,
+            quick_claims=True,
             probe=False,
         )
         yield KubeControlPlane(Cluster(client.name), parts, plan.fake_nodes)
