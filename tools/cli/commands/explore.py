@@ -163,7 +163,7 @@ def _completed(incomplete: str, names: Iterable[str]) -> list[CompletionItem]:
     "--for",
     "period",
     type=duration,
-    help="End the search after this duration, unless it is confirming a strong suspect.",
+    help="Time limit. The first runs, earlier failures and confirmations can outlast it.",
 )
 @click.option(
     "--jobs",

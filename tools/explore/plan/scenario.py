@@ -73,7 +73,8 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
     if not drill.services:
         raise BadDrill(
             f"{drill.name} has no services, so there are no requests to explore",
-            hint='add services: {app: {run: "./app"}}, a test step, or see conclave explore --help',
+            hint='add services: {app: {run: "./app"}}, with `restart: on-failure` if the program'
+            " runs to completion; for an existing test, add a test step",
             data={"key": ""},
         )
     for name, plan in drill.services.items():
