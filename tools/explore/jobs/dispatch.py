@@ -175,7 +175,7 @@ class Dispatcher:
             except ClusterError as error:
                 self._give_up(job, error.message)
                 continue
-            if run is None:
+            if run is None or trial.grant_retry(job, run):
                 self._pool.submit(job, trial.kind)
             elif failure := trial.failure_of(run):
                 self._give_up(job, f"{failure.text} in its clean run")

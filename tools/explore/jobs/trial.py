@@ -33,6 +33,7 @@ class Trial:
         self._clean = clean
         self._writes = writes
         self._held = set[str]()
+        self._retried = set[Job]()
         self._scenario = pool.jobs[0].backend.scenario
 
     def failure_of(self, run: RunResult) -> Symptom | None:
@@ -46,6 +47,14 @@ class Trial:
             if not occurrences(point, run.records, self._scenario.owners):
                 return Symptom("fails", f"'{point}' is not sent")
         return None
+
+    def grant_retry(self, job: Job, run: RunResult) -> bool:
+        """Return whether a later job may repeat its clean run. It may once, if the controller has
+        perhaps only lost a race for an annotation."""
+        if job in self._retried or not (run.symptom and _differs_in_annotations(run)):
+            return False
+        self._retried.add(job)
+        return True
 
     def obstacle(self) -> str | None:
         """Try the first two jobs. Returns why the search has to use only the first, if it has to.

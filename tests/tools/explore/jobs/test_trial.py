@@ -25,6 +25,16 @@ RESULTS = {
 }
 
 
+@pytest.mark.parametrize("result", RESULTS)
+def test_later_job_repeats_its_clean_run_once_for_an_annotation(tmp_path, result):
+    pool = Pool(EtcdBackend(scenario("app", "a"), Workspace(tmp_path)), perform_run, Machine())
+    trial = Trial(pool, RunResult(), [])
+
+    granted = [trial.grant_retry(pool.jobs[0], RESULTS[result]) for _ in range(2)]
+
+    assert granted == [result == "annotation", False]
+
+
 @pytest.mark.parametrize(
     ("script", "runs", "uses_jobs"),
     [
