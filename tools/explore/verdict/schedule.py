@@ -22,7 +22,7 @@ from conclave.tools.explore.verdict.queue import postponed
 from conclave.tools.explore.verdict.queue.batches import Batches, fits_batch
 from conclave.tools.explore.verdict.queue.own_runs import OwnRuns
 from conclave.tools.explore.verdict.queue.ranks import TABLE, Facts, place_in_row, row_of
-from conclave.tools.explore.verdict.queue.shares import Claim, Shares
+from conclave.tools.explore.verdict.queue.shares import Lane, Shares
 from conclave.tools.explore.verdict.queue.source import Order, Purpose, Room, Source
 from conclave.tools.explore.verdict.queue.suspects import Suspects
 from conclave.tools.explore.verdict.queue.sweeps import Sweeps, fits_sweep
@@ -132,7 +132,7 @@ class Schedule:
 
         def rank(order: Order) -> tuple[float, ...]:
             row = rows[order]
-            turn = -1 if order.confirms else turns[Claim(order.task.share, TABLE[row].is_pressing)]
+            turn = -1 if order.confirms else turns[Lane(order.task.share, TABLE[row].is_pressing)]
             return order in later, TABLE[row].tier, turn, row, *place_in_row(order, facts)
 
         return sorted(due, key=rank)

@@ -25,7 +25,7 @@ PRESSING_WEIGHT: Final = 30
 """Replaces the weight for a run that `ranks` calls pressing. Its share repays that time later."""
 
 
-class Claim(NamedTuple):
+class Lane(NamedTuple):
     """The pressing runs of a share, or its other runs."""
 
     share: str
@@ -48,17 +48,17 @@ class Shares:
         if not order.confirms:
             self._used_s[order.task.share] += took_s
 
-    def turns(self, orders: Iterable[Order], room: Room) -> dict[Claim, int]:
-        """Number the claims, the next one first. Without a time limit, the faults are last."""
-        claims = [Claim(name, is_pressing) for name in WEIGHTS for is_pressing in (True, False)]
+    def turns(self, orders: Iterable[Order], room: Room) -> dict[Lane, int]:
+        """Number the lanes, the next one first. Without a time limit, the faults are last."""
+        lanes = [Lane(name, is_pressing) for name in WEIGHTS for is_pressing in (True, False)]
         if room.left_s == inf:
-            return {it: int(it.share == OF_FAULTS) for it in claims}
+            return {it: int(it.share == OF_FAULTS) for it in lanes}
         used_s = dict(self._used_s)
         for order in orders:
             if order.has_begun and not order.confirms:
                 used_s[order.task.share] += room.run_s
-        claims.sort(key=lambda it: used_s[it.share] / it.weight)
-        return {it: turn for turn, it in enumerate(claims)}
+        lanes.sort(key=lambda it: used_s[it.share] / it.weight)
+        return {it: turn for turn, it in enumerate(lanes)}
 
 
 def fraction_of_faults(tasks: Iterable[Task]) -> float:
