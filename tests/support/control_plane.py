@@ -19,10 +19,12 @@ import pytest
 import yaml
 
 from conclave import Cluster
-from conclave.tools.api.kube import start_parts
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, PARTS
 from conclave.tools.kube.control_plane.programs import find, folders
-from conclave.tools.pytest.kube import FAKE_NODES, NODE_TIMEOUT_MS, STORES_JSON, PytestKube
+from conclave.tools.pytest.kube import (
+    PytestKube,
+    new_plane,
+)
 from tests.support.kube_client import KubeClient
 from tests.support.live_cluster import LiveCluster
 
@@ -50,16 +52,7 @@ NEEDS_ALL = needs("kubectl", *(part.program for part in PARTS.values()))
 
 def unprobed_plane(cluster: Cluster) -> PytestKube[Cluster]:
     """The control plane of `conclave_kube` without its probe, which uses a tenth of a CPU."""
-    parts = start_parts(
-        cluster.client,
-        fake_nodes=FAKE_NODES,
-        node_timeout_ms=NODE_TIMEOUT_MS,
-        bin_folder=None,
-        flags=[STORES_JSON],
-        probe=False,
-        quick_claims=True,
-    )
-    return PytestKube(cluster, parts, FAKE_NODES)
+    return new_plane(cluster, probe=False)
 
 
 class ControlPlane:

@@ -117,8 +117,11 @@ class PytestKube(KubeControlPlane[Some]):
         return report
 
 
-def new_plane(cluster: Some) -> PytestKube[Some]:
+def new_plane(cluster: Some, *, probe: bool = True) -> PytestKube[Some]:
     """Start the control plane of the fixture.
+
+    Args:
+        probe: measure the outages of the API server.
 
     Raises:
         StartFailed: with the reason, such as a missing program.
@@ -130,6 +133,7 @@ def new_plane(cluster: Some) -> PytestKube[Some]:
         bin_folder=None,
         flags=[STORES_JSON],
         quick_claims=True,
+        probe=probe,
     )
     return PytestKube(cluster, parts, FAKE_NODES)
 
