@@ -3,7 +3,12 @@
 import pytest
 
 from conclave.tools.explore.objects.rollouts import backlog_of
-from conclave.tools.explore.run.cases.delivery import Version, has_received, is_in_flight
+from conclave.tools.explore.run.cases.delivery import (
+    Version,
+    busy_until_ms,
+    has_received,
+    is_in_flight,
+)
 from tests.tools.explore.objects.test_expected import thing
 from tests.tools.explore.recorded import record
 
@@ -32,6 +37,20 @@ def test_trace_shows_whether_a_change_has_arrived(verb, key, revision, is_receiv
 
 def test_request_without_a_response_is_in_flight():
     assert is_in_flight([], [record(1, "update", "pods/a/b", outcome="pending")])
+
+
+@pytest.mark.parametrize(
+    ("verb", "key", "is_work"),
+    [
+        ("http", "/api/v1/namespaces/default/pods/mine-0/exec", True),
+        ("connect", "", True),
+        ("create", "events/default/mine.1", False),
+    ],
+)
+def test_operator_is_not_idle_while_it_calls_into_a_pod(verb, key, is_work):
+    call = record(100, verb, key, protocol="kubernetes", took_ms=80)
+
+    assert busy_until_ms([call]) == (call.ended_ms if is_work else 0)
 
 
 def workload(generation, image="a", replicas=3):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from conclave.cluster.model.trace import EVENT, WATCH, Record
+from conclave.cluster.model.trace import CONNECT, EVENT, HTTP, WATCH, Record
 from conclave.tools.explore.model.records import is_routine
 
 
@@ -22,6 +22,12 @@ def is_in_flight(versions: Iterable[Version], records: Sequence[Record]) -> bool
     if any(it.outcome == "pending" and it.verb != WATCH and not is_routine(it) for it in records):
         return True
     return any(awaits_event(each, records) for each in versions)
+
+
+def busy_until_ms(records: Iterable[Record]) -> float:
+    """Return the end of the services' last work. A call into a pod counts, with its connection."""
+    work = (each for each in records if each.verb in (CONNECT, HTTP) or not is_routine(each))
+    return max((each.ended_ms for each in work), default=0.0)
 
 
 def awaits_event(version: Version, records: Sequence[Record]) -> bool:

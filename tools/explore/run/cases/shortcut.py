@@ -31,7 +31,7 @@ from conclave.tools.explore.model.waits import (
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.rollouts import Backlog, backlog_of
 from conclave.tools.explore.objects.snapshot import Snapshot
-from conclave.tools.explore.run.cases.delivery import Version, is_in_flight
+from conclave.tools.explore.run.cases.delivery import Version, busy_until_ms, is_in_flight
 from conclave.tools.kube.errors import Refused
 
 CHECKED_CHANGES: Final = 6
@@ -138,8 +138,9 @@ class Shortcut:
             if cluster.store.revision < revision or self._threads.are_running():
                 continue
             now_ms, records = clock.now_ms(), cluster.records()
-            new = [it for it in records if it.time_ms >= self._changed_ms and not is_routine(it)]
-            last_ms = max((each.ended_ms for each in new), default=self._changed_ms)
+            recent = [each for each in records if each.time_ms >= self._changed_ms]
+            new = [each for each in recent if not is_routine(each)]
+            last_ms = max(self._changed_ms, busy_until_ms(recent))
             # Some frameworks collect events for a moment before they call a handler.
             least_s = 0.0 if any(each.verb != EVENT for each in new) else REACTION_QUIET_S
             is_silent = now_ms - last_ms >= 1e3 * max(silence_s, least_s)
