@@ -64,7 +64,12 @@ class Capacity:
         machine, start_s = self._machine, self._server.start_s
         if starting >= ceil(machine.cpus / 2) or backlog_s / jobs < start_s:
             return False
-        return not (self.is_auto and start_s) or machine.busy_cpus(TREND_S) < USABLE * machine.cpus
+        if not (self.is_auto and start_s):
+            return True
+        busy = machine.busy_cpus(TREND_S)
+        if jobs > machine.cpus:  # its start slows the others down, so all its work has to fit
+            busy += busy / jobs
+        return busy < USABLE * machine.cpus
 
     def fits_run(self, active: int) -> bool:
         """Whether a run may begin beside these. A number of jobs yields only to an overload."""

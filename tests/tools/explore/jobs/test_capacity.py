@@ -45,6 +45,14 @@ def test_control_plane_needs_an_idle_cpu_and_enough_work(host, busy, backlog_s, 
     assert Capacity(host.machine, API_SERVER, "auto").pays_job(2, 0, backlog_s) == pays
 
 
+@pytest.mark.parametrize(("jobs", "pays"), [(2, True), (3, False)])
+def test_job_beyond_the_cpus_needs_room_for_all_its_work(host, jobs, pays):
+    for busy in (1, 2) * 5:
+        host.run(busy, range(busy), 1)
+
+    assert Capacity(host.machine, API_SERVER, "auto").pays_job(jobs, 0, 200) == pays
+
+
 def test_confirmation_waits_for_the_end_of_an_overload(host):
     capacity = Capacity(host.machine, ETCD, "1")
 
