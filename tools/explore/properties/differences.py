@@ -10,11 +10,11 @@ That is not a difference.
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
-from typing import Final
+from typing import Final, TypeAlias
 
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.objects.children import (
@@ -28,6 +28,9 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import A_TIME
 from conclave.tools.explore.properties.desired import MARKED
 
+Items: TypeAlias = Counter[frozenset[tuple[str, str]]]
+"""Of a list without its order: the fields and values of each item."""
+
 METADATA: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels|finalizers)\b")
 DIGEST: Final = re.compile(rf"[{{]|{A_TIME}|(?=[A-Za-z]*[0-9])[A-Za-z0-9]{{6}}|[A-Za-z0-9+/]{{32}}")
 """In a label or an annotation that may depend on the history: a copy, a time, or a hash."""
@@ -40,6 +43,8 @@ NEED_OF_POD: Final = re.compile(
     r"|nodeSelector|requiredDuringScheduling)"
 )
 """Such as `spec.template.spec.volumes[name=tls].secret.secretName`."""
+IN_LIST: Final = re.compile(r"(?P<list>.*?)\[(?P<position>[0-9]+)\](?P<rest>.*)")
+"""Such as `rules[2].verbs`."""
 SEPARATORS: Final = re.compile(r'(?:\\[nrt"]|[\s",:;=\[\]{}])+')
 """Between the words of a value in JSON, such as `"size = 3\\nport = 80"`."""
 HASH: Final = re.compile(r'sha256:\w+|^"[0-9]{8,}"$|\b(?=[a-f]*[0-9])(?=[0-9]*[a-f])[0-9a-f]{8,}\b')
@@ -147,7 +152,8 @@ def unexplained(base: Children, created: Children, changed: Sequence[Children]) 
     for place in of_creation.union(*effects):
         values = [it.get(place) for it, own in zip(changed, effects, strict=True) if place in own]
         if not values:
-            found.add(place)
+            if place in created or not _is_time_stamp(place, base[place]):
+                found.add(place)
         elif not (is_metadata(place) and is_digest(*values, created.get(place))):
             # Several changes may reach one place, such as the text of a configuration file.
             is_right = values[0] == created.get(place)
@@ -156,7 +162,44 @@ def unexplained(base: Children, created: Children, changed: Sequence[Children]) 
                     base.get(place), created.get(place), values
                 )
             found.update(() if is_right else [place])
+    for whole in set(filter(None, map(list_around, found))):
+        # The items that several changes add to one list move each other.
+        adding = [
+            _items_of(whole, it)
+            for it, own in zip(changed, effects, strict=True)
+            if whole in map(list_around, own)
+        ]
+        if adding[1:] and _has_all_items(_items_of(whole, base), _items_of(whole, created), adding):
+            found = {each for each in found if list_around(each) != whole}
     return found
+
+
+def _is_time_stamp(place: Place, value: str) -> bool:
+    """A creation may lack such a record by chance, because it takes a further write."""
+    return place[1].startswith("metadata.annotations") and A_TIME in value
+
+
+def list_around(place: Place) -> Place | None:
+    """Return the outermost list around a place whose items have only a position."""
+    match = IN_LIST.fullmatch(place[1])
+    return (place[0], match["list"]) if match else None
+
+
+def _items_of(whole: Place, children: Children) -> Items:
+    items = defaultdict[str, set[tuple[str, str]]](set)
+    for (title, field), value in children.items():
+        if (match := IN_LIST.fullmatch(field)) and (title, match["list"]) == whole:
+            items[match["position"]].add((match["rest"], value))
+    return Counter(map(frozenset, items.values()))
+
+
+def _has_all_items(base: Items, created: Items, changed: Iterable[Items]) -> bool:
+    """Whether a list has gained and lost exactly the items that it has with the single changes."""
+    total = base.copy()
+    for each in changed:
+        total.update(each)
+        total.subtract(base)
+    return total == created
 
 
 def _is_sum(base: str | None, created: str | None, values: Iterable[str | None]) -> bool:

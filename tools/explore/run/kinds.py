@@ -18,6 +18,7 @@ from conclave.tools.explore.faults.fault import Fault
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.result import FailedRetry, RunResult
 from conclave.tools.explore.model.start import Start, SuspectedPause
+from conclave.tools.explore.model.waits import BATCH_S
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.writes import WriteMatch
@@ -162,6 +163,8 @@ class PropertyTest(RunKind):
     these edits, and waits for those places."""
     remark: Remark | None = None
     """Of that run. It is the result if none of the differences recurs."""
+    for_s: float = BATCH_S
+    """It begins no further case this long after the first."""
     may_take_shortcut: bool = False
     """Of `updates`: see `run.cases.shortcut`."""
 

@@ -4,6 +4,7 @@ baseline   repeats the first clean run until its steps wait for the services' st
 rule       what a rule asks for, and what it decides
 confirm    turns the results of the runs with one fault into a verdict
 cases      does so for the case of a property; `updates` and `creations` find the wanted children
+survey     takes cases that share their runs to a first decision
 change     one value of one field, and the changes with which it can share a creation
 findings   the failures that are known already
 idle       the clean runs that show that time alone is not the cause of a failure

@@ -1,8 +1,7 @@
 """The rules that turn the runs of a property's cases into verdicts.
 
-The survey performs several cases in one run, with short waits. A field that looks wrong after
-`run.cases.shortcut` is tried again without it. A case that fails is a suspect. It becomes a finding
-if it fails twice more, each time as the only case of its run.
+The `survey` performs several cases in one run, with short waits. A case that fails is a suspect. It
+becomes a finding if it fails twice more, each time as the only case of its run.
 
 1. For `updates`, the sample is created that way again. So neither chance nor haste has made the
    wanted value.
@@ -15,15 +14,14 @@ A repetition that fails with a doubt (`doubts`) is unclear. A choice is not repe
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from conclave.tools.explore.model.observation import UNDO, Observation
+from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark, Selection
 from conclave.tools.explore.model.result import Identity, Injection, Mismatch, RunResult, Symptom
 from conclave.tools.explore.model.waits import SHORT_WAIT_S
-from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.evaluate import checked, evaluate
 from conclave.tools.explore.properties.masked import without_made_up
 from conclave.tools.explore.properties.table import BY_NAME
@@ -40,14 +38,12 @@ from conclave.tools.explore.verdict.rule import (
     Suspect,
     untested,
 )
+from conclave.tools.explore.verdict.survey import CaseSurvey, Decision, observations_of
 from conclave.tools.explore.verdict.updates import Comparisons
 from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
-Decision = RunVerdict | Suspect[PropertyTest]
 RUNS: Final = 3
 """A finding has failed in this many."""
-MISLED_MAX: Final = 3
-"""A search gives the shortcut up after it has made a right field look wrong in so many batches."""
 
 
 class CaseRules:
@@ -62,70 +58,20 @@ class CaseRules:
         self._selection = selection
         self._long_wait_s = long_wait_s
         self._comparisons = Comparisons()
-        self._misled = 0
         self._unclear = set[Identity]()
         """The symptoms that have stayed unclear after the long wait."""
 
+    def new_survey(self) -> CaseSurvey:
+        """Return a survey for cases that can share their runs."""
+        return CaseSurvey(self._comparisons, self._decide)
+
     def survey(self, test: PropertyTest) -> Rule[Decision]:
         """Perform one case, and decide its outcome unless it fails."""
-        decided = dict[Case, Decision]()
-        yield from self.survey_all([test], decided)
-        return decided[test.cases[0]]
-
-    def survey_all(
-        self, tests: Sequence[PropertyTest], decided: dict[Case, Decision]
-    ) -> Rule[None]:
-        """Perform the cases of several tests in one run. Each decision enters `decided` as soon as
-        it is known. The first case always gets one, and the others if the run has reached them."""
-        doubtful = dict[Case, Decision]()
-        is_quick = tests[0].rules.needs_creations and self._misled < MISLED_MAX
-
-        def take(case: Case, decision: Decision, is_doubtful: bool) -> None:
-            (doubtful if is_doubtful else decided)[case] = decision
-
-        try:
-            yield from self._survey(tests, take, may_take_shortcut=is_quick)
-            while undecided := doubtful.keys() - decided.keys():
-                rest = [each for each in tests if each.cases[0] in undecided]
-                yield from self._survey(rest, take, may_take_shortcut=False)
-        except GeneratorExit:  # the time is up, but a failure must not get lost
-            for case, decision in doubtful.items():
-                if isinstance(decision, Suspect):
-                    decided.setdefault(case, decision)
-            raise
-        accused = (case for case, decision in doubtful.items() if not _has_passed(decision))
-        self._misled += any(_has_passed(decided[each]) for each in accused)
-
-    def _survey(
-        self,
-        tests: Sequence[PropertyTest],
-        on_decided: Callable[[Case, Decision, bool], None],
-        *,
-        may_take_shortcut: bool,
-    ) -> Rule[None]:
-        """`on_decided` also learns whether the shortcut may have spoiled a decision."""
-        first, cases = tests[0], [each.cases[0] for each in tests]
-        run = yield Needed(replace(first, cases=cases, may_take_shortcut=may_take_shortcut))
-        if not _observations(first, run):
-            run = yield Needed(first)
-        if not (found := _observations(first, run)):
-            on_decided(cases[0], untested(run, "the check"), False)
-            return
-        # A panic or a loop may be the late reaction to the field before the last one.
-        has_broken = run.panics or any(each.panic or each.endless for each in found[-1])
-        blamed = cases[: len(found)][-2:] if has_broken else []
-
-        def take(test: PropertyTest, seen: Sequence[Observation]) -> None:
-            case, decision = test.cases[0], self._decide(test, run, seen)
-            may_break = case in blamed or self._comparisons.breaks_operator(case)
-            is_unusual = may_break or _needs_usual_waits(seen, decision)
-            on_decided(case, decision, seen[-1].follows_shortcut and is_unusual)
-
-        if first.rules.needs_creations:
-            yield from self._comparisons.compare(tests, found, take)
-        else:
-            for test, seen in zip(tests, found, strict=False):
-                take(test, seen)
+        survey = self.new_survey()
+        yield from survey.batch([test])
+        while follow_ups := survey.creations() or survey.second_tries():
+            yield from follow_ups[0].rule
+        return survey.pop_decided()[test.cases[0]]
 
     def confirm(self, suspect: Suspect[PropertyTest]) -> Rule[Decision]:
         """Decide the outcome of a suspect."""
@@ -180,7 +126,7 @@ class CaseRules:
         """Ask for a run, and again if it has not reached its case."""
         for _ in range(ATTEMPTS):
             run = yield Needed(test)
-            if found := _observations(test, run):
+            if found := observations_of(test, run):
                 return self._decide(test, run, found[0])
         return untested(run, "the check")
 
@@ -226,29 +172,11 @@ class CaseRules:
         return Suspect(test, Evidence(run, action, symptom, RunCounts(1, 1, 0, 0)))
 
 
-def _needs_usual_waits(seen: Sequence[Observation], decision: Decision) -> bool:
-    """An undo that leaves something behind has had them already."""
-    has_failed = isinstance(decision, Suspect) or decision.symptom is not None
-    return has_failed or any(it.trouble.pods or (it.wrong and it.edit != UNDO) for it in seen)
-
-
-def _has_passed(decision: Decision) -> bool:
-    return isinstance(decision, RunVerdict) and decision.outcome == "passed"
-
-
 def _to_repeat(test: PropertyTest, seen: Sequence[Observation], hide: Hide) -> PropertyTest:
     """Return a test with what its first run has shown."""
     remarks = (each.remark for each in seen if each.remark and each.remark.kind != "no-effect")
     remark = next((hidden_texts(each, hide) for each in remarks), None)
     return replace(test, differences={it.edit: it.wrong for it in seen[1:]}, remark=remark)
-
-
-def _observations(test: PropertyTest, run: RunResult) -> Sequence[Sequence[Observation]]:
-    """A panic counts for `alive` even if it has made a step fail."""
-    if test.rules.observes_steps and run.panics:
-        time_ms = run.records[-1].time_ms if run.records else 0.0
-        return [[Observation(when="without a fault", panic=run.panics[0], time_ms=time_ms)]]
-    return run.observations
 
 
 def _verdict_of(remark: Remark | None) -> RunVerdict:

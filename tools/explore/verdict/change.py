@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any
+from typing import Any, Final
 
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
@@ -16,6 +18,11 @@ from conclave.tools.explore.properties.differences import (
     may_block_pods,
     rebased,
 )
+
+FULL_WORTH: Final = 32
+"""A creation of this `worth_of` does not wait for further changes."""
+RISKY_WORTH: Final = 4
+"""The most common bugs are an ignored change, and a child that a change should add or remove."""
 
 
 @dataclass(eq=False)
@@ -39,6 +46,10 @@ class Change:
     """Its own creation has other children."""
     breaks_operator: bool = False
     """Its own creation has a panic, or writes without end."""
+    part: object = None
+    """After a creation that was split: the same for the changes that stay together."""
+    is_blamed: bool = False
+    """The children of that creation point to this change, or the undo has not restored them."""
 
     def applied_to(self, desired: dict[str, Any]) -> dict[str, Any]:
         """Return a desired state with this change."""
@@ -63,7 +74,7 @@ class Change:
         """The places that it has changed."""
         return changed_places(self.before.children, self.after.children)
 
-    @property
+    @cached_property
     def is_special(self) -> bool:
         """Whether it would spoil the creation of others."""
         is_troubled = self.after.trouble.has_stopped or self.is_declined
@@ -80,6 +91,15 @@ class Change:
         return bool(self.after.trouble.complaints) and not self.effect
 
     @property
+    def worth(self) -> int:
+        """How much its creation is likely to show, compared with that of a usual change."""
+        if self.follows_surprise or self.is_blamed:
+            return FULL_WORTH
+        if self.is_declined:
+            return 0
+        return RISKY_WORTH if self.is_special or not self.effect else 1
+
+    @cached_property
     def group(self) -> object:
         """The same for changes that can share a creation, because none can hide another."""
         hashes = frozenset(it for it in self.effect if is_opaque(it, self.after.children.get(it)))
@@ -88,3 +108,16 @@ class Change:
         if self.is_special or is_stale or self.follows_surprise:
             return self
         return bool(self.effect), hashes, self.may_block_pods, self.after.trouble.wordings()
+
+
+def groups_of(changes: Iterable[Change]) -> list[list[Change]]:
+    """Return the changes of each creation, the most useful first. So a time limit loses little."""
+    groups = defaultdict[object, list[Change]](list)
+    for change in changes:
+        groups[change.part or change.group].append(change)
+    return sorted(groups.values(), key=worth_of, reverse=True)
+
+
+def worth_of(group: Iterable[Change]) -> int:
+    """Return the worth of one creation with several changes."""
+    return sum(each.worth for each in group)

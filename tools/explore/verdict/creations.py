@@ -1,6 +1,6 @@
 """Finds out which children a sample has if it is created with a changed field.
 
-One run has changed several fields, one after the other. One more creates the sample with all of
+Runs have changed several fields, one after the other. One more creates the sample with all of
 these changes. If its children are the sum of the single effects, each change has had its whole
 effect. Otherwise the changes are split, until one is created alone.
 
@@ -11,7 +11,7 @@ created apart from the others. So no other change can hide theirs.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -21,6 +21,7 @@ from conclave.tools.explore.model.records import without_numbers
 from conclave.tools.explore.objects.children import Children, Place, changed_places, titles_in
 from conclave.tools.explore.properties.desired import MARKED
 from conclave.tools.explore.properties.differences import (
+    list_around,
     rebased,
     unexplained,
 )
@@ -47,21 +48,25 @@ class Creations:
         """Those of its runs."""
 
     def explain(self, changes: Sequence[Change]) -> Rule[None]:
-        """Give each change its wanted children, or a remark. They are one group."""
-        plain = self._plain or (yield from self.create([]))
-        if remark := _remark_of(plain):
-            if plain.remark:  # the user's own step has created the same sample
-                remark = Remark("not-performed", remark.text)
-            elif remark.kind == "rejected":
-                remark = Remark("stuck", remark.text)
-            for change in changes:
-                change.remark = remark
+        """Create a group of changes. Each gets its wanted children, a remark, or a smaller part of
+        the group. A change stays as it is if another one overwrites it, and all do if the creation
+        without a change has to come first."""
+        if (plain := self._plain) is None:
+            self._take_plain(changes, (yield from self.create([])))
             return
-        self._plain = plain
-        known = [each for each in changes if self._key_of(each) in self._alone]
-        for part in (*([each] for each in known), [it for it in changes if it not in known]):
-            if part:
-                yield from self._narrow(part, plain.children)
+        desired = self._desired_with(changes)
+        changes = [it for it in changes if it is changes[-1] or it.applied_to(desired) == desired]
+        created = yield from self.create(changes)
+        if len(changes) == 1:
+            self._take_alone(changes[0], created)
+        else:
+            _take_shared(changes, created, plain.children)
+
+    def recall(self, change: Change) -> bool:
+        """Explain a change by an earlier creation. Return whether there is one."""
+        if created := self._alone.get(self._key_of(change)):
+            self._take_alone(change, created)
+        return created is not None
 
     def create(self, changes: Sequence[Change], wait: Wait = Wait.SHORTEST) -> Rule[Observation]:
         """Ask for a run that creates the sample with some changes."""
@@ -121,42 +126,45 @@ class Creations:
     def _key_of(self, change: Change) -> str:
         return repr(self._desired_with([change]))
 
-    def _narrow(self, changes: Sequence[Change], plain: Children) -> Rule[None]:
-        desired = self._desired_with(changes)
-        if overwritten := [it for it in changes[:-1] if it.applied_to(desired) != desired]:
-            yield from self._narrow(overwritten, plain)
-            changes = [each for each in changes if each not in overwritten]
-        if len(changes) == 1:
-            yield from self._create_alone(changes[0], plain)
+    def _take_plain(self, changes: Sequence[Change], plain: Observation) -> None:
+        if (remark := _remark_of(plain)) is None:
+            self._plain = plain
             return
-        created = yield from self.create(changes)
-        if all(each.may_block_pods for each in changes) and created.trouble.pods:
-            created = replace(created, trouble=created.trouble._replace(pods="", condition=""))
-        if remark := _remark_of(created):
-            parts = _parts(changes, (), " ".join([remark.text, *_complaints_of(created)]))
-        elif places := _unexplained(created.children, changes, plain):
-            texts = (f"{' '.join(each)} {created.children.get(each)}" for each in places)
-            parts = _parts(changes, places, " ".join(texts))
-        else:
-            of_creation = changed_places(plain, created.children)
-            for each in changes:  # an effect that no creation has is a record of the change
-                before, after = each.before.children, each.after.children
-                each.wanted = rebased(before, before, after, each.effect & of_creation)
-            return
-        for part in parts:
-            yield from self._narrow(part, plain)
+        if plain.remark:  # the user's own step has created the same sample
+            remark = Remark("not-performed", remark.text)
+        elif remark.kind == "rejected":
+            remark = Remark("stuck", remark.text)
+        for change in changes:
+            change.remark = remark
 
-    def _create_alone(self, change: Change, plain: Children) -> Rule[None]:
-        key = self._key_of(change)
-        created = self._alone.get(key) or (yield from self.create([change]))
+    def _take_alone(self, change: Change, created: Observation) -> None:
+        assert self._plain is not None
         self.assess(change, created)
         change.breaks_operator = bool(created.panic or created.endless)
         if change.remark is None:
-            self._alone[key], found = created, created.children
+            self._alone[self._key_of(change)] = created
+            plain, found = self._plain.children, created.children
             change.is_surprise = bool(_unexplained(found, [change], plain))
             change.wanted = rebased(
                 change.before.children, plain, found, changed_places(plain, found)
             )
+
+
+def _take_shared(changes: Sequence[Change], created: Observation, plain: Children) -> None:
+    if all(each.may_block_pods for each in changes) and created.trouble.pods:
+        created = replace(created, trouble=created.trouble._replace(pods="", condition=""))
+    if remark := _remark_of(created):
+        _split(changes, (), " ".join([remark.text, *_complaints_of(created)]))
+    elif places := _unexplained(created.children, changes, plain):
+        texts = (f"{' '.join(each)} {created.children.get(each)}" for each in places)
+        _split(changes, places, " ".join(texts))
+    else:
+        of_creation = changed_places(plain, created.children)
+        lists = set(filter(None, map(list_around, of_creation)))  # their items may have moved
+        for each in changes:  # an effect that no creation has is a record of the change
+            before, after = each.before.children, each.after.children
+            asked = (it for it in each.effect if it in of_creation or list_around(it) in lists)
+            each.wanted = rebased(before, before, after, asked)
 
 
 def _unexplained(created: Children, changes: Sequence[Change], plain: Children) -> set[Place]:
@@ -185,17 +193,17 @@ def _remark_of(created: Observation) -> Remark | None:
     return Remark("stuck", f"after a creation, {sign}") if sign else None
 
 
-def _parts(
-    changes: Sequence[Change], places: Collection[Place], text: str
-) -> Iterator[Sequence[Change]]:
-    """Yield the changes that some places or a text point to, and then the others."""
+def _split(changes: Sequence[Change], places: Collection[Place], text: str) -> None:
+    """Take the changes that some places or a text point to out of their group."""
     text = text.lower().replace("_", "-")
     named = [it for it in changes if re.search(rf"{it.mark}(?!-?[a-z])", text)]
     near = [it for it in changes if not it.effect.isdisjoint(places)]
     likely = min(filter(None, (named, near, changes)), key=len)
+    parts: Sequence[Sequence[Change]] = [[each] for each in likely]
     if len(likely) > FEW:
-        yield (likely := likely[: len(likely) // 2])
-    else:
-        yield from ([each] for each in likely)
-    if others := [each for each in changes if each not in likely]:
-        yield others
+        parts = likely[: len(likely) // 2], likely[len(likely) // 2 :]
+    for part in parts:
+        identity = object()
+        for each in part:
+            each.part = identity
+            each.is_blamed |= bool(places)

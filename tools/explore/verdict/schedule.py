@@ -19,7 +19,7 @@ from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.run.kinds import FaultRun, RunKind, is_long
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.queue import postponed
-from conclave.tools.explore.verdict.queue.batches import Batches, fits_batch
+from conclave.tools.explore.verdict.queue.batches import Batches, alike_tasks, fits_batch
 from conclave.tools.explore.verdict.queue.own_runs import OwnRuns
 from conclave.tools.explore.verdict.queue.ranks import TABLE, Facts, place_in_row, row_of
 from conclave.tools.explore.verdict.queue.shares import Lane, Shares
@@ -68,8 +68,11 @@ class Schedule:
         self._own = OwnRuns(rules, single, self._suspects, on_change, is_parallel=is_parallel)
         to_sweep = [it for it in tasks if sweeps and fits_sweep(it) and it is not self._first]
         self._sweeps = Sweeps(to_sweep, on_change)
-        batches = Batches(rules.of_cases, filter(fits_batch, tasks), self._own.take_decisions)
-        self._sources: Sequence[Source] = self._own, self._sweeps, batches
+        batches = (
+            Batches(rules.of_cases.new_survey(), alike, self._own.take_decisions)
+            for alike in alike_tasks(tasks)
+        )
+        self._sources: Sequence[Source] = self._own, self._sweeps, *batches
         self._wanted: dict[Room, list[Order]] = {}
 
     def wanted(self, left_s: float, jobs: int = 1) -> list[Order]:
@@ -139,11 +142,11 @@ class Schedule:
 
     def _due(self, room: Room, facts: Facts) -> dict[Order, int]:
         """Return the runs that the time limit allows, each with its row."""
-        rows = {it: row_of(it, facts) for source in self._sources for it in source.orders(room)}
-        due = {it: row for it, row in rows.items() if TABLE[row].limit.allows(it, room)}
-        begun = (it for it in rows if it.has_begun or it.purpose is not Purpose.SURVEY)
-        if room.is_up and (dropped := [it for it in begun if it not in due]):
-            for order in dropped:
+        while True:
+            rows = {it: row_of(it, facts) for each in self._sources for it in each.orders(room)}
+            due = {it: row for it, row in rows.items() if TABLE[row].limit.allows(it, room)}
+            begun = (it for it in rows if it.has_begun or it.purpose is not Purpose.SURVEY)
+            if not (room.is_up and (dropped := [it for it in begun if it not in due])):
+                return due
+            for order in dropped:  # a suspect or a follow-up may have waited for them
                 order.source.drop(order)
-            return self._due(room, facts)  # a suspect may have waited for them
-        return due

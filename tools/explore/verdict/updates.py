@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise, product, takewhile
@@ -19,6 +18,7 @@ from conclave.tools.explore.properties.differences import (
     is_count_in_text,
     is_left_to_autoscaler,
     is_metadata,
+    is_restored,
     with_followed_children,
     wrong_after,
 )
@@ -30,10 +30,10 @@ from conclave.tools.explore.verdict.rule import Rule
 from conclave.tools.scenario.secret.hiding import Secrets
 
 
-class _Tried(NamedTuple):
+class TriedField(NamedTuple):
     """A field that a run has changed."""
 
-    test: PropertyTest
+    case: Case
     seen: Sequence[Observation]
     changes: list[Change]
 
@@ -42,6 +42,11 @@ class _Tried(NamedTuple):
         """The first change that awaits its creation. None is compared after one with a remark."""
         change = next((each for each in self.changes if each.wanted is None), None)
         return None if change is None or change.remark else change
+
+    @property
+    def breaks_operator(self) -> bool:
+        """Whether a creation with one of its values has a panic, or writes without end."""
+        return any(each.breaks_operator for each in self.changes)
 
 
 class Comparisons:
@@ -72,37 +77,27 @@ class Comparisons:
             doubts = *complaints.get(each.edit, ()), *_successors(rest, created)
             yield replace(rest, trouble=each.trouble.after(Trouble(complaints=doubts)))
 
-    def compare(
-        self,
-        tests: Sequence[PropertyTest],
-        observations: Sequence[Sequence[Observation]],
-        take: Callable[[PropertyTest, Sequence[Observation]], None],
-    ) -> Rule[None]:
-        """Ask for the creations that the fields of one run need.
+    def add(self, test: PropertyTest, seen: Sequence[Observation]) -> TriedField:
+        """Take the observations of a field."""
+        (case,) = test.cases
+        self._creations.setdefault(case.title, Creations(test, seen[0]))
+        self._following.update(following_children(seen))
+        return TriedField(case, seen, list(_changes_in(case, seen)))
 
-        Args:
-            take: is called for each field once it is complete.
-        """
-        own = Creations(tests[0], observations[0][0])
-        creations = self._creations.setdefault(tests[0].cases[0].title, own)
-        self._following.update(*map(following_children, observations))
-        fields = [
-            _Tried(test, seen, list(_changes_in(test.cases[0], seen)))
-            for test, seen in zip(tests, observations, strict=False)
-        ]
-        while True:
-            for test, seen, changes in (each for each in fields if not each.next_change):
-                compared = _compared(seen, changes)
-                if any(it.wrong for it in compared) or any(it.breaks_operator for it in changes):
-                    self._changes[test.cases[0]] = changes
-                take(test, compared)
-            if not (fields := [each for each in fields if each.next_change]):
-                return
-            yield from creations.explain(_next_group(fields))
+    def create(self, fields: Sequence[TriedField]) -> Rule[None]:
+        """Ask for one creation with the next change of each field."""
+        changes = [each.next_change for each in fields if each.next_change]
+        return self._creations[fields[0].case.title].explain(changes)
 
-    def breaks_operator(self, case: Case) -> bool:
-        """Whether a creation with one of a field's values has a panic, or writes without end."""
-        return any(each.breaks_operator for each in self._changes.get(case, ()))
+    def compare(self, field: TriedField) -> list[Observation] | None:
+        """Return a field's observations with their differences; None = it needs a creation."""
+        while change := field.next_change:
+            if not self._creations[field.case.title].recall(change):
+                return None
+        compared = _compared(field.seen, field.changes)
+        if any(each.wrong for each in compared) or field.breaks_operator:
+            self._changes[field.case] = field.changes
+        return compared
 
     def create_again(self, test: PropertyTest) -> Rule[PropertyTest | Remark]:
         """Return a test with only the differences that a second creation supports."""
@@ -126,16 +121,6 @@ class Comparisons:
         return replace(test, differences=wrong)
 
 
-def _next_group(fields: Sequence[_Tried]) -> list[Change]:
-    """A likely failure comes first, and then the largest group. So a time limit loses little."""
-    groups = defaultdict[object, list[Change]](list)
-    for change in filter(None, (each.next_change for each in fields)):
-        groups[change.group].append(change)
-    return max(
-        groups.values(), key=lambda it: (it[0].follows_surprise, len(it), not it[0].is_declined)
-    )
-
-
 def _successors(seen: Observation, created: Sequence[Children]) -> Iterator[str]:
     """A child that no creation has may take the place of another, as in a blue-green deployment."""
     new = titles_in(seen.children).difference(*map(titles_in, created))
@@ -152,9 +137,10 @@ def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:
         is_stuck = each.trouble.pods and not each.trouble.refusal
         return not (each.edit == UNDO or each.remark or each.panic or each.endless or is_stuck)
 
-    change = None
+    change, is_blamed = None, not is_restored(seen[0].children, seen[-1].children)
     for each in takewhile(is_comparable, seen[1:]):
-        yield (change := Change(seen[0], each, case.field.mark, previous=change))
+        change = Change(seen[0], each, case.field.mark, previous=change, is_blamed=is_blamed)
+        yield change
 
 
 def _compared(seen: Sequence[Observation], changes: Sequence[Change]) -> list[Observation]:

@@ -16,6 +16,7 @@ from conclave.tools.explore.model.observation import UNDO, Observation, Trouble
 from conclave.tools.explore.model.properties import Remark, read_properties
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.objects.children import unmet
+from conclave.tools.explore.objects.snapshot import A_TIME
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.schema.fields import Edit, Field
@@ -217,14 +218,46 @@ def test_random_value_that_a_field_causes_is_not_a_difference():
 def test_change_of_a_list_does_not_hide_another_one_from_the_creation(items, created):
     first = Observation(desired={"users": [{"n": 1}]})
     changes = [Change(first, Observation(desired={"users": it}), "test-users") for it in items]
-    rule, seen = Creations(case_of("a"), first).explain(changes), []
-    next(rule)
+    creations, seen = Creations(case_of("a"), first), []
 
-    with suppress(StopIteration):
-        while True:
-            seen.append(rule.send(RunResult(observations=[[first]])).kind.desired["users"])
+    while changes := [it for it in changes if it.wanted is None]:
+        rule = creations.explain(changes)
+        seen.append(next(rule).kind.desired["users"])
+        with suppress(StopIteration):
+            rule.send(RunResult(observations=[[first]]))
 
-    assert seen == created
+    assert seen[:0:-1] == created
+
+
+def mounting(missed=""):
+    """Each field adds an item to a list without keys, before the one that it always has."""
+
+    def controller(spec, old):
+        paths = [value for name, value in spec.items() if not (old and name == missed)]
+        items = {f"mounts[{place}].path": it for place, it in enumerate([*paths, "/data"])}
+        return correct(spec, old) | items
+
+    return controller
+
+
+def test_fields_that_add_to_one_list_share_their_creations():
+    world = World(mounting())
+
+    assert (failed(world.search()), len(world.runs)) == ({}, 4)
+
+
+def test_other_items_do_not_hide_one_that_an_update_misses():
+    assert list(failed(World(mounting(missed="c")).search())) == ["c"]
+
+
+def test_creation_that_lacks_a_time_stamp_is_not_split():
+    def controller(spec, old):
+        stamp = {} if spec and old is None else {"metadata.annotations.created": A_TIME}
+        return correct(spec, old) | stamp
+
+    world = World(controller)
+
+    assert (failed(world.search()), len(world.runs)) == ({}, 4)
 
 
 @pytest.mark.parametrize("show", [str, lambda text: f"sha256:{crc32(text.encode()):010}"])

@@ -89,7 +89,7 @@ class Timed:
         elif isinstance(kind, Creation):
             run, took_s = self._world.perform(kind), CREATION_S
         elif isinstance(kind, PropertyTest):
-            cases = kind.cases[:CASES_PER_RUN]
+            cases = kind.cases[: max(1, min(CASES_PER_RUN, int(kind.for_s)))]
             run, took_s = RunResult(observations=[[Observation()]] * len(cases)), 10 + len(cases)
             if order.task.share == "updates":
                 run = self._world.perform(replace(kind, cases=cases))
@@ -125,12 +125,9 @@ class Timed:
         ("delay2a+ delay2b+ alive crash1*3", 1, 99, "delay2a delay2b alive crash1a*3"),
         ("updates8+ updates9+ lost2a+ updates*3", 1, inf, "updates8*2 lost2a updates0*3"),
         # A batch hands back the cases that it has not reached, and leaves some for other jobs.
-        ("updates*46", 1, inf, "updates0*16 updates16*30 updates36*10"),
-        ("updates*30", 3, inf, "updates0*10 updates10*10 updates20*10"),
+        ("updates*46", 1, inf, "updates0*8 updates8*38 updates28*18"),
+        ("updates*24", 3, inf, "updates0*8 updates8*8 updates16*8"),
         ("updates*6", 3, inf, "updates0*6"),
-        # Near the limit, a batch is smaller.
-        ("repair*99", 1, 60, "repair0*16 repair16*11"),
-        ("updates*30", 1, -99, "updates0"),
     ],
 )
 def test_order_of_the_survey(plan, jobs, for_s, survey):
@@ -166,10 +163,36 @@ def test_survey_keeps_a_job_beside_several_confirmations(jobs):
 
 
 def test_creations_of_a_batch_precede_further_faults():
-    runs = Timed("lost1*9 updates*16", 1, 300, sweeps=False).runs
+    runs = Timed("lost1*9 updates*8", 1, 300, sweeps=False).runs
 
     shares = "".join(it.task.share[0] for it in runs)
     assert re.fullmatch("fuuu+f+", shares)
+
+
+def test_batches_share_their_creations():
+    search = Timed("updates*300", 3)
+
+    sizes = [len(it.tasks) for it in search.runs if isinstance(it.kind, Creation)]
+    assert search.decided("updates") == 300
+    assert sum(sizes) / len(sizes) > CASES_PER_RUN
+
+
+@pytest.mark.parametrize("jobs", [1, 2, 3])
+@pytest.mark.parametrize("for_s", [70, 130, 215])
+def test_each_changed_field_is_decided_in_time(jobs, for_s):
+    search = Timed("updates*600", jobs, for_s)
+
+    assert search.decided("updates") == sum(it.spent_s > 0 for it in search.tasks) > 0
+    assert search.now_s <= for_s + GRACE_S
+
+
+@pytest.mark.parametrize("jobs", [1, 3])
+def test_ignored_fields_of_different_batches_are_found(jobs):
+    words = [f"updates{it}" + "!" * (it in (103, 140, 199)) for it in range(100, 200)]
+
+    outcomes = [it.verdict.outcome for it in Timed(" ".join(words), jobs).tasks]
+
+    assert outcomes == ["failed" if "!" in it else "passed" for it in words]
 
 
 def test_run_alone_leaves_no_job_idle_for_a_sweep():

@@ -13,7 +13,7 @@ from dataclasses import replace
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.scenario import is_wait
-from conclave.tools.explore.model.waits import BATCH_S, POLL_MAX_S, POLLING_QUIET_S
+from conclave.tools.explore.model.waits import POLL_MAX_S, POLLING_QUIET_S
 from conclave.tools.explore.objects.children import titles_in
 from conclave.tools.explore.properties.cases import Case, Sample
 from conclave.tools.explore.properties.desired import copy_of, to_create
@@ -56,7 +56,7 @@ class Tester:
         else:
             self._perform_steps(kind.cases[0].after)
         run.begin()
-        end_s = clock.now_s() + BATCH_S
+        end_s = clock.now_s() + kind.for_s
         with closing(run):
             for case in kind.cases:
                 seen = self._act(case)

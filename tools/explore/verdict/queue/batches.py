@@ -1,34 +1,36 @@
-"""Puts the cases of a property together into *batches*, which share their runs.
+"""Puts the cases of a property together into *batches*, and offers their follow-ups.
 
 Unlike a sweep, a batch decides its tasks: each case has its own actions, and its own observations.
+
+A creation takes as long for many fields as for one. So while further batches can begin, at most one
+is active, and a small one waits for more fields. The last batches end early enough for all jobs to
+perform the remaining creations.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from math import ceil
-from statistics import fmean, median
+from statistics import median
 from typing import Final
 
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.waits import BATCH_S
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.properties.cases import Case
-from conclave.tools.explore.run.kinds import PropertyTest
-from conclave.tools.explore.verdict.cases import CaseRules, Decision
+from conclave.tools.explore.run.kinds import Creation, PropertyTest
 from conclave.tools.explore.verdict.queue.source import Order, Purpose, Room
 from conclave.tools.explore.verdict.rule import Rule, Suspect
+from conclave.tools.explore.verdict.survey import CaseSurvey, Decision
 from conclave.tools.explore.verdict.task import Task
 
-CASES_FIRST: Final = 16
+CASES_MIN: Final = 8
+"""Each batch repeats the steps, so a smaller one is not worth another job. The first batches are
+this small, because the cases that a run does not reach lose their turn."""
 CASES_MAX: Final = 64
-"""The first batches are small, because the cases that a run does not reach lose their turn."""
-SPREAD_CASES_MIN: Final = 8
-"""Each batch has runs of its own, so a smaller one is not worth another job."""
-CASE_S: Final = 2.0
-"""The estimated time for a case, until a case of its property is decided."""
+VALUES: Final = 2
+"""Most fields get this many values, whose creations follow each other."""
 
 
 def fits_batch(task: Task) -> bool:
@@ -36,104 +38,113 @@ def fits_batch(task: Task) -> bool:
     return task.planned.is_of_property and _test_of(task).rules.shares_runs and not task.is_urgent
 
 
-@dataclass(eq=False)
-class _Batch:
-    tasks: list[Task]
-    """The tasks without a decision."""
-    rule: Rule[None]
-    decided: dict[Case, Decision]
-    """The rule adds to it."""
+def alike_tasks(tasks: Iterable[Task]) -> Iterable[Sequence[Task]]:
+    """Return the sets of tasks that can share a run. New cases do not wait for old ones."""
+    found = defaultdict[object, list[Task]](list)
+    for task in filter(fits_batch, tasks):
+        case = _case_of(task)
+        found[case.name, case.after, case.sample and case.sample.title, task.is_new].append(task)
+    return found.values()
 
 
 class Batches:
-    """A `Source` of the batches of some tasks."""
+    """A `Source` of the runs for one set of `alike_tasks`."""
 
     def __init__(
         self,
-        rules: CaseRules,
-        tasks: Iterable[Task],
+        survey: CaseSurvey,
+        tasks: Sequence[Task],
         on_decided: Callable[[Mapping[Task, Decision]], None],
     ) -> None:
-        self._rules = rules
+        self._survey = survey
         self._on_decided = on_decided
-        self._waiting = defaultdict[object, set[Task]](set)
-        """By `_state_of`."""
-        self._offered: dict[Order, _Batch] = {}
-        self._under_way: dict[Order, _Batch] = {}
-        self._case_times_s = defaultdict[str, list[float]](list)
-        """By property."""
-        self._reach = defaultdict[str, float](lambda: CASES_FIRST)
-        """By property: how many cases a run performs in `BATCH_S`, at the last run's pace."""
-        self._enqueue(tasks)
+        self._undecided = {_case_of(each): each for each in tasks}
+        self._waiting = set(tasks)
+        """The tasks that need a batch."""
+        self._offered: dict[Order, Rule[None]] = {}
+        self._under_way: dict[Order, Rule[None]] = {}
+        self._creation_times_s: list[float] = []
+        self._case_s = BATCH_S / CASES_MIN
+        """The usual time for a case in the last batch."""
 
     def orders(self, room: Room) -> list[Order]:
-        """Return the next run of each batch that is under way, and the first of further batches."""
-        self._offered = dict(self._next_batch(it, room) for it in self._waiting.values() if it)
+        """Return the runs that are under way, the next batch, and the next follow-ups."""
+        self._offered = dict(self._offers(room))
         return [*self._under_way, *self._offered]
 
     def begin(self, order: Order) -> None:
-        """Reserve the cases of a new batch."""
-        if order.purpose is Purpose.SURVEY:
+        """Reserve the cases of a run."""
+        if order in self._offered:
             self._under_way[order] = self._offered[order]
-            self._waiting[_state_of(order.task)].difference_update(order.tasks)
+            self._waiting.difference_update(order.tasks)
 
     def drop(self, order: Order) -> None:
-        """End a batch. Its rule hands over its suspects, and the other undecided tasks are left."""
-        batch = self._under_way.pop(order)
-        batch.rule.close()
-        self._on_decided(self._pop_decided(batch))
+        """Hand over the suspects among the tasks of a run. Its other tasks are left."""
+        self._under_way.pop(order, None)
+        self._survey.give_up(map(_case_of, order.tasks))
+        self._hand_over()
 
     def take(self, order: Order, run: RunResult) -> None:
-        """Pass a result to the batch's rule. A case waits for another batch if the first run has
-        not reached it, or if the rule ends without deciding it."""
-        if (batch := self._under_way.pop(order, None)) is None:
+        """Pass a result to its rule. A case that a batch has not reached waits for another."""
+        if (rule := self._under_way.pop(order, None)) is None:
             return
-        if order.purpose is Purpose.SURVEY:
-            reached = max(1, len(run.observations))
-            self._enqueue(batch.tasks[reached:])
-            batch.tasks = batch.tasks[:reached]
-            waits_s = [sum(it.waited_s for it in seen) for seen in run.observations]
-            case_s = max(median(waits_s or [0.0]), BATCH_S / CASES_MAX)
-            self._reach[order.task.share] = BATCH_S / case_s
-        for task in batch.tasks:
-            task.spent_s += run.took_s / len(batch.tasks)
+        self._note_times(order, run)
         try:
-            kind = batch.rule.send(run).kind
+            kind = rule.send(run).kind
         except StopIteration:
-            kind = None
-        decisions = self._pop_decided(batch)
-        if kind is None:
-            self._enqueue(batch.tasks)
+            self._hand_over()
+            left = (it for it in order.tasks if not self._survey.needs_follow_up(_case_of(it)))
+            self._waiting.update(it for it in left if _case_of(it) in self._undecided)
         else:
-            further = Order(self, batch.tasks or order.tasks, kind, Purpose.FOLLOW_UP)
-            self._under_way[further] = batch
-        self._on_decided(decisions)
+            self._under_way[Order(self, order.tasks, kind, Purpose.FOLLOW_UP)] = rule
 
-    def _enqueue(self, tasks: Iterable[Task]) -> None:
-        for task in tasks:
-            self._waiting[_state_of(task)].add(task)
+    def _note_times(self, order: Order, run: RunResult) -> None:
+        served = order.tasks
+        if isinstance(order.kind, Creation):
+            self._creation_times_s.append(run.took_s)
+        elif order.purpose is Purpose.SURVEY:
+            served = order.tasks[: max(1, len(run.observations))]
+            waits_s = [sum(it.waited_s for it in seen) for seen in run.observations]
+            self._case_s = max(median(waits_s or [0.0]), BATCH_S / CASES_MAX)
+        for task in served:
+            task.spent_s += run.took_s / len(served)
 
-    def _pop_decided(self, batch: _Batch) -> dict[Task, Decision]:
-        decisions = {task: it for task in batch.tasks if (it := batch.decided.get(_case_of(task)))}
-        batch.tasks = [task for task in batch.tasks if task not in decisions]
+    def _hand_over(self) -> None:
+        decided = self._survey.pop_decided()
+        decisions = {self._undecided.pop(case): it for case, it in decided.items()}
         for task, decision in decisions.items():
-            self._case_times_s[task.share].append(task.spent_s)
             if isinstance(decision, Suspect) and decision.evidence.symptom.kind == Alive.name:
                 task.panics = decision.evidence.run.panics
-        return decisions
+        self._on_decided(decisions)
 
-    def _next_batch(self, alike: Iterable[Task], room: Room) -> tuple[Order, _Batch]:
-        """A batch has at most as many cases as it can decide in time, and leaves some for the jobs
-        without a batch."""
-        waiting = sorted(alike, key=lambda task: task.place)
-        case_s = fmean(self._case_times_s[waiting[0].share] or [0.0]) or CASE_S
-        in_time = (room.left_s - room.run_s) / case_s
-        per_job = ceil(len(waiting) / max(1, room.jobs - len(self._under_way)))
-        reach = self._reach[waiting[0].share]
-        size = int(max(1, min(in_time, max(min(per_job, reach), SPREAD_CASES_MIN))))
-        tasks, decided = waiting[:size], dict[Case, Decision]()
-        rule = self._rules.survey_all(list(map(_test_of, tasks)), decided)
-        return Order(self, tasks, next(rule).kind, extra_s=case_s), _Batch(tasks, rule, decided)
+    def _offers(self, room: Room) -> Iterator[tuple[Order, Rule[None]]]:
+        busy = {_case_of(task) for order in self._under_way for task in order.tasks}
+        creations = self._survey.creations(busy)
+        if self._waiting:
+            batch, rule = self._next_batch(room, len(creations))
+            yield batch, rule
+            if batch.fits(room):
+                is_creating = any(isinstance(it.kind, Creation) for it in self._under_way)
+                creations = [it for it in creations if not (is_creating or it.can_wait)]
+        for follow_up in (*self._survey.second_tries(busy), *creations[:1]):
+            tasks, rule = _by_place(self._undecided[it] for it in follow_up.cases), follow_up.rule
+            yield Order(self, tasks, next(rule).kind, Purpose.FOLLOW_UP), rule
+
+    def _next_batch(self, room: Room, due_creations: int) -> tuple[Order, Rule[None]]:
+        """A batch leaves some cases for the other jobs, and time for the creations."""
+        per_job = ceil(len(self._waiting) / max(1, room.jobs - len(self._under_way)))
+        size = max(min(per_job, int(BATCH_S / self._case_s)), CASES_MIN)
+        tasks, extra_s = _by_place(self._waiting)[:size], self._case_s
+        if _test_of(tasks[0]).rules.needs_creations:
+            creation_s = median(self._creation_times_s or [room.run_s])
+            extra_s += creation_s * (VALUES + due_creations / max(1, room.jobs))
+        for_s = min(BATCH_S, room.left_s - room.run_s - extra_s)
+        rule = self._survey.batch(list(map(_test_of, tasks)), for_s)
+        return Order(self, tasks, next(rule).kind, extra_s=extra_s), rule
+
+
+def _by_place(tasks: Iterable[Task]) -> list[Task]:
+    return sorted(tasks, key=lambda task: task.place)
 
 
 def _test_of(task: Task) -> PropertyTest:
@@ -143,9 +154,3 @@ def _test_of(task: Task) -> PropertyTest:
 
 def _case_of(task: Task) -> Case:
     return _test_of(task).cases[0]
-
-
-def _state_of(task: Task) -> object:
-    """The same for cases that can share a run. New cases do not wait for old ones."""
-    case = _case_of(task)
-    return case.name, case.after, case.sample and case.sample.title, task.is_new

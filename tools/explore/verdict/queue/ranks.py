@@ -28,7 +28,7 @@ class Limit(Enum):
     def allows(self, order: Order, room: Room) -> bool:
         """Whether a run may begin or go on."""
         if self is Limit.MUST_FIT and not order.has_begun:
-            return room.left_s > room.run_s + order.extra_s
+            return order.fits(room)
         return self is Limit.NONE or not room.is_up
 
 

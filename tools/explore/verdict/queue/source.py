@@ -64,6 +64,10 @@ class Order:
         """Whether a suspect needs it."""
         return self.purpose is Purpose.CONFIRMATION or self.purpose is Purpose.EARLY_IDLE
 
+    def fits(self, room: Room) -> bool:
+        """Whether its result is likely to come before the time limit."""
+        return room.left_s > room.run_s + self.extra_s
+
     @property
     def title(self) -> str:
         """The run in a progress line."""
