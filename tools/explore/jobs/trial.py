@@ -6,9 +6,11 @@ A status that differs passes. It causes no finding, because a finding has to rec
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from threading import Barrier
+from typing import Final
 
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.point import Point
@@ -18,6 +20,8 @@ from conclave.tools.explore.model.waits import LOCKSTEP_S
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.run.kinds import JobCheck
+
+RETRIES_MAX: Final = 2
 
 
 class Trial:
@@ -33,7 +37,7 @@ class Trial:
         self._clean = clean
         self._writes = writes
         self._held = set[str]()
-        self._retried = set[Job]()
+        self._retries = Counter[Job]()
         self._scenario = pool.jobs[0].backend.scenario
 
     def failure_of(self, run: RunResult) -> Symptom | None:
@@ -49,12 +53,12 @@ class Trial:
         return None
 
     def grant_retry(self, job: Job, run: RunResult) -> bool:
-        """Return whether a later job may repeat its clean run. It may once, if the controller has
-        perhaps only lost a race for an annotation."""
-        if job in self._retried or not (run.symptom and _differs_in_annotations(run)):
+        """Return whether a job may repeat its clean run, because the controller has perhaps only
+        lost a race for an annotation."""
+        if not (run.symptom and _differs_in_annotations(run)):
             return False
-        self._retried.add(job)
-        return True
+        self._retries[job] += 1
+        return self._retries[job] <= RETRIES_MAX
 
     def obstacle(self) -> str | None:
         """Try the first two jobs. Returns why the search has to use only the first, if it has to.
@@ -77,9 +81,7 @@ class Trial:
             return None
         # The second job may only have other values than the first, such as its port.
         of_second = self._alone(second, replace(self.kind, adopts_values=True))
-        # Or the controller has lost a race for an annotation, which is unlikely to recur.
-        may_be_chance = all(_differs_in_annotations(it) for it in runs if self.failure_of(it))
-        if failure and not of_second and (second.backend.has_own_values or may_be_chance):
+        if failure and not of_second and second.backend.has_own_values:
             failure = self._first_failure(self._together(first, second))
         if not (failure or of_second):
             return None
@@ -99,6 +101,9 @@ class Trial:
         runs = [self._pool.result(each) for each in works]
         for run in runs:
             self._held.update(run.held)
+        failed = [it for it in zip((first, second), runs, strict=True) if self.failure_of(it[1])]
+        if failed and all(self.grant_retry(job, run) for job, run in failed):
+            return self._together(first, second)
         return runs
 
     def _first_failure(self, runs: Sequence[RunResult]) -> Symptom | None:

@@ -185,6 +185,7 @@ class Comparison:
 
     def _learn(self, step: int) -> Snapshot:
         clean, seen, secrets = self._clean, self._await_end(step), self._own_secrets()
+        self._record_end(step, seen)
         with clean.lock:
             clean.objects.learn(step, seen.snapshot)
             if step in clean.restless:  # fields that still change are no baseline
@@ -220,18 +221,19 @@ class Comparison:
         remaining = _certain(seen.differences and self._differences(step, seen.snapshot))
         if others := [each for each in remaining if not is_weak(each)]:
             raise self._failure(step, others, seen.waited_s)
+        self._record_end(step, seen)  # not of a failure, which another job may have caused
         if remaining:
             self._mismatch = Mismatch(step, tuple(remaining), seen.waited_s)
         return seen.snapshot
 
     def _await_end(self, step: int) -> Activity:
-        """As `_await_rest`, and record the state in which the step ends."""
-        patience_s = partial(self._clean.patience_s, step)
-        seen = self._await_rest(step, patience_s)
-        has_waited = 0 < patience_s(seen.snapshot) <= seen.waited_s
+        """As `_await_rest`, and wait for the state in which other clean runs end the step."""
+        return self._await_rest(step, partial(self._clean.patience_s, step))
+
+    def _record_end(self, step: int, seen: Activity) -> None:
+        has_waited = 0 < self._clean.patience_s(step, seen.snapshot) <= seen.waited_s
         kept_s = inf if has_waited else self._timeline.clock.now_s() - seen.changed_s
         self._clean.take_end(step, seen.snapshot, kept_s)
-        return seen
 
     def _await_rest(
         self, step: int, patience_s: Callable[[Snapshot], float] = lambda _: 0.0

@@ -26,13 +26,13 @@ RESULTS = {
 
 
 @pytest.mark.parametrize("result", RESULTS)
-def test_later_job_repeats_its_clean_run_once_for_an_annotation(tmp_path, result):
+def test_later_job_repeats_its_clean_run_twice_for_an_annotation(tmp_path, result):
     pool = Pool(EtcdBackend(scenario("app", "a"), Workspace(tmp_path)), perform_run, Machine())
     trial = Trial(pool, RunResult(), [])
 
-    granted = [trial.grant_retry(pool.jobs[0], RESULTS[result]) for _ in range(2)]
+    granted = [trial.grant_retry(pool.jobs[0], RESULTS[result]) for _ in range(3)]
 
-    assert granted == [result == "annotation", False]
+    assert granted == [result == "annotation"] * 2 + [False]
 
 
 @pytest.mark.parametrize(
@@ -40,8 +40,9 @@ def test_later_job_repeats_its_clean_run_once_for_an_annotation(tmp_path, result
     [
         ("passes", 1, True),
         ("status", 2, True),
-        ("annotation passes", 3, True),
-        ("annotation passes annotation", 3, False),
+        ("annotation passes", 2, True),
+        ("annotation annotation passes", 3, True),
+        ("annotation annotation annotation passes", 4, False),
         ("data passes", 2, False),
     ],
 )
@@ -74,3 +75,15 @@ def test_other_status_passes_but_is_adopted_only_from_a_run_alone(tmp_path, usua
 
     assert check.symptom is None
     assert (check.mismatch is None, with_fault.symptom is None) == (is_alone, is_alone)
+
+
+def test_later_run_does_not_wait_for_the_state_of_a_failed_check(tmp_path):
+    app = "watch maps; await a; runs 1,3 put db Pending; runs 2 put db Running; runs 2 put extra"
+    backend = ScriptedBackend(scenario(app, "set a 1", kubernetes=True), Workspace(tmp_path))
+    check = JobCheck(clean=perform_run(backend, FirstRun()))
+
+    failed, later = (perform_run(backend, check) for _ in range(2))
+
+    assert (failed.symptom.kind, later.symptom) == ("objects", None)
+    assert later.took_s < 10
+    assert not backend.different_ends()
