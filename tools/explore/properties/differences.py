@@ -28,8 +28,8 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import A_TIME
 from conclave.tools.explore.properties.desired import MARKED
 
-Items: TypeAlias = Counter[frozenset[tuple[str, str]]]
-"""Of a list without its order: the fields and values of each item."""
+Items: TypeAlias = Sequence[frozenset[tuple[str, str]]]
+"""Of a list: the fields and values of each item."""
 
 METADATA: Final = re.compile(r"(?:^|\.)metadata\.(?:annotations|labels|finalizers)\b")
 DIGEST: Final = re.compile(rf"[{{]|{A_TIME}|(?=[A-Za-z]*[0-9])[A-Za-z0-9]{{6}}|[A-Za-z0-9+/]{{32}}")
@@ -186,20 +186,25 @@ def list_around(place: Place) -> Place | None:
 
 
 def _items_of(whole: Place, children: Children) -> Items:
-    items = defaultdict[str, set[tuple[str, str]]](set)
+    items = defaultdict[int, set[tuple[str, str]]](set)
     for (title, field), value in children.items():
         if (match := IN_LIST.fullmatch(field)) and (title, match["list"]) == whole:
-            items[match["position"]].add((match["rest"], value))
-    return Counter(map(frozenset, items.values()))
+            items[int(match["position"])].add((match["rest"], value))
+    return [frozenset(items[position]) for position in sorted(items)]
 
 
-def _has_all_items(base: Items, created: Items, changed: Iterable[Items]) -> bool:
-    """Whether a list has gained and lost exactly the items that it has with the single changes."""
-    total = base.copy()
+def _has_all_items(base: Items, created: Items, changed: Sequence[Items]) -> bool:
+    """Whether a list has gained exactly the items of the single changes, and has their order."""
+    total = Counter(base)
     for each in changed:
         total.update(each)
         total.subtract(base)
-    return total == created
+    return total == Counter(created) and all(_is_subsequence(it, created) for it in changed)
+
+
+def _is_subsequence(part: Items, whole: Items) -> bool:
+    rest = iter(whole)
+    return all(each in rest for each in part)
 
 
 def _is_sum(base: str | None, created: str | None, values: Iterable[str | None]) -> bool:

@@ -48,8 +48,8 @@ class Change:
     """Its own creation has a panic, or writes without end."""
     part: object = None
     """After a creation that was split: the same for the changes that stay together."""
-    is_blamed: bool = False
-    """The children of that creation point to this change, or the undo has not restored them."""
+    looks_wrong: bool = False
+    """A shared creation points to it, or its field has a panic, a loop or an incomplete undo."""
 
     def applied_to(self, desired: dict[str, Any]) -> dict[str, Any]:
         """Return a desired state with this change."""
@@ -93,7 +93,7 @@ class Change:
     @property
     def worth(self) -> int:
         """How much its creation is likely to show, compared with that of a usual change."""
-        if self.follows_surprise or self.is_blamed:
+        if self.follows_surprise or self.looks_wrong:
             return FULL_WORTH
         if self.is_declined:
             return 0
@@ -101,7 +101,7 @@ class Change:
 
     @cached_property
     def group(self) -> object:
-        """The same for changes that can share a creation, because none can hide another."""
+        """The same for changes that can share a creation, because they rarely hide each other."""
         hashes = frozenset(it for it in self.effect if is_opaque(it, self.after.children.get(it)))
         last = self.previous.after.children if self.previous else self.before.children
         is_stale = not hashes <= changed_places(last, self.after.children)

@@ -48,9 +48,8 @@ class Creations:
         """Those of its runs."""
 
     def explain(self, changes: Sequence[Change]) -> Rule[None]:
-        """Create a group of changes. Each gets its wanted children, a remark, or a smaller part of
-        the group. A change stays as it is if another one overwrites it, and all do if the creation
-        without a change has to come first."""
+        """Ask for the next creation that a group needs. A change that then has neither its wanted
+        children nor a remark needs another call, perhaps in a smaller group."""
         if (plain := self._plain) is None:
             self._take_plain(changes, (yield from self.create([])))
             return
@@ -127,6 +126,8 @@ class Creations:
         return repr(self._desired_with([change]))
 
     def _take_plain(self, changes: Sequence[Change], plain: Observation) -> None:
+        if self._plain is not None:  # another job was faster
+            return
         if (remark := _remark_of(plain)) is None:
             self._plain = plain
             return
@@ -206,4 +207,4 @@ def _split(changes: Sequence[Change], places: Collection[Place], text: str) -> N
         identity = object()
         for each in part:
             each.part = identity
-            each.is_blamed |= bool(places)
+            each.looks_wrong |= bool(places)

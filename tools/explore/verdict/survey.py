@@ -29,7 +29,7 @@ MISLED_MAX: Final = 3
 
 
 class FollowUp(NamedTuple):
-    """A rule that some cases need. It changes nothing before it gets its first result."""
+    """A creation or a second try. Its rule changes nothing before it gets its first result."""
 
     cases: Sequence[Case]
     rule: Rule[None]

@@ -137,9 +137,10 @@ def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:
         is_stuck = each.trouble.pods and not each.trouble.refusal
         return not (each.edit == UNDO or each.remark or each.panic or each.endless or is_stuck)
 
-    change, is_blamed = None, not is_restored(seen[0].children, seen[-1].children)
+    has_broken = any(each.panic or each.endless for each in seen)
+    change, looks_wrong = None, has_broken or not is_restored(seen[0].children, seen[-1].children)
     for each in takewhile(is_comparable, seen[1:]):
-        change = Change(seen[0], each, case.field.mark, previous=change, is_blamed=is_blamed)
+        change = Change(seen[0], each, case.field.mark, previous=change, looks_wrong=looks_wrong)
         yield change
 
 

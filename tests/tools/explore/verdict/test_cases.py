@@ -229,12 +229,13 @@ def test_change_of_a_list_does_not_hide_another_one_from_the_creation(items, cre
     assert seen[:0:-1] == created
 
 
-def mounting(missed=""):
+def mounting(missed="", misplaced=""):
     """Each field adds an item to a list without keys, before the one that it always has."""
 
     def controller(spec, old):
         paths = [value for name, value in spec.items() if not (old and name == missed)]
-        items = {f"mounts[{place}].path": it for place, it in enumerate([*paths, "/data"])}
+        paths.insert(0 if old and misplaced in spec else len(paths), "/data")
+        items = {f"mounts[{place}].path": it for place, it in enumerate(paths)}
         return correct(spec, old) | items
 
     return controller
@@ -246,8 +247,9 @@ def test_fields_that_add_to_one_list_share_their_creations():
     assert (failed(world.search()), len(world.runs)) == ({}, 4)
 
 
-def test_other_items_do_not_hide_one_that_an_update_misses():
-    assert list(failed(World(mounting(missed="c")).search())) == ["c"]
+@pytest.mark.parametrize("controller", [mounting(missed="c"), mounting(misplaced="c")])
+def test_other_items_do_not_hide_one_that_an_update_gets_wrong(controller):
+    assert list(failed(World(controller).search())) == ["c"]
 
 
 def test_creation_that_lacks_a_time_stamp_is_not_split():

@@ -169,6 +169,10 @@ def test_creations_of_a_batch_precede_further_faults():
     assert re.fullmatch("fuuu+f+", shares)
 
 
+def test_short_search_decides_several_fields():
+    assert Timed("alive updates*60", 3, 45).decided("updates") >= 8
+
+
 def test_batches_share_their_creations():
     search = Timed("updates*300", 3)
 

@@ -105,7 +105,8 @@ class Batches:
         elif order.purpose is Purpose.SURVEY:
             served = order.tasks[: max(1, len(run.observations))]
             waits_s = [sum(it.waited_s for it in seen) for seen in run.observations]
-            self._case_s = max(median(waits_s or [0.0]), BATCH_S / CASES_MAX)
+            case_s = max(median(waits_s or [0.0]), BATCH_S / CASES_MAX)
+            self._case_s = min(case_s, BATCH_S / CASES_MIN)  # one slow case must not end the survey
         for task in served:
             task.spent_s += run.took_s / len(served)
 
@@ -136,11 +137,17 @@ class Batches:
         size = max(min(per_job, int(BATCH_S / self._case_s)), CASES_MIN)
         tasks, extra_s = _by_place(self._waiting)[:size], self._case_s
         if _test_of(tasks[0]).rules.needs_creations:
-            creation_s = median(self._creation_times_s or [room.run_s])
-            extra_s += creation_s * (VALUES + due_creations / max(1, room.jobs))
+            extra_s += self._creations_s(room, due_creations)
         for_s = min(BATCH_S, room.left_s - room.run_s - extra_s)
         rule = self._survey.batch(list(map(_test_of, tasks)), for_s)
         return Order(self, tasks, next(rule).kind, extra_s=extra_s), rule
+
+    def _creations_s(self, room: Room, due: int) -> float:
+        """Estimate the time for the creations after a batch. A mere guess prevents no batch."""
+        rounds = VALUES + due / max(1, room.jobs)
+        if self._creation_times_s:
+            return rounds * median(self._creation_times_s)
+        return min(rounds * room.run_s, max(0.0, room.left_s - room.run_s) / 2)
 
 
 def _by_place(tasks: Iterable[Task]) -> list[Task]:
