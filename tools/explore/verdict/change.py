@@ -59,6 +59,11 @@ class Change:
         """Return the children that a creation with only this change should have."""
         return rebased(plain, self.before.children, self.after.children, self.effect)
 
+    def has_effect_of(self, other: Change) -> bool:
+        """Whether both have given the same places the same values."""
+        different = changed_places(self.after.children, other.after.children)
+        return self.effect == other.effect and self.effect.isdisjoint(different)
+
     @property
     def may_block_pods(self) -> bool:
         """Whether pods that do not start would be no news."""

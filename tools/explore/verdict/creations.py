@@ -44,6 +44,8 @@ class Creations:
         """A creation without any change. It shows what differs between the two kinds of runs."""
         self._alone: dict[str, Observation] = {}
         """The creations with one change, by their desired state. A field may be tried twice."""
+        self._shared: dict[str, Change] = {}
+        """The changes that a shared creation has explained, by their desired state."""
         self.secrets = Secrets()
         """Those of its runs."""
 
@@ -60,12 +62,19 @@ class Creations:
             self._take_alone(changes[0], created)
         else:
             _take_shared(changes, created, plain.children)
+            self._shared |= {self._key_of(it): it for it in changes if it.wanted is not None}
 
     def recall(self, change: Change) -> bool:
         """Explain a change by an earlier creation. Return whether there is one."""
-        if created := self._alone.get(self._key_of(change)):
+        key = self._key_of(change)
+        if created := self._alone.get(key):
             self._take_alone(change, created)
-        return created is not None
+            return True
+        earlier = self._shared.get(key)
+        if earlier and earlier.wanted is not None and earlier.has_effect_of(change):
+            before = change.before.children
+            change.wanted = rebased(before, before, earlier.wanted, change.effect)
+        return change.wanted is not None
 
     def create(self, changes: Sequence[Change], wait: Wait = Wait.SHORTEST) -> Rule[Observation]:
         """Ask for a run that creates the sample with some changes."""

@@ -91,7 +91,7 @@ class CaseSurvey:
         """Return the creations for the cases that are not busy, the most useful first."""
         free = (it.field for case, it in self._open.items() if case not in busy)
         by_change = {change: it for it in free if (change := it.next_change)}
-        enough = min(FULL_WORTH, self._concluded)  # the first results should come early
+        enough = min(FULL_WORTH, FULL_WORTH // 2 + self._concluded)  # the first results come sooner
         found = list[FollowUp]()
         for group in groups_of(by_change):
             fields = [by_change[each] for each in group]

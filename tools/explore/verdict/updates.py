@@ -137,11 +137,18 @@ def _changes_in(case: Case, seen: Sequence[Observation]) -> Iterator[Change]:
         is_stuck = each.trouble.pods and not each.trouble.refusal
         return not (each.edit == UNDO or each.remark or each.panic or each.endless or is_stuck)
 
-    has_broken = any(each.panic or each.endless for each in seen)
-    change, looks_wrong = None, has_broken or not is_restored(seen[0].children, seen[-1].children)
+    change, looks_wrong = None, _looks_wrong(seen)
     for each in takewhile(is_comparable, seen[1:]):
         change = Change(seen[0], each, case.field.mark, previous=change, looks_wrong=looks_wrong)
         yield change
+
+
+def _looks_wrong(seen: Sequence[Observation]) -> bool:
+    """A controller that complains may have declined the undo on purpose."""
+    if any(each.panic or each.endless for each in seen):
+        return True
+    has_complained = any(each.trouble.complaints or each.trouble.refusal for each in seen)
+    return not (has_complained or is_restored(seen[0].children, seen[-1].children))
 
 
 def _compared(seen: Sequence[Observation], changes: Sequence[Change]) -> list[Observation]:

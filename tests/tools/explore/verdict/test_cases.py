@@ -324,6 +324,13 @@ def test_reaction_that_the_shortcut_has_missed_is_not_suspected(controller, susp
     assert {it.cases[0].field.name for it in world.runs if it.wait is Wait.LONG} == set(suspects)
 
 
+def test_second_try_with_the_same_effects_needs_no_further_creation():
+    world = Hasty(correct, keeping)
+
+    assert failed(world.search()) == {}
+    assert [type(it) for it in world.runs] == [PropertyTest, *[Creation] * 3, PropertyTest]
+
+
 def test_failure_after_the_shortcut_is_confirmed_if_the_time_is_up_before_its_second_try():
     world = Hasty(ignoring("e"), ignoring("e"))
     tasks = [Task(place, case_of(name)) for place, name in enumerate(NAMES)]
