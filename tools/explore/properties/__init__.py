@@ -11,6 +11,7 @@ Each property has one module with its cases, its action, its check and its words
     schema/      the fields of a custom resource, each with the values to try
     desired      what the user wants of a custom resource, and the patches that change it
     differences  compares a changed object's children with those of one that was created that way
+    sums         compares a creation that has several changes with their single effects
     masked       the part of a masked value that is still compared
     edits        the edit of a child that its controller must undo
     commands     the actions as commands of kubectl

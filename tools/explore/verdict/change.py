@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ from conclave.tools.explore.properties.differences import (
     may_block_pods,
     rebased,
 )
+from conclave.tools.explore.properties.sums import loses_words, replaces_value
 
 FULL_WORTH: Final = 32
 """A creation of this `worth_of` does not wait for further changes."""
@@ -70,6 +72,13 @@ class Change:
         return any(may_block_pods(it, self.after.children.get(it, "")) for it in self.effect)
 
     @property
+    def may_override(self) -> bool:
+        """Whether it only adds to the sample, but replaces a value of a child. That value may
+        come from another field."""
+        only_adds = not loses_words(json.dumps(self.before.desired), json.dumps(self.after.desired))
+        return only_adds and replaces_value(self.before.children, self.after.children)
+
+    @property
     def patch(self) -> dict[str, Any]:
         """It as a merge patch of the unchanged sample."""
         return patch_between(self.before.desired, self.after.desired)
@@ -112,7 +121,8 @@ class Change:
         is_stale = not hashes <= changed_places(last, self.after.children)
         if self.is_special or is_stale or self.follows_surprise:
             return self
-        return bool(self.effect), hashes, self.may_block_pods, self.after.trouble.wordings()
+        complaints = self.after.trouble.wordings()
+        return bool(self.effect), hashes, self.may_override, self.may_block_pods, complaints
 
 
 def groups_of(changes: Iterable[Change]) -> list[list[Change]]:

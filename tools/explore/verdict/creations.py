@@ -20,11 +20,8 @@ from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.records import without_numbers
 from conclave.tools.explore.objects.children import Children, Place, changed_places, titles_in
 from conclave.tools.explore.properties.desired import MARKED
-from conclave.tools.explore.properties.differences import (
-    list_around,
-    rebased,
-    unexplained,
-)
+from conclave.tools.explore.properties.differences import rebased
+from conclave.tools.explore.properties.sums import is_overridden, list_around, unexplained
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
 from conclave.tools.explore.verdict.change import Change
 from conclave.tools.explore.verdict.rule import ATTEMPTS, Needed, Rule
@@ -169,12 +166,20 @@ def _take_shared(changes: Sequence[Change], created: Observation, plain: Childre
         texts = (f"{' '.join(each)} {created.children.get(each)}" for each in places)
         _split(changes, places, " ".join(texts))
     else:
-        of_creation = changed_places(plain, created.children)
-        lists = set(filter(None, map(list_around, of_creation)))  # their items may have moved
-        for each in changes:  # an effect that no creation has is a record of the change
-            before, after = each.before.children, each.after.children
-            asked = (it for it in each.effect if it in of_creation or list_around(it) in lists)
-            each.wanted = rebased(before, before, after, asked)
+        _take_sum(changes, created.children, plain)
+
+
+def _take_sum(changes: Sequence[Change], created: Children, plain: Children) -> None:
+    """A creation says nothing about a change that another one has overridden."""
+    shown = [it for it in changes if not is_overridden(plain, created, it.alone(plain))]
+    of_creation = changed_places(plain, created)
+    lists = set(filter(None, map(list_around, of_creation)))  # their items may have moved
+    for each in shown:  # an effect that no creation has is a record of the change
+        before, after = each.before.children, each.after.children
+        asked = (it for it in each.effect if it in of_creation or list_around(it) in lists)
+        each.wanted = rebased(before, before, after, asked)
+    if not shown:
+        _split(changes, (), "")
 
 
 def _unexplained(created: Children, changes: Sequence[Change], plain: Children) -> set[Place]:

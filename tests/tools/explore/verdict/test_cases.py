@@ -37,8 +37,8 @@ def correct(spec, old):
 
 
 class World:
-    def __init__(self, controller, properties="all", reached=(), accepts=False):
-        self.controller, self.reached = controller, reached
+    def __init__(self, controller, properties="all", reached=(), accepts=False, sample=()):
+        self.controller, self.reached, self.sample = controller, reached, dict(sample)
         reason = "intended" if accepts else None
         self.rules = Rules(lambda _: 0, 0, lambda *_: reason, read_properties([properties]))
         self.runs = []
@@ -50,6 +50,7 @@ class World:
         return RunResult(observations=[list(self.change(kind, case)) for case in kind.cases])
 
     def seen(self, spec, old, **fields):
+        spec = self.sample | spec
         if old:
             items = old.children.items()
             old = {it[1] if it[0] == CHILD else it: value for it, value in items if it[1]}
@@ -250,6 +251,35 @@ def test_fields_that_add_to_one_list_share_their_creations():
 @pytest.mark.parametrize("controller", [mounting(missed="c"), mounting(misplaced="c")])
 def test_other_items_do_not_hide_one_that_an_update_gets_wrong(controller):
     assert list(failed(World(controller).search())) == ["c"]
+
+
+def versioned(stale):
+    """Field `b` is a version. Field `e` is a whole image, and overrides it."""
+
+    def controller(spec, old):
+        version = spec.get("b", "latest")
+        images = dict.fromkeys(["image", "initImage"], spec.get("e", f"queue:{version}"))
+        if old and spec.get("e") == old.get("data.e"):
+            images |= {name: old[name] for name in stale}
+        return correct(spec, old) | images
+
+    return controller
+
+
+@pytest.mark.parametrize("sample", [{}, {"b": "v1"}])
+@pytest.mark.parametrize("stale", [[], ["initImage"], ["image", "initImage"]])
+def test_field_that_overrides_another_does_not_hide_its_incomplete_update(sample, stale):
+    verdicts = World(versioned(stale), sample=sample).search()
+
+    assert list(failed(verdicts)) == (["b"] if stale else [])
+
+
+def test_fields_that_override_each_other_are_decided():
+    def controller(spec, old):
+        values = list(spec.values()) or ["none"]
+        return {"first": values[0], "last": values[-1]}
+
+    assert failed(World(controller).search()) == {}
 
 
 def test_creation_that_lacks_a_time_stamp_is_not_split():
