@@ -170,6 +170,15 @@ UNPLACED = {"type": "PodScheduled", "status": "False", "message": "didn't match 
             Fix("storage-class", "fast"),
         ),
         (pod("Pending", {"secret": {"secretName": "tls"}}), 'secret "tls" not found', None),
+        (
+            pod(
+                "Pending",
+                {"persistentVolumeClaim": {"claimName": "other"}},
+                conditions=[UNPLACED | {"message": "0/1 nodes are available"}],
+            ),
+            'persistentvolumeclaim "other" not found',
+            None,
+        ),
         (pod("Pending", conditions=[UNPLACED]), UNPLACED["message"], Fix("nodes", "3")),
     ],
 )

@@ -73,6 +73,7 @@ def _why_pending(pod: Document, health: Health) -> tuple[str, str, Fix | None]:
             return f"storage class {name!r} does not exist", hint, Fix("storage-class", name)
         if name and classes[name] != PROVISIONER:
             return f"storage class {name!r} needs the provisioner {classes[name]}", hint, None
+    missing = references.first_missing(needed, found)
     scheduled = conditions_of(pod).get("PodScheduled", {})
     if scheduled.get("status") == "False":
         reason = str(scheduled.get("message", "")).partition(" preemption:")[0].removesuffix(".")
@@ -80,8 +81,9 @@ def _why_pending(pod: Document, health: Health) -> tuple[str, str, Fix | None]:
         if any(each in reason for each in SPREAD):
             count = max(NODES_MIN, len(health.documents(GroupKind(CORE, "Node"))) + 1)
             return reason, f"add 'nodes: {count}' to 'kubernetes'", Fix("nodes", str(count))
-        return reason, "change the sample, or label the fake nodes in 'setup'", None
-    if missing := references.first_missing(needed, found):
+        if not missing:
+            return reason, "change the sample, or label the fake nodes in 'setup'", None
+    if missing:
         return missing, "create it in 'setup'", None
     for container in containers_of(pod):
         if message := (container.waiting or {}).get("message"):
