@@ -56,7 +56,7 @@ BY_NAME: Final[Mapping[str, Sequence[Any]]] = {
     "storageclassname": (),
     "volumemode": ("Filesystem",),
 }
-"""By the end of a field's path, in small letters and without dots."""
+"""By the end of a field's path, in small letters, and without dots and `spec`."""
 
 
 def is_reference(names: Sequence[str]) -> bool:
@@ -92,5 +92,5 @@ def file_contents(name: str, mark: str) -> list[str]:
 
 def kubernetes_values(names: Sequence[str]) -> Sequence[Any] | None:
     """Return the values that a child accepts in a field of this name; None = it is unknown."""
-    path = "".join(names).lower()
+    path = "".join(each.lower().removesuffix("spec") for each in names[:-1]) + names[-1].lower()
     return next((values for end, values in BY_NAME.items() if path.endswith(end)), None)

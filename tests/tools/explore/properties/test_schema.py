@@ -241,3 +241,27 @@ def test_creation_has_the_first_metadata_and_none_of_the_controller():
         "metadata": {"name": "a", "labels": labels, "annotations": {}},
         "spec": {"size": 2},
     }
+
+
+@pytest.mark.parametrize(
+    ("name", "schema", "may_be_skipped"),
+    [
+        ("replicas", NUMBER, False),
+        ("enabled", {"type": "boolean"}, False),
+        ("imagePullPolicy", TEXT, False),
+        ("team", TEXT, True),
+        ("labels", map_of(TEXT), True),
+    ],
+)
+def test_second_value_is_needed_if_the_first_may_be_a_default(name, schema, may_be_skipped):
+    fields = fields_in(object_of(spec=object_of(**{name: schema})), {"metadata": {}, "spec": {}})
+
+    (edits,) = (each.edits for each in fields if each.name == f"spec.{name}")
+    assert [each.is_variant for each in edits] == [False, may_be_skipped]
+
+
+@pytest.mark.parametrize("name", ["service", "serviceSpec"])
+def test_type_of_a_service_gets_valid_values(name):
+    specs = specs_after(object_of(**{name: type_with("type")}), {})[f"{name}.type"]
+
+    assert [each[name]["type"] for each in specs] == ["NodePort", "ClusterIP"]

@@ -34,7 +34,8 @@ class Edit(NamedTuple):
     value: Any
     """None removes the field."""
     is_variant: bool = False
-    """It can show nothing new if the value before it was valid, and had no effect."""
+    """It can show nothing new if the value before it was valid, and had no effect. That holds only
+    after a made-up text: a value such as 1 or `true` may be the controller's own default."""
 
 
 class Field(NamedTuple):
@@ -99,9 +100,11 @@ def _edits_of(node: Node) -> list[Edit]:
     edits, is_enum = list[Edit](), "enum" in node.schema
     if not node.has_fields or (known_types.is_whole(node.schema) and not node.is_element):
         values = values_for(node.names, node.schema, node.value, node.parent.schema)
-        valid = filter(None, (_edit_of(node, each) for each in values))
-        for edit in islice(valid, ENUM_MAX if is_enum else 2):
-            edits.append(edit._replace(is_variant=bool(edits) and not is_enum))
+        valid = ((each, edit) for each in values if (edit := _edit_of(node, each)))
+        follows_made_up_text = False
+        for value, edit in islice(valid, ENUM_MAX if is_enum else 2):
+            edits.append(edit._replace(is_variant=follows_made_up_text))
+            follows_made_up_text = not is_enum and mark_of(node.names) in str(value)
     if _is_removable(node) and (removal := _edit_of(node, None)):
         edits.append(removal)
     return edits
