@@ -31,7 +31,6 @@ from tests.tools.explore.verdict.test_confirm import RESULTS, SURVEY
 
 RUN_S, SWEEP_S, LONG_S, CREATION_S, GRACE_S = 15, 50, 85, 10, 15
 CASES_PER_RUN = 20
-"""Each takes a second."""
 OPERATOR = "alive quiet cleanup updates*200 repair*40 crash1*9 crash1z? crash2*5 lost1*9 lost2*5"
 
 
@@ -60,7 +59,8 @@ def task_of(place, word):
 class Timed:
     """Gives each free job the first run that is wanted. `runs` has their begins and ends."""
 
-    def __init__(self, plan, jobs=1, for_s=inf, *, sweeps=True):
+    def __init__(self, plan, jobs=1, for_s=inf, *, sweeps=True, case_s=1):
+        self._case_s = case_s
         self._words = words = list(words_of(plan))
         self._world = World(ignoring([it[:-1] for it in words if it[-1] == "!"]))
         self.tasks = [task_of(*each) for each in enumerate(words)]
@@ -89,10 +89,13 @@ class Timed:
         elif isinstance(kind, Creation):
             run, took_s = self._world.perform(kind), CREATION_S
         elif isinstance(kind, PropertyTest):
-            cases = kind.cases[: max(1, min(CASES_PER_RUN, int(kind.for_s)))]
-            run, took_s = RunResult(observations=[[Observation()]] * len(cases)), 10 + len(cases)
+            cases = kind.cases[: max(1, min(CASES_PER_RUN, int(kind.for_s / self._case_s)))]
+            run = RunResult(observations=[[Observation()]] * len(cases))
+            took_s = 10 + len(cases) * self._case_s
             if order.task.share == "updates":
                 run = self._world.perform(replace(kind, cases=cases))
+                for seen in run.observations:
+                    seen[-1] = replace(seen[-1], waited_s=self._case_s)
         else:
             run = RESULTS["no-fault"]
         return replace(run, took_s=LONG_S if is_long(kind) else took_s)
@@ -171,6 +174,12 @@ def test_creations_of_a_batch_precede_further_faults():
 
 def test_short_search_decides_several_fields():
     assert Timed("alive updates*60", 3, 45).decided("updates") >= 8
+
+
+def test_slow_fields_do_not_wait_for_further_batches():
+    runs = list(Timed("alive updates*60", 1, 999, case_s=20).runs)
+
+    assert [isinstance(it.kind, Creation) for it in runs[:6]] == [False] * 2 + [True] * 3 + [False]
 
 
 def test_batches_share_their_creations():

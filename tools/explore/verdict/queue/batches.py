@@ -4,7 +4,7 @@ Unlike a sweep, a batch decides its tasks: each case has its own actions, and it
 
 A creation takes as long for many fields as for one. So while further batches can begin, at most one
 is active, and a small one waits for more fields. The last batches end early enough for all jobs to
-perform the remaining creations.
+perform the remaining creations. If the fields are slow, a batch adds too few to wait for them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from math import ceil
-from statistics import median
+from statistics import fmean, median
 from typing import Final
 
 from conclave.tools.explore.model.result import RunResult
@@ -29,6 +29,8 @@ CASES_MIN: Final = 8
 """Each batch repeats the steps, so a smaller one is not worth another job. The first batches are
 this small, because the cases that a run does not reach lose their turn."""
 CASES_MAX: Final = 64
+SLOW_S: Final = BATCH_S / CASES_MIN
+"""Cases are slow if they take longer on average. A run then does not finish the smallest batch."""
 VALUES: Final = 2
 """Most fields get this many values, whose creations follow each other."""
 
@@ -64,7 +66,8 @@ class Batches:
         self._offered: dict[Order, Rule[None]] = {}
         self._under_way: dict[Order, Rule[None]] = {}
         self._creation_times_s: list[float] = []
-        self._case_s = BATCH_S / CASES_MIN
+        self._case_times_s: list[float] = []
+        self._case_s = SLOW_S
         """The usual time for a case in the last batch."""
 
     def orders(self, room: Room) -> list[Order]:
@@ -105,8 +108,9 @@ class Batches:
         elif order.purpose is Purpose.SURVEY:
             served = order.tasks[: max(1, len(run.observations))]
             waits_s = [sum(it.waited_s for it in seen) for seen in run.observations]
+            self._case_times_s += waits_s
             case_s = max(median(waits_s or [0.0]), BATCH_S / CASES_MAX)
-            self._case_s = min(case_s, BATCH_S / CASES_MIN)  # one slow case must not end the survey
+            self._case_s = min(case_s, SLOW_S)  # one slow case must not end the survey
         for task in served:
             task.spent_s += run.took_s / len(served)
 
@@ -124,7 +128,7 @@ class Batches:
         if self._waiting:
             batch, rule = self._next_batch(room, len(creations))
             yield batch, rule
-            if batch.fits(room):
+            if batch.fits(room) and fmean(self._case_times_s or [0.0]) <= SLOW_S:
                 is_creating = any(isinstance(it.kind, Creation) for it in self._under_way)
                 creations = [it for it in creations if not (is_creating or it.can_wait)]
         for follow_up in (*self._survey.second_tries(busy), *creations[:1]):
