@@ -60,7 +60,7 @@ services:
 steps:
   - snapshot
   - restore
-  - exec: touch FLAG; setsid -f sh -c 'sleep 4; rm FLAG' >/dev/null 2>&1
+  - exec: touch FLAG; setsid -w sh -c '(sleep 4; rm FLAG) &' >/dev/null 2>&1
 recovery: 1s
 budget: {{downtime_max: 2m}}
 """
