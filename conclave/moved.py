@@ -42,6 +42,13 @@ _PACKAGES = {
     ),
     ("cluster", "cluster.management.members"): "membership=commands",
     ("cluster.management", "cluster.management.members"): "member_commands=commands",
+    ("cluster.management", "cluster.management.data"): (
+        "caches disk_loss recovery_commands saved_states seeding snapshot_import"
+    ),
+    ("cluster.operations", "cluster.operations.members"): "change miscount next_step",
+    ("cluster.operations", "cluster.operations.stores"): (
+        "aside drive intent next_store_step=next_step prepare rescue scratch site survey survivor"
+    ),
     ("cluster", "cluster.process"): (
         "entry=child_main forker policy=restart_policy process=child zygote "
         "zygote_process=zygote_main throttle usage"

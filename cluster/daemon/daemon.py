@@ -36,10 +36,13 @@ from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
-from conclave.cluster.management.caches import restart_caches
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.disk_loss import DiskLoss
+from conclave.cluster.management.data.caches import restart_caches
+from conclave.cluster.management.data.disk_loss import DiskLoss
+from conclave.cluster.management.data.recovery_commands import RecoveryCommands
+from conclave.cluster.management.data.saved_states import SavedStates
+from conclave.cluster.management.data.seeding import Seeding
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.members.commands import MemberCommands
@@ -48,10 +51,7 @@ from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.management.params import Params
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
-from conclave.cluster.management.recovery_commands import RecoveryCommands
 from conclave.cluster.management.registry import NodeRegistry
-from conclave.cluster.management.saved_states import SavedStates
-from conclave.cluster.management.seeding import Seeding
 from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.management.trace_commands import TraceCommands
 from conclave.cluster.model.document import (
@@ -69,8 +69,9 @@ from conclave.cluster.model.errors import (
 )
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import LIVE
-from conclave.cluster.operations import intent, miscount
-from conclave.cluster.operations.change import Changes
+from conclave.cluster.operations.members import miscount
+from conclave.cluster.operations.members.change import Changes
+from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans

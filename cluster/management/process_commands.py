@@ -16,7 +16,7 @@ from typing import Protocol
 
 from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.commands import Action, Commands, Result, Subject
-from conclave.cluster.management.disk_loss import DiskLoss
+from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.params import (
     Kill,
     OnNodes,

@@ -3,7 +3,7 @@ its entry in cluster.json.
 
 The files are written in an order that keeps the cluster usable if the supervisor is killed between
 two writes. A port without a node is a spare one. The next supervisor finds a member without a node
-by the record of its change (`cluster.operations.change`).
+by the record of its change (`cluster.operations.members.change`).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.model.document import ReachDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.names import node_number
-from conclave.cluster.operations import aside
+from conclave.cluster.operations.stores import aside
 from conclave.cluster.resources import restored_stores
 from conclave.cluster.resources.node_config import NodeResources
 from conclave.cluster.resources.ports import Reservation, remember

@@ -1,15 +1,9 @@
-"""The operations of several steps. Each records its intent, and the supervisor completes it.
+"""The operations of several steps, for the command line, the management socket and Python.
 
-`turns` runs them one at a time. `change` and `next_step` are the intent and the steps of `add`,
-`remove` and `replace`. See docs/adr/0047.
+    members/   `add`, `remove` and `replace`
+    stores/    the protocol that replaces the stores of all nodes
+    backups/   snapshot files: the choice of the node, the save, and the checks before a restore
 
-`conclave recover` and `conclave snapshot restore` replace the stores of all nodes:
-
-    survey ──► survivor ──► prepare ──► commit ──► install ──► start the nodes
-    read each   choose one   build new   one rename  set the old stores aside,
-    store       (pure)       stores      (`intent`)  and move the new ones in
-
-No store changes before the commit. After it, the supervisor completes the work, also in its next
-run, by the steps of `next_store_step`. `drive` is the side of the command, and
-`cluster.management.recovery_commands` that of the supervisor. See docs/adr/0046.
+A change of members or stores records its intent, and the supervisor completes it (docs/adr/0047).
+`turns` runs operations one at a time, and `worker` runs their long parts in a child process.
 """

@@ -105,7 +105,7 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
 def _seed(order: dict[str, Any]) -> None:
     # Imported here, as in `_perform`.
     from conclave.cluster.engine.stores.own import OwnStores
-    from conclave.cluster.operations.aside import sync_tree
+    from conclave.cluster.operations.stores.aside import sync_tree
     from conclave.node.errors import ConfigError
     from conclave.node.storage.restore import open_seed
     from conclave.store.errors import StoreError
@@ -129,10 +129,10 @@ def _seed(order: dict[str, Any]) -> None:
 
 def _perform(order: dict[str, Any]) -> RecoveryPlan:
     # Imported here: the supervisor loads this module, and needs none of these.
-    from conclave.cluster.operations.prepare import before_stop, prepare_recovery
-    from conclave.cluster.operations.site import Site
-    from conclave.cluster.operations.survey import survey
-    from conclave.cluster.operations.survivor import plan
+    from conclave.cluster.operations.stores.prepare import before_stop, prepare_recovery
+    from conclave.cluster.operations.stores.site import Site
+    from conclave.cluster.operations.stores.survey import survey
+    from conclave.cluster.operations.stores.survivor import plan
 
     site = Site(Path(order["status"]["directory"]), order["status"], order["token"])
     with site.explaining():

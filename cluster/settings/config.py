@@ -390,12 +390,12 @@ class ClusterPaths:
 
     @property
     def changes(self) -> Path:
-        """Exists while a membership change is unfinished (`cluster.operations.change`)."""
+        """Exists while a membership change is unfinished (`cluster.operations.members.change`)."""
         return self.saved / ".changes.json"
 
     @property
     def aside(self) -> Path:
-        """The data that was set aside (`cluster.operations.aside`)."""
+        """The data that was set aside (`cluster.operations.stores.aside`)."""
         return self.data / "removed"
 
     def removed(self, node: str, member_id: int) -> Path:
@@ -475,7 +475,7 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
         if not trusted:  # root does not run a program that another user chose
             config = replace(config, etcd_path="")
         if document.get("changed") and len(document["members"]) < config.nodes:
-            config = config.resized(len(document["members"]))  # see `operations.miscount`
+            config = config.resized(len(document["members"]))  # see `members.miscount`
         return config, _identity(document, config.names)
     except FileNotFoundError:
         return None

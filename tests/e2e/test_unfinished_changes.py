@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from conclave.cluster.operations.change import Change, Changes
+from conclave.cluster.operations.members.change import Change, Changes
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.store.directory import DataDirectory

@@ -20,7 +20,7 @@ from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.disk_loss import DiskLoss
+from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.process_commands import ProcessCommands

@@ -442,7 +442,7 @@ class Cluster(Nodes):
 
         Returns the `plan` and the `result`. For a stopped cluster, see also `conclave.recover`.
         """
-        from conclave.cluster.operations.drive import Driver  # few programs need it
+        from conclave.cluster.operations.stores.drive import Driver  # few programs need it
 
         return Driver(self.client, conclave_command()).recover(dry_run=dry_run)
 
@@ -601,7 +601,7 @@ def recover(name: str | None = None, *, dry_run: bool = False) -> Recovery:
         Conflict: other commands bring the quorum back; the hint names them.
         Degraded: no node has readable data.
     """
-    from conclave.cluster.operations.drive import Driver  # few programs need it
+    from conclave.cluster.operations.stores.drive import Driver  # few programs need it
 
     return Driver(_client_of(name), conclave_command()).recover(dry_run=dry_run)
 

@@ -34,7 +34,7 @@ from conclave.cluster.model.errors import (
     StartFailed,
     Unreachable,
 )
-from conclave.cluster.operations import aside
+from conclave.cluster.operations.stores import aside
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, load, open_to, reach_of
 from conclave.cluster.settings.reach import is_known

@@ -81,7 +81,7 @@ def _progress(client: ClusterClient, began: float) -> str:
 
 def _recorded(name: str) -> str:
     """The unfinished changes of a stopped cluster."""
-    from conclave.cluster.operations.change import Changes  # only this failure needs them
+    from conclave.cluster.operations.members.change import Changes  # only this failure needs them
     from conclave.cluster.settings.config import ClusterPaths
 
     known = describe(name)

@@ -24,7 +24,7 @@ from conclave.cluster.management.members.requests import CALL_S, Requests, deadl
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Degraded
 from conclave.cluster.model.state import State
-from conclave.cluster.operations.change import Change
+from conclave.cluster.operations.members.change import Change
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.table import Node

@@ -1,8 +1,8 @@
 """Takes the steps of membership changes until the actual state is the intended one.
 
-`cluster.operations.next_step` chooses each step. A change that fails before it has had an effect is
-cancelled. Any other stays recorded, and is tried again until it is complete, also by the next
-supervisor.
+`cluster.operations.members.next_step` chooses each step. A change that fails before it has had an
+effect is cancelled. Any other stays recorded, and is tried again until it is complete, also by the
+next supervisor.
 """
 
 from __future__ import annotations
@@ -28,8 +28,14 @@ from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import ClusterError, NotReady, WaitTimeout
 from conclave.cluster.model.hints import AS_ROOT, for_cluster
 from conclave.cluster.model.state import DOWN, State
-from conclave.cluster.operations.change import Change, Changes
-from conclave.cluster.operations.next_step import Actual, Progress, Step, has_begun, next_step
+from conclave.cluster.operations.members.change import Change, Changes
+from conclave.cluster.operations.members.next_step import (
+    Actual,
+    Progress,
+    Step,
+    has_begun,
+    next_step,
+)
 from conclave.cluster.operations.turns import Unfinished
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.settings.config import ClusterPaths

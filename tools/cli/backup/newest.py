@@ -142,8 +142,8 @@ def _is_confirmed(client: EtcdClient) -> bool:
 def _newer_store(status: StatusDocument, revision: int) -> Newest | None:
     """The store that a recovery would take, if it is readable and has a higher revision."""
     # Imported here: most backups have a quorum.
-    from conclave.cluster.operations.prepare import source_in
-    from conclave.cluster.operations.site import Site
+    from conclave.cluster.operations.stores.prepare import source_in
+    from conclave.cluster.operations.stores.site import Site
 
     with suppress(ClusterError):
         site = Site(Path(status["directory"]), status)

@@ -16,7 +16,7 @@ from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import columns, printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.operations.drive import Driver
+    from conclave.cluster.operations.stores.drive import Driver
 
 HEADINGS = ("NODE", "STATE", "TERM", "INDEX", "REVISION", "STORE")
 

@@ -32,8 +32,8 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
     If other commands are enough, the plan names them and nothing changes. The exit code is then 7
     if the cluster needs them to serve. It is 6 if no node has readable data.
     """
-    from conclave.cluster.operations.drive import Driver
-    from conclave.cluster.operations.prepare import check_plan
+    from conclave.cluster.operations.stores.drive import Driver
+    from conclave.cluster.operations.stores.prepare import check_plan
 
     if session.cluster is None:
         session.require_settings()  # they may name the cluster

@@ -25,8 +25,8 @@ from conclave.tools.settings.click_types import PathType, click_type
 from conclave.tools.terminal.progress_bar import WorkBar
 
 if TYPE_CHECKING:
-    from conclave.cluster.operations.prepare import Bump, Source
-    from conclave.cluster.operations.site import Site
+    from conclave.cluster.operations.stores.prepare import Bump, Source
+    from conclave.cluster.operations.stores.site import Site
     from conclave.node.storage.snapshot_file import Summary
 
 # The commands import most modules themselves, so that `--help` stays fast.
@@ -160,7 +160,7 @@ def restore_command(
 
     FILE may be compressed with gzip, or be a directory that was set aside. Use `-` for stdin.
     """
-    from conclave.cluster.operations.drive import Driver, has_old_supervisor
+    from conclave.cluster.operations.stores.drive import Driver, has_old_supervisor
 
     client, bump = connect(session), bump or ("auto" if mark_compacted else 0)
     driver = Driver(client, conclave_command())
@@ -188,7 +188,7 @@ def restore_command(
     began = time.monotonic()
     with working(session, driver, "restoring", MAY_BE_RESTORED if is_old else RESTORE_GOES_ON):
         if is_old:
-            from conclave.cluster.management.snapshot_import import restore_as_saved_state
+            from conclave.cluster.management.data.snapshot_import import restore_as_saved_state
 
             driver.has_begun = True
             result = restore_as_saved_state(client, driver.site(), source, bump)
@@ -202,7 +202,7 @@ def restore_command(
 
 def source_of(site: Site, file: str, bump: Bump) -> Source:
     """Read a snapshot, or the stores in a directory."""
-    from conclave.cluster.operations.prepare import Source, source_in
+    from conclave.cluster.operations.stores.prepare import Source, source_in
     from conclave.tools.cli.backup.files import NO_CHECKSUM, read
 
     if file != "-" and Path(file).is_dir():

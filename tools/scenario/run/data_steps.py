@@ -25,7 +25,7 @@ from conclave.tools.scenario.measure.rollback import READER, Rollback
 from conclave.tools.scenario.plan.step import DataStep, Restore, Snapshot
 
 if TYPE_CHECKING:
-    from conclave.cluster.operations.prepare import Source
+    from conclave.cluster.operations.stores.prepare import Source
 
 READ_IDS: Final = 1 << 41
 """Above the IDs of the load and of compactions."""
@@ -55,7 +55,7 @@ class DataSteps:
 
     def _snapshot(self, name: str) -> dict[str, Any]:
         # Imported here: few drills need the stores.
-        from conclave.cluster.operations.prepare import Source
+        from conclave.cluster.operations.stores.prepare import Source
         from conclave.node.storage.snapshot_file import SnapshotFile
 
         status, asked_ns, why = self._cluster.status(), time.monotonic_ns(), "no node is running"
@@ -80,7 +80,7 @@ class DataSteps:
         raise StepFailed(why, hint="take the snapshot while the cluster has a quorum")
 
     def _restore(self, name: str) -> dict[str, Any]:
-        from conclave.cluster.operations import drive
+        from conclave.cluster.operations.stores import drive
 
         if name not in self._snapshots:
             raise StepFailed("no step has taken this snapshot", hint="add a 'snapshot' step")

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.host.ownership import inner_folder
-from conclave.cluster.operations import aside
-from conclave.cluster.operations.scratch import Scratch
+from conclave.cluster.operations.stores import aside
+from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.settings.config import ClusterPaths
 
 RESCUED: Final = "rescued"

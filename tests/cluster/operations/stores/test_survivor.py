@@ -6,7 +6,7 @@ import pytest
 
 from conclave.cluster.engine.stores.interface import Contents
 from conclave.cluster.model.state import State
-from conclave.cluster.operations.survivor import NodeFacts, Survey, plan
+from conclave.cluster.operations.stores.survivor import NodeFacts, Survey, plan
 
 LOST = Contents("lost")
 

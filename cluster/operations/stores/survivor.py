@@ -14,7 +14,7 @@ from typing import Final
 from conclave.cluster.engine.stores.interface import Contents
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, command_for
 from conclave.cluster.model.state import LIVE, State
-from conclave.cluster.operations.aside import TakenDisks, restore_command
+from conclave.cluster.operations.stores.aside import TakenDisks, restore_command
 
 READABLE: Final = frozenset({"intact", "unverified", "corrupt"})
 VOTING: Final = frozenset({"intact", "corrupt", "empty"})

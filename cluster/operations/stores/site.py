@@ -16,7 +16,7 @@ from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.recovery import command_for
-from conclave.cluster.operations.scratch import disk_refusal
+from conclave.cluster.operations.stores.scratch import disk_refusal
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterPaths, load
 from conclave.node.client.etcd_client import EtcdClient

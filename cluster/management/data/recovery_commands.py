@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.management.caches import restart_caches
 from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.data.caches import restart_caches
 from conclave.cluster.management.params import Install, Recover
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.document import Operation, StatusDocument
@@ -27,10 +27,11 @@ from conclave.cluster.model.recovery import (
     command_for,
 )
 from conclave.cluster.model.state import State
-from conclave.cluster.operations import intent, scratch, worker
-from conclave.cluster.operations.intent import Intent
-from conclave.cluster.operations.next_store_step import Actual, Step, next_step
-from conclave.cluster.operations.rescue import rescue
+from conclave.cluster.operations import worker
+from conclave.cluster.operations.stores import intent, scratch
+from conclave.cluster.operations.stores.intent import Intent
+from conclave.cluster.operations.stores.next_step import Actual, Step, next_step
+from conclave.cluster.operations.stores.rescue import rescue
 from conclave.cluster.operations.turns import Turns, Unfinished
 from conclave.cluster.process.forker import Fork
 from conclave.cluster.settings.config import ClusterPaths

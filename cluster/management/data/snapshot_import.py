@@ -1,7 +1,7 @@
 """Restores a snapshot in a cluster whose supervisor is of version 0.7.0 or earlier.
 
-Such a supervisor only restores saved states (`cluster.management.saved_states`). So the old data
-is saved as one and set aside, and the new stores are offered as another.
+Such a supervisor only restores saved states (`saved_states`). So the old data is saved as one and
+set aside, and the new stores are offered as another.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ import shutil
 from pathlib import Path
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.management.saved_states import IMPORTED, describe
+from conclave.cluster.management.data.saved_states import IMPORTED, describe
 from conclave.cluster.model.recovery import Replaced
-from conclave.cluster.operations import aside
-from conclave.cluster.operations.drive import old_supervisor_error
-from conclave.cluster.operations.prepare import Bump, Source, prepare_restore
-from conclave.cluster.operations.scratch import Scratch, give_to_owner
-from conclave.cluster.operations.site import Site
+from conclave.cluster.operations.stores import aside
+from conclave.cluster.operations.stores.drive import old_supervisor_error
+from conclave.cluster.operations.stores.prepare import Bump, Source, prepare_restore
+from conclave.cluster.operations.stores.scratch import Scratch, give_to_owner
+from conclave.cluster.operations.stores.site import Site
 from conclave.store.copy import settle
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Literal
 
-from conclave.cluster.operations.change import Change
+from conclave.cluster.operations.members.change import Change
 
 Progress = Literal["startable", "down", "catching-up", "has-data"]
 """`down`: the node was stopped or keeps failing, so only the user starts it."""

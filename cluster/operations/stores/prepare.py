@@ -14,11 +14,11 @@ from typing import Final, Literal
 
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
 from conclave.cluster.model.recovery import BUMP, OperationName, RecoveryPlan
-from conclave.cluster.operations import aside, intent
-from conclave.cluster.operations.scratch import give_to_owner
-from conclave.cluster.operations.site import Site
-from conclave.cluster.operations.survey import export_store, read_store, survey
-from conclave.cluster.operations.survivor import Survey, choose, doubt, member_changes, plan
+from conclave.cluster.operations.stores import aside, intent
+from conclave.cluster.operations.stores.scratch import give_to_owner
+from conclave.cluster.operations.stores.site import Site
+from conclave.cluster.operations.stores.survey import export_store, read_store, survey
+from conclave.cluster.operations.stores.survivor import Survey, choose, doubt, member_changes, plan
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.mark import Mark
 

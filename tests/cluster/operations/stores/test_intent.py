@@ -11,8 +11,8 @@ import pytest
 from conclave.cluster.directories.removal import remove_data
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.recovery import Replaced
-from conclave.cluster.operations import aside, intent
-from conclave.cluster.operations.scratch import Scratch, sweep
+from conclave.cluster.operations.stores import aside, intent
+from conclave.cluster.operations.stores.scratch import Scratch, sweep
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity, load, save
 
 NAMES = ("n1", "n2")

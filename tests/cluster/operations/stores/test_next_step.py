@@ -2,7 +2,7 @@
 
 import pytest
 
-from conclave.cluster.operations.next_store_step import Actual, Step, next_step
+from conclave.cluster.operations.stores.next_step import Actual, Step, next_step
 
 TABLE = {
     "the old nodes still serve": ("ready", Step.STOP),

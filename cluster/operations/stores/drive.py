@@ -22,13 +22,18 @@ from conclave.cluster.directories.missing import check_location, check_no_stores
 from conclave.cluster.directories.removal import is_half_wiped
 from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
-from conclave.cluster.operations import intent
-from conclave.cluster.operations.prepare import Bump, Source, prepare_recovery, prepare_restore
-from conclave.cluster.operations.rescue import endangered_files
-from conclave.cluster.operations.scratch import Scratch
-from conclave.cluster.operations.site import Site
-from conclave.cluster.operations.survey import survey
-from conclave.cluster.operations.survivor import plan
+from conclave.cluster.operations.stores import intent
+from conclave.cluster.operations.stores.prepare import (
+    Bump,
+    Source,
+    prepare_recovery,
+    prepare_restore,
+)
+from conclave.cluster.operations.stores.rescue import endangered_files
+from conclave.cluster.operations.stores.scratch import Scratch
+from conclave.cluster.operations.stores.site import Site
+from conclave.cluster.operations.stores.survey import survey
+from conclave.cluster.operations.stores.survivor import plan
 
 START_S: Final = 600.0
 T = TypeVar("T")

@@ -1,7 +1,7 @@
 """Creates the stores of a cluster of conclave's own nodes from a snapshot, for its first start.
 
 A worker process converts the file once, in a scratch directory. One rename commits the stores as
-the restore of a saved state (`cluster.management.saved_states`). After an interruption, the next
+the restore of a saved state (`saved_states`). After an interruption, the next
 start therefore either begins again or completes that restore.
 """
 
@@ -13,9 +13,9 @@ from pathlib import Path
 
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.refusal import usable
-from conclave.cluster.management.saved_states import COMMITTED, finish_restore
+from conclave.cluster.management.data.saved_states import COMMITTED, finish_restore
 from conclave.cluster.operations import worker
-from conclave.cluster.operations.scratch import Scratch
+from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.process.forker import Fork
 from conclave.cluster.resources.served_nodes import read_served

@@ -11,12 +11,12 @@ from typing import Final
 from conclave.cluster.engine.stores.interface import OF_THE_HOST, Changing, Contents
 from conclave.cluster.model.document import NodeDocument
 from conclave.cluster.model.state import State
-from conclave.cluster.operations.aside import taken_disks
-from conclave.cluster.operations.change import Changes
-from conclave.cluster.operations.rescue import RESCUED, endangered_files
-from conclave.cluster.operations.scratch import Scratch
-from conclave.cluster.operations.site import Site
-from conclave.cluster.operations.survivor import READABLE, NodeFacts, Survey, choose
+from conclave.cluster.operations.members.change import Changes
+from conclave.cluster.operations.stores.aside import taken_disks
+from conclave.cluster.operations.stores.rescue import RESCUED, endangered_files
+from conclave.cluster.operations.stores.scratch import Scratch
+from conclave.cluster.operations.stores.site import Site
+from conclave.cluster.operations.stores.survivor import READABLE, NodeFacts, Survey, choose
 from conclave.cluster.resources.restored_stores import expected_uuid
 from conclave.cluster.resources.served_nodes import read_served
 from conclave.node.client.etcd_client import ClientError

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.management.saved_states import put_back, put_in_place
+from conclave.cluster.management.data.saved_states import put_back, put_in_place
 
 CALLS = ("os.mkdir", "os.rename", "os.rmdir", "os.remove")
 """Audit events of the calls that change a folder."""

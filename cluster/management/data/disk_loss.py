@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from conclave.cluster.model.document import LostDisks
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.recovery import command_for
-from conclave.cluster.operations import aside, intent
+from conclave.cluster.operations.stores import aside, intent
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.supervisor.supervisor import Supervisor
 

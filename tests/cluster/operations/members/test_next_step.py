@@ -2,8 +2,8 @@
 
 import pytest
 
-from conclave.cluster.operations.change import Change, Changes
-from conclave.cluster.operations.next_step import Actual, Step, has_begun, next_step
+from conclave.cluster.operations.members.change import Change, Changes
+from conclave.cluster.operations.members.next_step import Actual, Step, has_begun, next_step
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity, load, save
 
 OLD, NEW = 2, 22

@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from conclave.cluster.host.places import read_json
-from conclave.cluster.operations.change import Change, Changes
-from conclave.cluster.operations.scratch import Scratch
+from conclave.cluster.operations.members.change import Change, Changes
+from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.settings.config import ClusterPaths, Identity
 
 

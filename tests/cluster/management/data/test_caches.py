@@ -3,7 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 
-from conclave.cluster.management.caches import restart_caches
+from conclave.cluster.management.data.caches import restart_caches
 from conclave.cluster.model.service_settings import ServiceSettings
 
 

@@ -25,9 +25,9 @@ from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.recovery import Replaced
-from conclave.cluster.operations import aside
-from conclave.cluster.operations.rescue import RESCUED
-from conclave.cluster.operations.scratch import discard
+from conclave.cluster.operations.stores import aside
+from conclave.cluster.operations.stores.rescue import RESCUED
+from conclave.cluster.operations.stores.scratch import discard
 from conclave.cluster.resources import restored_stores
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import ClusterPaths, Identity

@@ -1,0 +1,1 @@
+"""Membership changes: `change` is the intent, and `next_step` chooses the steps."""
