@@ -6,7 +6,7 @@
     authUsers        name                               → User, with the hash of its password
     cluster          clusterVersion                     → "3.6.0"
                      downgrade                          → JSON
-    key              main u64be _ sub u64be [t]         → KeyValue
+    key              main u64be _ sub u64be [t]         → KeyValue; see also `ending_at`
     lease            id u64be                           → Lease {ID, TTL, RemainingTTL}
     members          id as hex                          → JSON
     members_removed  id as hex                          → "removed"
@@ -22,10 +22,11 @@ server/storage/mvcc (revision.go, store.go: the two revisions of a compaction).
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from conclave.node.machine.auth import FIRST_REVISION
+from conclave.node.machine.history import UNCHANGED
 from conclave.node.machine.lease import ttl_of
 from conclave.node.machine.record import (
     ALARM,
@@ -73,11 +74,30 @@ def buckets(view: View, origin: Origin) -> Iterator[Bucket]:
     yield b"authRoles", _named(view, ROLE)
     yield b"authUsers", _named(view, USER)
     yield b"cluster", _cluster(view, origin)
-    yield b"key", _keys(view)
+    compacted = unpack_number(view.get(COMPACT_REVISION) or number(0))
+    yield b"key", ending_at(_keys(view), compacted)
     yield b"lease", _leases(view)
     yield b"members", _members(view, origin)
     yield b"members_removed", _removed(view)
     yield b"meta", _meta(view, origin)
+
+
+def ending_at(
+    versions: Iterable[tuple[bytes, bytes]], compacted: int
+) -> Iterator[tuple[bytes, bytes]]:
+    """The items of the bucket `key`, such that the last one has the store's revision.
+
+    etcdutl and early releases of etcd 3.5 take the revision from that item. After a bump, only the
+    compact revision has it. Then an empty version is added, as by `etcdutl snapshot restore
+    --bump-revision`. No request can name its key. A store that was never written gets a tombstone
+    instead, which etcdutl does not count as a key.
+    """
+    last = (b"", b"")
+    for last in versions:
+        yield last
+    revision = max(compacted, UNCHANGED)
+    if int.from_bytes(last[0][:8], "big") < revision:
+        yield number(revision) + b"_" + bytes(8) + (b"t" if revision == UNCHANGED else b""), b""
 
 
 def _alarms(view: View) -> Iterator[tuple[bytes, bytes]]:

@@ -74,7 +74,7 @@ def records(items: Items, get: Get) -> Iterator[list[Operation]]:
 
     Raises: SnapshotUnusable, if the buckets contain data that etcd does not write.
     """
-    compacted = _compact_revision(items)
+    compacted = compact_revision(items)
     yield from _versions(items(b"key"), get, compacted or 0)
     yield [_lease(key, stored) for key, stored in items(b"lease")]
     yield [_user(key, stored) for key, stored in items(b"authUsers")]
@@ -96,10 +96,10 @@ def count_keys(items: Items) -> tuple[int, int]:
             live.discard(hash(key))
         elif key:
             live.add(hash(key))
-    return max(main, _compact_revision(items) or 0), len(live)
+    return max(main, compact_revision(items) or 0), len(live)
 
 
-def _compact_revision(items: Items) -> int | None:
+def compact_revision(items: Items) -> int | None:
     """The revision of the last compaction, finished or not, or None."""
     meta = dict(items(b"meta"))
     names = (b"scheduledCompactRev", b"finishedCompactRev")
@@ -157,9 +157,7 @@ def _versions(
     for main, sub, dead, key_value, stored in _decoded(items):
         key = key_value.key
         if not key:
-            # `etcdutl snapshot restore --bump-revision` marks the new revision with an empty
-            # version. No request can name its key, and the compaction there keeps the revision.
-            continue
+            continue  # see `export.ending_at`; the compact revision keeps the revision
         place, parent = position(main, sub), newest.parent_of(key)
         if parent and is_tombstone(parent) and (dead or main_of(parent) < compacted):
             parent = None

@@ -6,6 +6,7 @@ import json
 
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.export import Origin, buckets
+from conclave.node.machine.record import COMPACT_REVISION, number
 from conclave.node.proto import auth, kv, rpc
 from tests.support.machine import Replica
 
@@ -22,8 +23,8 @@ def sort_key(main: int, sub: int = 0) -> bytes:
 
 def test_buckets_and_their_keys_come_in_order() -> None:
     replica = Replica()
-    for number in range(300):
-        replica.put(b"k%d" % (number % 7), b"v")
+    for each in range(300):
+        replica.put(b"k%d" % (each % 7), b"v")
 
     found = [(name, [key for key, _ in items]) for name, items in buckets(replica.view, ORIGIN)]
 
@@ -93,6 +94,35 @@ def test_compaction_is_scheduled_anew() -> None:
     replica.compact(3)
 
     assert exported(replica)[b"meta"][b"scheduledCompactRev"] == sort_key(3)
+
+
+def test_last_version_has_a_bumped_revision_until_the_next_write() -> None:
+    replica = Replica()
+    replica.put(b"a")
+    replica.view.stage([(COMPACT_REVISION, number(900))])
+    replica.restart()
+
+    bumped = exported(replica)[b"key"]
+    replica.put(b"b")
+
+    assert list(bumped) == [sort_key(2), sort_key(900)]
+    assert bumped[sort_key(900)] == b""
+    assert list(exported(replica)[b"key"]) == [sort_key(2), sort_key(901)]
+
+
+def test_deletion_at_the_compact_revision_is_the_last_version() -> None:
+    replica = Replica()
+    replica.put(b"a")
+    replica.delete(b"a")
+    replica.compact(3)
+    while replica.compact_some():
+        pass
+
+    assert list(exported(replica)[b"key"]) == [sort_key(3) + b"t"]
+
+
+def test_empty_store_has_its_revision_and_no_key() -> None:
+    assert exported(Replica())[b"key"] == {sort_key(1) + b"t": b""}
 
 
 def with_users() -> Replica:
