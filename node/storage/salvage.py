@@ -17,7 +17,6 @@ from pathlib import Path
 import msgspec
 
 from conclave import progress
-from conclave.node.config import ETCD_VERSION
 from conclave.node.machine.answer import Applied
 from conclave.node.machine.envelope import unpack
 from conclave.node.machine.errors import Refusal
@@ -26,6 +25,7 @@ from conclave.node.machine.machine import Machine
 from conclave.node.machine.record import AUTH_ENABLED, CURRENT, LEASE, ROLE, USER, number
 from conclave.node.raft.membership import with_change
 from conclave.node.raft.message import ConfChange, EntryKind
+from conclave.node.release import SNAPSHOT_VERSION
 from conclave.node.storage.disk import STAGED_RECORDS_MAX, decode_conf
 from conclave.node.storage.snapshot_file import write_snapshot
 from conclave.store.engine import Engine
@@ -72,8 +72,8 @@ class Salvaged:
 
     def export(self, path: Path) -> None:
         """Write the state as a snapshot file."""
-        last, version = self.image.last, f"{ETCD_VERSION.rpartition('.')[0]}.0"
-        origin = Origin(last.index, last.term, self.conf.voters, self.conf.learners, version)
+        last, conf = self.image.last, self.conf
+        origin = Origin(last.index, last.term, conf.voters, conf.learners, SNAPSHOT_VERSION)
         found = buckets(self._view, origin)
         write_snapshot(path, ((name, _reported("reading a store", items)) for name, items in found))
 
