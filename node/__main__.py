@@ -28,8 +28,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryFile
-from typing import BinaryIO, NoReturn, cast
+from typing import NoReturn
 
 import uvloop
 
@@ -54,6 +53,7 @@ from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
 from conclave.node.storage.disk import decode_conf, encode_conf
 from conclave.node.storage.restore import seed
+from conclave.node.storage.spool import Spool
 from conclave.node.unsynced import skip_syncs
 from conclave.store import errors as store_errors
 from conclave.store.boot import BEGINNING, Store, open_store
@@ -80,11 +80,6 @@ EXIT_REMOVED = 76
 REMOVED_REASON = "the member was removed from the cluster, and its ID cannot be reused"
 HELD_SECONDS_MAX = 5.0
 """A start waits this long for a killed process to release the data directory."""
-
-
-def temporary_file(directory: Path) -> BinaryIO:
-    """Open an empty file without a name. It is deleted when it is closed."""
-    return cast(BinaryIO, TemporaryFile(buffering=1 << 18, dir=directory))
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,9 +204,10 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
         outputs.response_header,
         clock,
         host_clock=time.monotonic,
-        open_spool=partial(temporary_file, Path(config.data_directory).parent),
+        open_spool=partial(Spool, store.room),
         addresses=book,
     )
+    store.room.members = lambda: len(parts.conf.voters) + len(parts.conf.learners)
     fatal = fatal_errors(store.engine)
     schedule = partial(events.call_soon, partial(run_guarded, reporter, fatal))
     loop = Loop(parts, config.ticks, config.limits, clock, schedule, outputs)

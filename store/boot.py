@@ -38,6 +38,7 @@ from conclave.store.memory import MemoryEngine
 from conclave.store.overlay import StateView
 from conclave.store.record import Floor, HardState, Head, Meta, Position
 from conclave.store.rewrite import ImmediateRewriter, ThreadRewriter
+from conclave.store.room import Room
 from conclave.store.sweep import Sweep
 from conclave.store.writer import SteppedWriter, Writer
 
@@ -62,6 +63,7 @@ class Store:
     view: StateView
     writer: Writer
     rewriter: ThreadRewriter
+    room: Room
 
     def close(self) -> None:
         """Write what is queued, then release all parts in a safe order.
@@ -116,7 +118,7 @@ def open_store(
     writer = Writer(trusted.committer(), BatchValidator(image, config), config, end)
     view = StateView(engine, image.generation)
     rewriter = ThreadRewriter(engine, end)
-    return Store(directory, engine, mark, log, image, view, writer, rewriter)
+    return Store(directory, engine, mark, log, image, view, writer, rewriter, engine.room)
 
 
 @dataclass(frozen=True, slots=True)

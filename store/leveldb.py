@@ -43,6 +43,7 @@ from conclave.failpoint import armed, failpoint
 from conclave.store.background import Background, final_time
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation, Reader
+from conclave.store.room import Room
 
 try:
     import plyvel_next as plyvel
@@ -108,6 +109,7 @@ class LevelDBEngine:
                 already.
         """
         self._path = path
+        self.room = Room(path)
         self._background = Background(path, lowers_priority=config.serves_clients)
         self._db: Any = plyvel.DB(
             os.fspath(path),

@@ -34,6 +34,7 @@ from conclave.node.storage.backup import Backup
 BLOB_BYTES = 32 << 10
 BLOBS_PER_STEP = 8
 PROGRESS_SECONDS = 0.05
+ROOM_CHECK_SECONDS = 0.1
 
 
 class Maintenance:
@@ -264,42 +265,54 @@ class SnapshotStream(Stream):
             self._later(REST_SECONDS, self._open)
         else:
             self._backup = backup
-            call = self._call
-            run_in_steps(
-                call.connection,
-                self._member.now,
-                lambda: call.over,
-                backup.work,
-                self._on_converted,
-                urgent=True,
-                before_pause=lambda: self._send_progress(backup.converted_bytes),
-            )
+            self._check_room(backup)
+            self._convert(backup)
+
+    def _check_room(self, backup: Backup) -> None:
+        """Runs on a timer, because a client may stop reading for any time."""
+        backup.check_room()
+        self._later(ROOM_CHECK_SECONDS, lambda: self._check_room(backup))
+
+    def _convert(self, backup: Backup) -> None:
+        self._ready = False
+        run_in_steps(
+            self._call.connection,
+            self._member.now,
+            lambda: self._call.over,
+            backup.work,
+            self._on_converted,
+            urgent=True,
+            before_pause=lambda: self._send_progress(backup.converted_bytes),
+        )
 
     def _send_progress(self, converted_bytes: int) -> None:
         now = self._member.now()
         is_due = now >= self._progress_at + PROGRESS_SECONDS and not self._paused
         if is_due and progress.GRPC_METADATA in self._call.metadata:
-            self._progress_at = now
             self._respond(converted_bytes, b"")
 
     def _on_converted(self) -> None:
         self._ready = True
-        self._send()
+        self._schedule(self._send)
 
     def _send(self) -> None:
         backup = self._backup
         for _ in range(BLOBS_PER_STEP):
-            if backup is None or self._paused or self._call.over:
-                return  # resume() continues
+            if backup is None or not self._ready or self._paused or self._call.over:
+                return  # the conversion or resume() continues
             if not backup.remaining:
                 self._respond(0, backup.digest)
                 self._call.finish()
                 return
             blob = backup.read(BLOB_BYTES)
+            if not blob:
+                self._convert(backup)
+                return
             self._respond(backup.remaining, blob)
         self._schedule(self._send)
 
     def _respond(self, remaining: int, blob: bytes) -> None:
+        self._progress_at = self._member.now()
         response = rpc.SnapshotResponse(
             remaining_bytes=remaining, blob=blob, version=SNAPSHOT_VERSION
         )

@@ -36,7 +36,7 @@ from conclave.node.storage.backup import Backup
 from conclave.store.writer import SYNC_BOUNDS_SECONDS
 
 BACKUPS_MAX = 8
-"""Snapshots that clients may save at the same time. Each one needs a file as large as the state."""
+"""Snapshots that clients may save at the same time. Each one holds a few megabytes of memory."""
 
 
 class MemberFacade(Member):

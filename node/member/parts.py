@@ -12,9 +12,7 @@ import secrets
 import time
 from collections.abc import Callable
 from functools import partial
-from io import BytesIO
 from math import inf
-from typing import BinaryIO
 
 from conclave.failpoint import armed, failpoint
 from conclave.node.auth.tokens import SimpleTokens, TokenAuthenticator, Tokens
@@ -50,6 +48,7 @@ from conclave.node.storage.disk import Disk
 from conclave.node.storage.purge import Purge
 from conclave.node.storage.quota import Quota
 from conclave.node.storage.snapshots import Snapshots
+from conclave.node.storage.spool import Spool
 from conclave.node.watch import WatchHub
 from conclave.store.boot import MemoryStore, Store
 from conclave.store.installer import Installer
@@ -79,7 +78,7 @@ class Parts:
         draw: Callable[[int], int] = random_number,
         *,
         host_clock: Callable[[], float] | None = None,
-        open_spool: Callable[[], BinaryIO] = BytesIO,
+        open_spool: Callable[[], Spool] = Spool,
         addresses: AddressBook | None = None,
     ) -> None:
         """Open the state that `store` holds.
@@ -90,7 +89,7 @@ class Parts:
             clock: monotonic seconds; a fault may skew it.
             draw: returns a random positive number of that many bits.
             host_clock: monotonic seconds that all members share; None = `clock`.
-            open_spool: opens an empty file for data that is too large for memory.
+            open_spool: opens the temporary file of a backup.
             addresses: where the other members listen; None = as configured.
 
         Raises:

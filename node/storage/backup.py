@@ -1,8 +1,11 @@
 """Converts the applied state into a snapshot file that etcd's own tools can restore.
 
 Converting a large state takes seconds. It runs in steps of a few hundred records, from an engine
-snapshot that later writes do not change. The result goes to an unnamed temporary file first,
-because the header of a bbolt file can only be written last.
+snapshot that later writes do not change. The *head* of a bbolt file, its two meta pages, is known
+only after all other pages. So a first pass converts everything before a byte is sent.
+
+A `Spool` keeps the pages of that pass if the disk has room. Otherwise a second pass converts the
+state again, as fast as the client reads. So a backup needs no disk space.
 
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Snapshot).
 """
@@ -10,75 +13,83 @@ Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Snapshot).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from hashlib import sha256
 from itertools import islice
-from threading import Thread
-from typing import BinaryIO
 
 from conclave.failpoint import armed, failpoint
 from conclave.node.machine.export import Bucket, Origin, buckets
 from conclave.node.machine.view import View
 from conclave.node.storage.disk import decode_conf
+from conclave.node.storage.spool import Spool
 from conclave.store.bolt import BoltWriter
+from conclave.store.bolt.writer import HEAD_BYTES
+from conclave.store.errors import check
 from conclave.store.overlay import StateSnapshot
 
 SLICE_BYTES = 1 << 20
 """Limits one call of `work`, because large values may follow small ones."""
-LARGE_FILE_BYTES = 8 << 20
-"""The kernel takes long to free a larger file, so another thread closes it."""
+AHEAD_BYTES = 256 << 10
+"""The second pass stops when it is this far ahead of the client."""
+SCAN_BYTES = 32 << 10
+"""The second pass reads this much with one iterator."""
 
 
 class Backup:
-    """One snapshot file: call `work` until it returns True, then `read` to the end."""
+    """One snapshot file. Call `work` until it returns True, and then `read` until it returns b"".
+    Repeat both while bytes remain."""
 
     def __init__(
-        self, state: View, origin: Origin, file: BinaryIO, release: Callable[[], None]
+        self, state: View, origin: Origin, spool: Spool, release: Callable[[], None]
     ) -> None:
-        """Write `state` to `file`, which is empty and seekable. `state` must not change until
-        `release` is called."""
+        """`state` must not change until `release` is called."""
+        self._state = state
+        self._origin = origin
+        self._spool = spool
         self._release = release
-        self._file = file
-        self._writer = BoltWriter(file)
-        self._buckets: Iterator[Bucket] = buckets(state, origin)
-        self._items: Iterator[tuple[bytes, bytes]] | None = None
+        self._first = _Pass(buckets(state, origin))
+        self._second: _Pass | None = None
+        self._sent = 0
         self._digest = sha256()
         self.closed = False
-        self.remaining = 0
-        """Bytes that `read` has not returned yet; valid when `work` is done."""
-        self._next_bucket()
 
     def work(self, records_max: int) -> bool:
-        """Convert up to `records_max` records. Returns True when the file is complete."""
+        """Convert up to `records_max` records. Returns True when `read` has bytes."""
         if armed:
             failpoint("backup.before-slice")
-        if self._items is None:
-            return True
-        if not self._writer.take(islice(self._items, records_max), SLICE_BYTES):
-            self._next_bucket()
-        return self._items is None
+        first = self._first
+        if not first.done:
+            first.work(records_max)
+            self._spool.append(first.take_before(first.size))
+            return first.done
+        if self._second is None:
+            self._second = _Pass(buckets(_ShortScans(self._state), self._origin))
+        second = self._second
+        second.work(records_max)
+        check(not second.done or second.head == first.head, "the state changed during a backup")
+        second.take_before(self._sent)  # the spool has delivered them
+        return second.done or second.size >= self._sent + AHEAD_BYTES
 
     @property
     def converted_bytes(self) -> int:
         """The size that the file has reached."""
-        return self._writer.size
+        return self._first.size
 
-    def _next_bucket(self) -> None:
-        bucket = next(self._buckets, None)
-        if bucket is not None:
-            name, self._items = bucket
-            self._writer.begin(name)
-            return
-        self._items = None
-        self._release()
-        self.remaining = self._writer.close()
-        self._file.seek(0)
+    @property
+    def remaining(self) -> int:
+        """Bytes that `read` has not returned yet; valid after the first pass."""
+        return self._first.size - self._sent
 
     def read(self, bytes_max: int) -> bytes:
-        """The next bytes of the file; empty at the end."""
-        blob = self._file.read(min(bytes_max, self.remaining))
+        """The next bytes of the file; b"" = call `work`. Some bytes must remain."""
+        sent = self._sent
+        if sent < HEAD_BYTES:
+            blob = bytes(self._first.head[sent : sent + bytes_max])
+        elif self._second is None:
+            blob = self._spool.read(sent - HEAD_BYTES, bytes_max)
+        else:
+            blob = bytes(self._second.take_before(sent + bytes_max))
         self._digest.update(blob)
-        self.remaining -= len(blob)
+        self._sent += len(blob)
         return blob
 
     @property
@@ -87,26 +98,108 @@ class Backup:
         it."""
         return self._digest.digest()
 
+    def check_room(self) -> None:
+        """Free the disk space if the members need it. Call it several times a second."""
+        self._spool.check_room()
+
     def close(self) -> None:
-        """Release the state and the file. Idempotent."""
-        if self.closed:
-            return
-        self.closed = True
-        self._release()
-        if self._writer.size > LARGE_FILE_BYTES:
-            with suppress(RuntimeError):  # no thread is available
-                Thread(target=self._close_file, name="backup-closer", daemon=True).start()
-                return
-        self._close_file()
-
-    def _close_file(self) -> None:
-        with suppress(OSError):  # its last bytes may not fit on the disk, and are not needed
-            self._file.close()
+        """Release the state and the spool. Idempotent."""
+        if not self.closed:
+            self.closed = True
+            self._first.close()
+            self._second = None
+            self._release()
+            self._spool.discard()
 
 
-def backup_of(state: StateSnapshot, file: BinaryIO, version: str) -> Backup:
+class _Pages:
+    """The output of a `BoltWriter`, in memory."""
+
+    def __init__(self) -> None:
+        self.head = bytearray()
+        self.body = self._target = bytearray()
+
+    def seek(self, offset: int, /) -> None:
+        self._target = self.head if offset < HEAD_BYTES else self.body
+
+    def write(self, data: bytes, /) -> None:
+        self._target += data
+
+    def flush(self) -> None:
+        """Nothing is buffered."""
+
+
+class _Pass:
+    """One conversion, which holds its pages until they are taken."""
+
+    def __init__(self, found: Iterator[Bucket]) -> None:
+        pages = _Pages()
+        self.head, self._held = pages.head, pages.body
+        self._writer = BoltWriter(pages)
+        self._buckets = found
+        self._items: Iterator[tuple[bytes, bytes]] = iter(())
+        self.done = False
+        self._next_bucket()
+
+    @property
+    def size(self) -> int:
+        """The size that the file has reached."""
+        return self._writer.size
+
+    def work(self, records_max: int) -> None:
+        """Convert up to `records_max` records."""
+        if not self.done and not self._writer.take(islice(self._items, records_max), SLICE_BYTES):
+            self._next_bucket()
+
+    def take_before(self, offset: int) -> bytearray:
+        """Remove and return the held bytes before an offset of the file."""
+        count = max(0, offset - (self.size - len(self._held)))
+        taken = self._held[:count]
+        del self._held[:count]
+        return taken
+
+    def close(self) -> None:
+        """Drop the iterators of the state."""
+        self._buckets, self._items = iter(()), iter(())
+
+    def _next_bucket(self) -> None:
+        if bucket := next(self._buckets, None):
+            name, self._items = bucket
+            self._writer.begin(name)
+        else:
+            self._writer.close()
+            self.done = True
+
+
+class _ShortScans:
+    """A view that leaves no iterator open while the client does not read. An iterator keeps all
+    tables on the disk that LevelDB has replaced since its creation."""
+
+    def __init__(self, state: View) -> None:
+        self._state = state
+
+    def get(self, key: bytes) -> bytes | None:
+        return self._state.get(key)
+
+    def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        check(not reverse, "an export scans in key order")
+        while records := self._first_records(lo, hi):
+            yield from records
+            lo = records[-1][0] + b"\0"
+
+    def _first_records(self, lo: bytes, hi: bytes) -> list[tuple[bytes, bytes]]:
+        records, size = [], 0
+        for record in self._state.scan(lo, hi):
+            records.append(record)
+            size += len(record[0]) + len(record[1])
+            if size >= SCAN_BYTES:
+                break
+        return records
+
+
+def backup_of(state: StateSnapshot, spool: Spool, version: str) -> Backup:
     """A backup of the durable applied state, which it closes at the end. `version` is the
     cluster's."""
     position, conf = state.position, decode_conf(state.conf)
     origin = Origin(position.index, position.term, conf.voters, conf.learners, version)
-    return Backup(state, origin, file, state.close)
+    return Backup(state, origin, spool, state.close)

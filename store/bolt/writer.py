@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from math import inf
-from typing import BinaryIO, Final
+from typing import Final, Protocol
 
 from conclave.store.bolt.page import (
     BRANCH,
@@ -30,9 +30,21 @@ from conclave.store.errors import InvariantViolated, check
 
 PAGE_BYTES: Final = 4096
 _META_PAGES: Final = 2
+HEAD_BYTES: Final = _META_PAGES * PAGE_BYTES
+"""The size of the meta pages."""
 
 Child = tuple[bytes, int]
 """The first key below a page, and the ID of the page."""
+
+
+class Output(Protocol):
+    """A file. The writer fills it in order from `HEAD_BYTES` on, and then from 0 on."""
+
+    def seek(self, offset: int, /) -> object: ...
+
+    def write(self, data: bytes, /) -> object: ...
+
+    def flush(self) -> object: ...
 
 
 class _Branch:
@@ -45,7 +57,7 @@ class BoltWriter:
     """Writes one file: `begin`, then `add` or `take`, for each bucket; then `close`. Buckets
     and their items come in ascending order."""
 
-    def __init__(self, file: BinaryIO) -> None:
+    def __init__(self, file: Output) -> None:
         """Write to `file`, which must be empty and seekable. It is not closed."""
         self._file = file
         self._next_page = _META_PAGES
@@ -57,7 +69,7 @@ class BoltWriter:
         self._branches: list[_Branch] = []
         """The unwritten branch of each level, from the lowest."""
         self._last: bytes | None = None
-        file.seek(_META_PAGES * PAGE_BYTES)
+        file.seek(HEAD_BYTES)
 
     def begin(self, name: bytes) -> None:
         """End the current bucket and begin the next one."""

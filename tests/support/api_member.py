@@ -16,7 +16,6 @@ import concurrent.futures
 import threading
 import time
 from collections.abc import Callable, Sequence
-from io import BytesIO
 from typing import Self, TypeVar
 
 import uvloop
@@ -50,6 +49,7 @@ from conclave.node.release import SNAPSHOT_VERSION
 from conclave.node.requests.proposals import Proposals, WaitingCall
 from conclave.node.requests.reads import Reads
 from conclave.node.storage.backup import Backup
+from conclave.node.storage.spool import Spool
 from conclave.node.watch import WatchHub
 from conclave.transport.tls import ServerFiles
 
@@ -245,7 +245,7 @@ class ApiMember:
         """Nothing is written meanwhile: tests do one thing at a time."""
         voters, learners = sorted(self.voters), sorted(self.learners)
         origin = Origin(self.index, 2, voters, learners, SNAPSHOT_VERSION)
-        return Backup(self._view, origin, BytesIO(), lambda: None)
+        return Backup(self._view, origin, Spool(), lambda: None)
 
     def open_watch(self, sink: Sink) -> int:
         stream_id = self._hub.open_stream()
