@@ -16,7 +16,8 @@ import os
 import resource
 import threading
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -49,6 +50,10 @@ class Background:
         """Threads that were not in `_known` at the last look."""
         self._held: dict[str, int] = {}
         """The descriptors of the open files, by name."""
+        self._pauses = 0
+        """The number of threads inside `holding_nothing`."""
+        self._lock = threading.Lock()
+        """Guards `_held` and `_pauses`."""
         self._seen_ns = 0
         """The directory's modification time at the last look, see `final_time`."""
         self._stopped = threading.Event()
@@ -78,9 +83,24 @@ class Background:
             return False  # a compaction, for which LevelDB starts its thread, creates files
         if self._lowers_priority:
             self._lower_priority()
-        self._keep_open(self._newest_files())
-        self._seen_ns = final_time(changed_ns)
+        with self._lock:
+            if not self._pauses:
+                self._keep_open(self._newest_files())
+                self._seen_ns = final_time(changed_ns)
         return True
+
+    @contextmanager
+    def holding_nothing(self) -> Iterator[None]:
+        """Let each deletion free its space at once, for a compaction on a low disk."""
+        with self._lock:
+            self._pauses += 1
+            self._seen_ns = 0
+            self._keep_open([])
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._pauses -= 1
 
     def _run(self) -> None:
         interval_s = LOOK_INTERVAL_S

@@ -16,6 +16,7 @@ back) is a bug of the caller. It raises in `admit`, so the caller is in the stac
 """
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from itertools import chain
 from zlib import crc32
 
@@ -25,7 +26,7 @@ from conclave.failpoint import armed, failpoint
 from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Engine, Operation
-from conclave.store.errors import QueueFull, check
+from conclave.store.errors import NoRoom, QueueFull, check
 from conclave.store.log import Batch, Install, LogImage, StoredEntry
 from conclave.store.mark import Mark, MarkFigures
 from conclave.store.record import HardState, Head, Meta, Position
@@ -244,8 +245,9 @@ class Committer:
 
     def compact(self, lo: bytes, hi: bytes) -> None:
         """Compact a range from `take_compaction_range`. Slow. Other threads may use the engine
-        meanwhile."""
-        self._engine.compact(lo, hi)
+        meanwhile. On a low disk, the range is left to LevelDB's own compactions."""
+        with suppress(NoRoom):
+            self._engine.compact(lo, hi)
 
     def _replace_marker(self, write_seq: int) -> list[Operation]:
         """Delete the marker of the previous group and write one for this group.

@@ -84,7 +84,11 @@ class Engine(Reader, Protocol):
 
     def compact(self, lo: bytes, hi: bytes) -> None:
         """Free the space of deleted records in `[lo, hi)`. Blocks the caller, but not other
-        threads."""
+        threads.
+
+        Raises:
+            NoRoom: the disk is too low to begin or to continue.
+        """
 
     def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = ()) -> None:
         """Free the space of all deleted or overwritten records in `[lo, hi)`, whatever it costs.
@@ -95,6 +99,9 @@ class Engine(Reader, Protocol):
 
         Args:
             clean: ascending ranges without such records, which the engine may skip.
+
+        Raises:
+            NoRoom: as `compact`.
         """
 
     def close(self) -> None:

@@ -19,6 +19,8 @@ Beyond LevelDB's own behaviour:
   so a power cut could lose a whole write-ahead log.
 - `rewrite` writes beside the writer thread, which LevelDB allows. It deletes two keys that no other
   code uses.
+- A requested compaction checks the disk space first. After one has failed, LevelDB fails every
+  write until the database is opened again.
 
 Threads: LevelDB allows reads beside the one writing thread, and plyvel releases the GIL in gets,
 writes and compactions. Calling `close` while another thread is in a call is a use after free, so
@@ -28,7 +30,6 @@ does not exist in the child, which would hang at its first flush.
 
 import errno
 import os
-import re
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -38,12 +39,16 @@ from itertools import chain, takewhile
 from operator import gt
 from pathlib import Path
 from typing import Any, Final, Self
+from weakref import WeakSet
 
 from conclave.failpoint import armed, failpoint
 from conclave.store.background import Background, final_time
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation, Reader
+from conclave.store.errors import NoRoom
 from conclave.store.room import Room
+from conclave.store.space import reserve_for
+from conclave.store.tables import Table, parse_tables, parts_of, step_bytes
 
 try:
     import plyvel_next as plyvel
@@ -55,10 +60,6 @@ DAMAGE: Final[tuple[type[Exception], ...]] = (plyvel.CorruptionError,)
 REFUSED: Final[tuple[type[Exception], ...]] = (plyvel.IOError,)
 """Exceptions if the system refuses a read or write, for example without free descriptors. They say
 nothing about the data."""
-_TABLE: Final = re.compile(rb"^ \d+:\d+\['(.*)' @ \d+ : \d+\]$", re.MULTILINE)
-"""A table in LevelDB's own list: its first key, `_BETWEEN`, and its last key."""
-_BETWEEN: Final = re.compile(rb"' @ \d+ : \d+ \.\. '")
-_ESCAPED: Final = re.compile(rb"\\x([0-9a-f]{2})")
 _SLOWDOWN_TABLES: Final = 8
 """Number of tables on level 0 from which writes are slowed down here. From this number on, LevelDB
 delays each write by a millisecond, whatever its size. At twelve it blocks writes until a compaction
@@ -71,6 +72,9 @@ _PAUSE_SECONDS_MAX: Final = 0.25
 _FLUSH_POLL_SECONDS: Final = 0.01
 _FLUSH_SECONDS_MAX: Final = 120.0
 """After a failed flush, the log stays."""
+_RECORD_OVERHEAD_BYTES: Final = 16
+"""A table also has a record's sequence number, its lengths, and its part of index and filter."""
+_COUNT_SECONDS_MAX: Final = 20.0
 
 
 def describe_failure(error: BaseException) -> str:
@@ -109,7 +113,10 @@ class LevelDBEngine:
                 already.
         """
         self._path = path
+        self._config = config
         self.room = Room(path)
+        self._snapshots: WeakSet[LevelDBSnapshot] = WeakSet()
+        """The open snapshots."""
         self._background = Background(path, lowers_priority=config.serves_clients)
         self._db: Any = plyvel.DB(
             os.fspath(path),
@@ -191,7 +198,7 @@ class LevelDBEngine:
             failpoint("store.after-sync")
 
     def snapshot(self) -> "LevelDBSnapshot":
-        return LevelDBSnapshot(self._db.snapshot())
+        return LevelDBSnapshot(self._db.snapshot(), self._snapshots)
 
     def size_on_disk(self) -> int:
         return self._bytes_of_files("")
@@ -204,8 +211,7 @@ class LevelDBEngine:
         return self._bytes_of_files(".log")
 
     def compact(self, lo: bytes, hi: bytes) -> None:
-        self._await_flush()
-        self._db.compact_range(start=lo, stop=hi or None)
+        self._compact(lo, hi, _KeptRecords(self))
 
     def rewrite(self, lo: bytes, hi: bytes, clean: Iterable[tuple[bytes, bytes]] = ()) -> None:
         """Merge all tables of the range, including the lowest level.
@@ -220,11 +226,15 @@ class LevelDBEngine:
         if armed:
             failpoint("defragmentation.before-rewrite")
         bounds = [lo, *chain.from_iterable(clean), hi]
+        kept = _KeptRecords(self)
         for _ in range(2):
+            if self._room_is_low():  # even the two deletions need some
+                with self._background.holding_nothing():
+                    self._check_room(kept)
             ends, _ = self._batch_of([(lo, None), (_before(hi), None)])
             ends.write()
             for start, stop in zip(bounds[::2], bounds[1::2], strict=True):
-                self.compact(start, stop)
+                self._compact(start, stop, kept)
         if armed:
             failpoint("defragmentation.after-rewrite")
 
@@ -233,6 +243,36 @@ class LevelDBEngine:
             self._background.close()
             self._db.close()
             os.close(self._directory)
+
+    def _compact(self, lo: bytes, hi: bytes, kept: "_KeptRecords") -> None:
+        """On a low disk, compact part by part, and check the space before each."""
+        if not self._room_is_low():
+            self._compact_range(lo, hi)
+            return
+        with self._background.holding_nothing():
+            for start, stop in parts_of(self._tables(), lo, hi):
+                self._check_room(kept)
+                self._compact_range(start, stop)
+
+    def _compact_range(self, lo: bytes, hi: bytes) -> None:
+        self._await_flush()
+        self._db.compact_range(start=lo, stop=hi or None)
+
+    def _room_is_low(self) -> bool:
+        """Whether the disk lacks room for two more copies. Readers and `Background` may hold the
+        replaced tables of two levels."""
+        size = self.size_on_disk()
+        return self.room.free_bytes() < self.room.for_all(2 * size + reserve_for(size))
+
+    def _check_room(self, kept: "_KeptRecords") -> None:
+        """Each member needs room for one step, and for the writes meanwhile. That covers its
+        reserve, because LevelDB runs no other compaction at the same time."""
+        config = self._config
+        count = (lambda bytes_max: bytes_max) if self._snapshots else kept.size_up_to
+        step = step_bytes(self._tables(), self.unsettled_bytes(), config.table_bytes, count)
+        needed = self.room.for_all(step + min(reserve_for(step), config.write_buffer_bytes))
+        if (free := self.room.free_bytes()) < needed:
+            raise NoRoom(free, needed)
 
     def _await_flush(self) -> None:
         """Wait while LevelDB turns a full write buffer into a table, and then deletes its log.
@@ -249,19 +289,18 @@ class LevelDBEngine:
     def _open_tables(self) -> None:
         """Open the existing tables. LevelDB opens new tables itself when it checks them.
 
-        Seeking to a key opens, on each level, the table that covers it. LevelDB's list does not
-        escape all bytes, so a line can be read in several ways, and each is tried.
+        Seeking to a key opens, on each level, the table that covers it.
 
         Raises:
             plyvel.Error: a table cannot be opened.
         """
-        listed = self._db.get_property(b"leveldb.sstables") or b""
         with closing(self._db.raw_iterator(verify_checksums=True)) as position:
-            for table in _TABLE.findall(listed):
-                for cut in _BETWEEN.finditer(table):
-                    for end in (table[: cut.start()], table[cut.end() :]):
-                        for key in {end, _ESCAPED.sub(_unescaped, end)}:
-                            position.seek(key)
+            for table in self._tables():
+                for key in table.ends():
+                    position.seek(key)
+
+    def _tables(self) -> list[Table]:
+        return parse_tables(self._db.get_property(b"leveldb.sstables") or b"")
 
     def _bytes_of_files(self, suffix: str) -> int:
         """Total size of the files. If no file descriptor is free, the last known value."""
@@ -298,8 +337,10 @@ class LevelDBEngine:
 class LevelDBSnapshot:
     """The database at one instant."""
 
-    def __init__(self, snapshot: Any) -> None:
+    def __init__(self, snapshot: Any, open_ones: "WeakSet[LevelDBSnapshot]") -> None:
         self._snapshot = snapshot
+        self._open_ones = open_ones
+        open_ones.add(self)
 
     def get(self, key: bytes) -> bytes | None:
         value: bytes | None = self._snapshot.get(key, verify_checksums=True)
@@ -310,12 +351,36 @@ class LevelDBSnapshot:
 
     def close(self) -> None:
         self._snapshot.close()
+        self._open_ones.discard(self)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+class _KeptRecords:
+    """Measures the records that a compaction keeps if no snapshot is open. It reads only as many as
+    it has to, and each of them once."""
+
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+        self._size = 0
+        self._next: bytes | None = b""
+        """The key at which counting continues; None = all are counted."""
+        self._deadline = time.monotonic() + _COUNT_SECONDS_MAX
+
+    def size_up_to(self, bytes_max: int) -> int:
+        """Their size in tables, or `bytes_max` if that is less or counting takes too long."""
+        if self._next is not None:
+            for key, value in self._reader.scan(self._next, b""):
+                if self._size >= bytes_max or time.monotonic() > self._deadline:
+                    self._next = key
+                    return bytes_max
+                self._size += len(key) + len(value) + _RECORD_OVERHEAD_BYTES
+            self._next = None
+        return min(self._size, bytes_max)
 
 
 class _Prefixed:
@@ -331,10 +396,6 @@ class _Prefixed:
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
         return _scan(self._records, self._prefix, lo, hi, reverse, self._whole)
-
-
-def _unescaped(found: re.Match[bytes]) -> bytes:
-    return bytes.fromhex(found[1].decode())
 
 
 def _before(hi: bytes) -> bytes:

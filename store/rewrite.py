@@ -14,10 +14,12 @@ from collections.abc import Callable
 from typing import Protocol
 
 from conclave.store.engine import Engine, Ranges
-from conclave.store.errors import check
+from conclave.store.errors import NoRoom, check
 
 EVERYTHING = (b"\x00", b"\xff")
 """A range that contains all keys of a member's database. They begin with letters."""
+Shortage = list[NoRoom]
+"""The result of a rewrite. It has an element if the rewrite has stopped for lack of disk space."""
 
 
 class Rewriter(Protocol):
@@ -27,8 +29,9 @@ class Rewriter(Protocol):
     def busy(self) -> bool:
         """Whether a rewrite is running."""
 
-    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> None:
-        """Start a rewrite of `ranges`; () = of everything but `clean`. None may be running."""
+    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> Shortage:
+        """Start a rewrite of `ranges`; () = of everything but `clean`. None may be running. The
+        result is valid when the rewrite has ended."""
 
 
 class ThreadRewriter:
@@ -44,16 +47,18 @@ class ThreadRewriter:
     def busy(self) -> bool:
         return self._thread is not None and self._thread.is_alive()
 
-    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> None:
+    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> Shortage:
         check(not self.busy, "a rewrite is already running")
+        shortage: Shortage = []
         self._thread = threading.Thread(
-            target=self._run, args=(ranges, clean), name="store-rewriter", daemon=True
+            target=self._run, args=(ranges, clean, shortage), name="store-rewriter", daemon=True
         )
         self._thread.start()
+        return shortage
 
-    def _run(self, ranges: Ranges, clean: Ranges) -> None:
+    def _run(self, ranges: Ranges, clean: Ranges, shortage: Shortage) -> None:
         try:
-            _rewrite(self._engine, ranges, clean)
+            shortage += _rewrite(self._engine, ranges, clean)
         except BaseException as error:
             self._die(error)
 
@@ -66,12 +71,16 @@ class ImmediateRewriter:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
-    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> None:
-        _rewrite(self._engine, ranges, clean)
+    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> Shortage:
+        return _rewrite(self._engine, ranges, clean)
 
 
-def _rewrite(engine: Engine, ranges: Ranges, clean: Ranges) -> None:
-    for lo, hi in ranges:
-        engine.compact(lo, hi)
-    if not ranges:
-        engine.rewrite(*EVERYTHING, clean)
+def _rewrite(engine: Engine, ranges: Ranges, clean: Ranges) -> Shortage:
+    try:
+        for lo, hi in ranges:
+            engine.compact(lo, hi)
+        if not ranges:
+            engine.rewrite(*EVERYTHING, clean)
+    except NoRoom as shortage:
+        return [shortage.with_traceback(None)]
+    return []

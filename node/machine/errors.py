@@ -91,6 +91,12 @@ class NoSpace(Refusal, frozen=True):
     disarmed."""
 
 
+class DiskTooLow(Refusal, frozen=True):
+    """This member's disk has too little space for a defragmentation."""
+
+    reason: str
+
+
 class Corrupt(Refusal, frozen=True):
     """The CORRUPT alarm is raised, because the states of the members differ."""
 

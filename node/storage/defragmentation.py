@@ -4,7 +4,8 @@
 
 A compaction is answered before its records are deleted, so a rewrite waits for that. A request
 during a rewrite gets another one, because the first may have passed records that were deleted
-since. Unlike etcd, the member serves clients meanwhile.
+since. Unlike etcd, the member serves clients meanwhile. If the disk has too little space, the
+request is refused, and the member continues.
 
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go, server/storage/backend (Defrag).
 """
@@ -13,14 +14,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from conclave.node.machine.errors import Refusal, TooManyRequests
+from conclave.node.machine.errors import DiskTooLow, Refusal, TooManyRequests
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.record import REVISION, position
 from conclave.node.storage.disk import Disk
 from conclave.store import record
 from conclave.store.engine import Ranges
 from conclave.store.overlay import StateView
-from conclave.store.rewrite import Rewriter
+from conclave.store.rewrite import Rewriter, Shortage
 
 OnDone = Callable[[Refusal | None], None]
 
@@ -42,6 +43,7 @@ class Defragmentation:
         self._waiting: list[OnDone] = []
         self._served: list[OnDone] = []
         """Requests that the running rewrite will answer."""
+        self._shortage: Shortage = []
         self._write: int | None = None
         """Number of the write that must be on disk before the rewrite; None = not determined."""
 
@@ -63,11 +65,11 @@ class Defragmentation:
             return
         served, self._served = self._served, []
         for done in served:
-            done(None)
+            done(DiskTooLow(str(self._shortage[0])) if self._shortage else None)
         if self._waiting and self._deletions_durable():
             self._served, self._waiting = self._waiting, []
             self._write = None
-            self._rewriter.begin(clean=self._clean_ranges())
+            self._shortage = self._rewriter.begin(clean=self._clean_ranges())
 
     def _clean_ranges(self) -> Ranges:
         """The log and the history that are not compacted. Records are appended there, so a rewrite

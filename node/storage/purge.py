@@ -8,6 +8,8 @@ gathered. What waits for the purge depends on the source of the deletions:
     one large request     its client, later entries and scans, for a limited time
     many small requests   nothing
     an etcd compaction    its next step
+
+A purge is skipped if the disk has too little space for it.
 """
 
 from __future__ import annotations

@@ -11,14 +11,17 @@ from conclave.store.boot import Store, open_store
 from conclave.store.config import StoreConfig
 from conclave.store.directory import DataDirectory
 from conclave.store.engine import Engine
-from conclave.store.errors import InvariantViolated
+from conclave.store.errors import InvariantViolated, NoRoom
 from conclave.store.leveldb import LevelDBEngine
 from conclave.store.log import Batch
 from conclave.store.memory import MemoryEngine, MemoryEngineFailed
 from conclave.store.record import HardState
 from conclave.store.rewrite import ImmediateRewriter, ThreadRewriter
+from conclave.store.space import free_bytes
+from tests.support.small_disk import leave_free, run_on_small_disk
 
 DEADLINE_S = 60.0
+MIB = 1 << 20
 
 
 class Held(MemoryEngine):
@@ -87,6 +90,53 @@ def test_rewriter_ends_the_process_if_the_disk_fails() -> None:
     ended(rewriter)
 
     assert deaths == [engine.failure]
+
+
+def test_rewriter_reports_a_low_disk_and_continues() -> None:
+    engine = Held()
+    engine.failure = NoRoom(1, 2)
+    engine.go_on.set()
+    deaths: list[BaseException] = []
+    rewriter = ThreadRewriter(engine, deaths.append)
+
+    shortage = rewriter.begin()
+    ended(rewriter)
+
+    assert (shortage, deaths) == ([engine.failure], [])
+
+
+def test_rewrite_on_a_low_disk_works_or_is_refused(tmp_path: Path) -> None:
+    run_on_small_disk(rewrite_on_a_low_disk, tmp_path)
+
+
+def rewrite_on_a_low_disk(disk: Path) -> None:
+    config = StoreConfig(write_buffer_bytes=MIB, group_bytes_max=MIB, table_bytes=MIB)
+    engine = LevelDBEngine(disk / "db", config, create=True)
+    rewriter, keys = ImmediateRewriter(engine), [b"k%03d" % number for number in range(400)]
+    engine.load([(key, bytes(100_000))] for key in keys)
+    assert not rewriter.begin()
+
+    leave_free(disk, 0)
+    (alone,) = rewriter.begin()
+    assert rewriter.begin([(b"a", b"z")])
+    engine.room.members = lambda: 3
+    (together,) = rewriter.begin()
+    assert together.needed_bytes == 3 * alone.needed_bytes
+
+    engine.room.members = lambda: 1
+    leave_free(disk, alone.needed_bytes + MIB)
+    assert alone.needed_bytes < engine.size_on_disk() // 2
+    assert not rewriter.begin()
+
+    # Deleted records need no room, unless a snapshot keeps them.
+    with engine.snapshot():
+        engine.write([(key, None) for key in keys[1:]])
+        leave_free(disk, 4 * MIB)
+        assert rewriter.begin()
+    assert not rewriter.begin()
+    assert free_bytes(disk) > 40 * MIB
+    engine.write([(b"last", b"v")])
+    assert [key for key, _ in engine.scan(b"", b"")] == [keys[0], b"last"]
 
 
 def test_immediate_rewriter_finishes_within_begin() -> None:

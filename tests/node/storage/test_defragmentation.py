@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from conclave.node.api.errors import error_of
 from conclave.node.machine.errors import Refusal, TooManyRequests
 from conclave.node.storage.defragmentation import WAITING_MAX
+from conclave.store.errors import NoRoom
+from conclave.store.rewrite import Shortage
 from tests.support.member_cluster import Call, MemberCluster, Node
 
 Done = Call[Refusal | None]
@@ -15,17 +18,19 @@ class Rewrites:
     def __init__(self, node: Node) -> None:
         self.busy = False
         self.lasting = False
+        self.shortage: Shortage = []
         self.revisions: list[int] = []
         """Records of revisions on disk at the beginning of each rewrite."""
         self._node = node
         node.parts.defragmentation._rewriter = self
 
-    def begin(self, clean) -> None:
+    def begin(self, clean) -> Shortage:
         self.clean = clean
         self.busy = self.lasting
         prefix = b"s" + bytes((self._node.parts.disk._state.generation,)) + b"r"
         found = self._node.engine.scan(prefix, prefix[:-1] + b"s")
         self.revisions.append(len(list(found)))
+        return self.shortage
 
 
 def ask(node: Node) -> Done:
@@ -47,6 +52,20 @@ def test_defragment_is_answered_after_the_rewrite() -> None:
     cluster.until(lambda: asked.done)
 
     assert (during, asked.answers, len(rewrites.revisions)) == ([], [None], 1)
+
+
+def test_defragment_on_a_low_disk_names_the_space_that_it_needs() -> None:
+    cluster = MemberCluster(1)
+    leader = cluster.elect()
+    Rewrites(leader).shortage.append(NoRoom(20 << 20, (119 << 20) + 1))
+
+    asked = ask(leader)
+    cluster.until(lambda: asked.done)
+
+    assert asked.answer is not None
+    assert error_of(asked.answer).text.endswith(
+        "no space left on device: 20 MiB are free, but 120 MiB are needed"
+    )
 
 
 def test_defragment_skips_only_records_that_were_never_deleted() -> None:
