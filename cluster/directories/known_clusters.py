@@ -7,6 +7,7 @@ to find it: `/tmp` may be cleaned, and `XDG_RUNTIME_DIR` may differ between logi
 # No `from __future__ import annotations`: NamedTuple would compile them in each command.
 import fcntl
 import os
+import re
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -28,6 +29,8 @@ from conclave.cluster.model.errors import Held
 
 WIPED = "cluster.wiped"
 """The name of `cluster.json` while the data is being deleted."""
+TEMPORARY_NAME = r"(?:run|python|drill|explore|bench|pytest-\w+)-\d+(?:-\w+)?"
+"""The names that programs give to their own clusters. The number is the program's pid."""
 POLL_S = 0.02
 EXIT_TIMEOUT_S = 2.0
 """Time for a supervisor to exit after it has stopped answering."""
@@ -163,8 +166,25 @@ def belongs_to(directory: Path, name: str) -> bool:
 
 def is_target(known: KnownCluster) -> bool:
     """Whether the supervisor controls an etcd that others run, for one drill."""
+    return _is_set(known, "target")
+
+
+def is_ephemeral(known: KnownCluster) -> bool:
+    """Whether the data is deleted when the cluster stops."""
+    return _is_set(known, "ephemeral")
+
+
+def is_temporary(known: KnownCluster) -> bool:
+    """Whether a program has started the cluster for itself, as `conclave run`, a test or a drill
+    does. `Cluster.up` may use any name, but only it turns syncs off."""
+    if not re.fullmatch(TEMPORARY_NAME, known.name):
+        return _is_set(known, "unsafe_no_fsync")
+    return is_ephemeral(known) or ephemeral_directory(known.name) is not None  # it may be starting
+
+
+def _is_set(known: KnownCluster, setting: str) -> bool:
     try:
-        return bool(read_json(known.directory / "cluster.json")["config"]["target"])
+        return bool(read_json(known.directory / "cluster.json")["config"][setting])
     except (OSError, ValueError, KeyError, TypeError):
         return False
 

@@ -59,7 +59,7 @@ def remove(name: str) -> bool:
     known = expect_down(name)
     chosen = known.directory != data_root() / name
     taken = chosen and not belongs_to(known.directory, name)
-    with nullcontext() if taken else _without_supervisor(known.directory):
+    with nullcontext() if taken else without_supervisor(known.directory):
         if not is_foreign(runtime_root()):
             remove_runtime(runtime_root() / name)
         if not taken:
@@ -82,7 +82,7 @@ def wipe(name: str, directory: Path, *, ephemeral: bool = False) -> bool:
 
 
 @contextmanager
-def _without_supervisor(directory: Path) -> Iterator[None]:
+def without_supervisor(directory: Path) -> Iterator[None]:
     """Keep a supervisor from starting in a directory. This needs no free disk space.
 
     Raises:

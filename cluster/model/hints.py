@@ -16,13 +16,14 @@ FREE_SPACE = "conclave compact && conclave defrag followers leader && conclave a
 FREE_SPACE_HINT = f"{FREE_SPACE}  # discards old revisions, keeps current values"
 VERBS = (
     "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait|status"
-    "|compact|defrag|alarm disarm|snapshot save FILE"
+    "|compact|defrag|alarm disarm|snapshot save FILE|snapshot restore (?:FILE|/[^\\s,;]+)"
+    "|kill|logs|health|kube up|kube down"
 )
 ARGUMENT = (
-    r"n\d+|all|down|paused|healthy|leader|followers|learners"
-    r"|\d\w*|-n|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
+    r"n\d+|all|down|paused|healthy|leader|followers|learners|supervisor"
+    r"|\d\w*|-[nf]|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
 )
-COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or | && |  # )"
+COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or | && |  # | · |\x1b)"
 """A whole command that acts on the chosen cluster, and has no `-c`."""
 AGAIN = (
     r"(?P<advice>run the (?:same )?command again|rerun th(?:e|is) command)(?! with -c)(?: with)?"

@@ -296,3 +296,21 @@ def test_hints_name_the_cluster_if_another_one_would_be_chosen(home: ConclaveHom
 
     assert "try: conclave recover -c default" in refused.stderr
     assert "cluster 'demo' is not running" in waiting.communicate(timeout=60)[1]
+
+
+@pytest.mark.parametrize(("place", "wipe"), [("--data=here", ["--wipe"]), ("--ephemeral", [])])
+def test_data_of_a_guessed_cluster_comes_back_with_the_printed_command(
+    home: ConclaveHome, place: str, wipe: list[str]
+) -> None:
+    stopped = home.directory / "data/conclave/default"
+    stopped.mkdir(parents=True)
+    (stopped / "cluster.json").touch()
+    home.done("up", "1", "-c", "shop", place, "--ports", str(free_block(1)))
+    home.done("kv", "put", "order", "paid")
+
+    said = home("down", *wipe, "--yes", "-q").stderr
+
+    assert [each["name"] for each in home.document("ls")["clusters"]] == ["default"]
+    command = said.partition("to bring it back: ")[2].splitlines()[0]
+    assert home.shell(f"cd / && {command}").returncode == 0
+    assert home.done("kv", "get", "order", "-c", "shop") == "order\npaid\n"

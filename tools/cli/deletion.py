@@ -4,14 +4,22 @@ from __future__ import annotations
 
 import os
 import sys
+from shlex import quote
 
 import click
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.directories.known_clusters import describe, expect_down
+from conclave.cluster.directories import wiped
+from conclave.cluster.directories.known_clusters import (
+    describe,
+    expect_down,
+    is_ephemeral,
+    known_clusters,
+)
 from conclave.cluster.directories.missing import check_location, missing_directory
 from conclave.cluster.directories.removal import deletable_paths, remove
 from conclave.cluster.model.errors import NotRunning
+from conclave.tools.cli.framework.chosen_cluster import has_stopped_default, is_guess
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.terminal.signals import Terminated
@@ -21,15 +29,51 @@ from conclave.tools.terminal.view.table import printable
 def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
     """Stop a cluster, and delete its data if `wipe`; False = it was down already.
 
+    The data of a guessed cluster is set aside instead. A wipe by name deletes that too.
+
     Raises:
         Failure: not all data could be deleted.
     """
+    if is_guess(session) and (
+        wipe or (is_ephemeral(describe(name)) and has_stopped_default(known_clusters()))
+    ):
+        return _set_aside(session, name, timeout)
     try:
-        return _take_down(name, wipe, timeout)
+        was_running = _take_down(name, wipe, timeout)
+        if wipe:
+            wiped.delete(name)
+        return was_running
     except (KeyboardInterrupt, Terminated):
         again = f"conclave down{' --wipe' * wipe} -c {name}"
         session.note(f"interrupted: {_state_text(name, wipe)}; to complete the work: {again}")
         raise
+
+
+def _set_aside(session: Session, name: str, timeout: float) -> bool:
+    known = describe(name)
+    ephemeral = is_ephemeral(known)
+    place = wiped.new_place(name, known.directory, ephemeral=ephemeral)
+    try:
+        if ephemeral:  # its supervisor deletes the data when it exits
+            ClusterClient(name).call("stop", nodes=["all"])
+            wiped.copy_aside(name, known.directory, place)
+        was_running = _take_down(name, False, timeout)
+        if not ephemeral:
+            wiped.set_aside(name, place)
+            remove(name)
+        return was_running
+    except (KeyboardInterrupt, Terminated):
+        if not wiped.is_whole(place):
+            session.name_guess(f"interrupted: the data of {name} is whole; conclave up -c {name}")
+        raise
+    finally:
+        if wiped.is_whole(place):
+            session.name_guess(
+                f"cluster {name} was not named with -c, so its data was set aside\n"
+                f"  to bring it back: {wiped.return_command(name, place)}\n"
+                f"  to delete it for good: rm -r {quote(str(place))}\n"
+                f"  conclave doctor lists it, also after a new {name} was created"
+            )
 
 
 def _state_text(name: str, wipe: bool) -> str:
@@ -66,7 +110,10 @@ def confirm_deletion(session: Session, what: str, yes: bool) -> None:
     Raises:
         Failure: the answer is no, or there is no terminal.
     """
-    confirm(session, f"delete all data of {what}, except drill reports", yes)
+    if is_guess(session):
+        confirm(session, f"wipe {what}, and set its data aside", yes)
+    else:
+        confirm(session, f"delete all data of {what}, except drill reports", yes)
 
 
 def confirm(session: Session, question: str, yes: bool, no: str = "nothing was deleted") -> None:

@@ -25,6 +25,7 @@ from typing import Literal
 from conclave import syscalls
 from conclave.cluster.client.client import ClusterClient, KnownCluster
 from conclave.cluster.client.patience import Unresponsive
+from conclave.cluster.directories import wiped
 from conclave.cluster.host.places import HOMELESS, SOCKET_PATH_MAX
 from conclave.cluster.host.refusal import LIMITS, Limit, unusable, with_limit
 from conclave.cluster.model.errors import (
@@ -40,6 +41,7 @@ from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, load, 
 from conclave.cluster.settings.reach import is_known
 from conclave.cluster.settings.tls import examine as examine_tls
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
+from conclave.store.space import size_of_tree
 from conclave.tools.cli.launch_progress import find_program
 from conclave.tools.kube.stand_in import namespaces
 from conclave.tools.settings.quantity import format_bytes
@@ -441,6 +443,18 @@ def check_set_aside(data: Path) -> list[Finding]:
         )
         for place, size in aside.sizes(paths).items()
     ]
+
+
+def check_wiped(name: str) -> list[Finding]:
+    """List the clusters that a wipe has set aside. `name` may be `*`."""
+    findings = []
+    for place, cluster in wiped.places(name).items():
+        fix = f"if you no longer need this data: rm -r {quote(str(place))}"
+        if wiped.is_whole(place):
+            fix = f"to bring it back: {wiped.return_command(cluster, place)}; {fix}"
+        detail = f"{format_bytes(size_of_tree(place))} in {place}"
+        findings.append(Finding("set aside", "ok", detail, fix))
+    return findings
 
 
 def examine(

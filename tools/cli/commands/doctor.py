@@ -41,7 +41,12 @@ def doctor_command(session: Session, data: str | None) -> None:
     from conclave.cluster.client.client import known_clusters
     from conclave.cluster.directories.known_clusters import describe
     from conclave.cluster.host.places import runtime_root
-    from conclave.tools.cli.machine_check import check_certificates, check_set_aside, examine
+    from conclave.tools.cli.machine_check import (
+        check_certificates,
+        check_set_aside,
+        check_wiped,
+        examine,
+    )
 
     name = created_name(session)
     clusters = known_clusters()
@@ -55,6 +60,8 @@ def doctor_command(session: Session, data: str | None) -> None:
             findings.append(check_certificates(config, known.directory, time.time()))
     for directory in dict.fromkeys([place, *(known.directory for known in others)]):
         findings += check_set_aside(directory)
+    if not data:
+        findings += check_wiped(session.cluster or "*")
     failed = [finding.check for finding in findings if finding.level == "fail"]
     document = {
         "schema": "conclave/doctor.v1",

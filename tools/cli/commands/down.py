@@ -32,7 +32,11 @@ from conclave.tools.settings.click_types import duration
 )
 @pass_session
 def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: float) -> None:
-    """Stop all nodes and the supervisor. The data is kept unless --wipe is set."""
+    """Stop all nodes and the supervisor. The data is kept unless --wipe is set.
+
+    If the cluster was chosen only because it runs, --wipe sets its data aside, and prints how to
+    bring it back or delete it.
+    """
     if extra := click.get_current_context().args:
         name = quote(extra[0])
         raise Failure(
@@ -42,7 +46,7 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
         )
     if wipe and not every and session.cluster is None:
         session.require_settings()  # they may name the cluster
-    names = running_names() if every else [chosen_name(session)]
+    names = running_names() if every else [chosen_name(session, wipes=wipe)]
     if wipe and names:
         confirm_deletion(session, ", ".join(names), yes)
     stopped = [name for name in names if take_down(session, name, wipe, timeout)]

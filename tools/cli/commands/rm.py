@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from conclave.cluster.client.client import known_clusters
+from conclave.cluster.directories import wiped
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.missing import missing_directory
 from conclave.cluster.directories.removal import remove_location_file
@@ -31,7 +32,7 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
     """
     if not victim and session.cluster is None:
         session.require_settings()  # they may name the cluster
-    name = session.chosen = checked_name(victim) if victim else chosen_name(session)
+    name = session.chosen = checked_name(victim) if victim else chosen_name(session, wipes=True)
     if (missing := missing_directory(name)) and describe(name).state != "running":
         confirm(session, f"forget that cluster {name} has its data in {missing}", yes)
         remove_location_file(name)
@@ -39,6 +40,7 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
         session.done(document, [printable(f"{name} removed; nothing in {missing} was deleted")])
         return
     known = next((k for k in known_clusters() if k.name == name), None)
+    places = wiped.places(name)
     if known is not None:
         if known.state == "running" and not force:
             raise Failure(
@@ -48,9 +50,13 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
             )
         confirm_deletion(session, f"{name} in {known.directory}", yes)
         take_down(session, name, wipe=True, timeout=STOP_TIMEOUT_MS)
-    document = {"schema": "conclave/rm.v1", "cluster": name, "removed": known is not None}
-    session.done(document, [f"{name} removed" if known else f"cluster {name} not found"])
-    if victim and known is None:
+    elif places:
+        confirm_deletion(session, f"{name} in {', '.join(map(str, places))}", yes)
+        wiped.delete(name)
+    found = bool(known or places)
+    document = {"schema": "conclave/rm.v1", "cluster": name, "removed": found}
+    session.done(document, [f"{name} removed" if found else f"cluster {name} not found"])
+    if victim and not found:
         session.note(
             f"  for a node: conclave remove {name}; for a service: conclave service rm {name}"
         )

@@ -80,7 +80,7 @@ def show_once(session: Session, document: StatusDocument, wide: bool, in_place: 
     if session.json:
         session.line(encode(document))
         return
-    lines = [*lines_of(session, document, wide=wide), ""]
+    lines = [*map(session.safe_line, lines_of(session, document, wide=wide)), ""]
     if in_place:
         session.redraw(lines)
     else:

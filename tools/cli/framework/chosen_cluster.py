@@ -3,6 +3,10 @@
 That is `-c NAME` or CONCLAVE_CLUSTER, else the only running cluster, else `default`. If several
 clusters run and none is `default`, the command fails: `kill` must not guess. A target (an etcd that
 others run, which a drill controls) is chosen only by its name.
+
+A cluster other than `default` that was not named is a *guess*. A wipe sets its data aside. If a
+stopped `default` exists, the user may have meant that one. The command then names its guess, and
+does not choose the temporary cluster of another program.
 """
 
 from __future__ import annotations
@@ -12,7 +16,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
-from conclave.cluster.directories.known_clusters import is_target
+from conclave.cluster.directories.known_clusters import is_target, is_temporary, recorded_directory
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.node_choice import is_electing
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -25,8 +29,8 @@ DEFAULT = "default"
 POLL_S = 0.05
 
 
-def chosen_name(session: Session) -> str:
-    """The name of the chosen cluster.
+def chosen_name(session: Session, *, wipes: bool = False) -> str:
+    """The name of the chosen cluster. A command that `wipes` never guesses a temporary one.
 
     Raises:
         Failure: the name is malformed, or there are several clusters to choose from.
@@ -34,8 +38,27 @@ def chosen_name(session: Session) -> str:
     if session.cluster is not None:
         session.chosen = checked_name(session.cluster)
     elif not session.is_implied:  # the choice stays, even if that cluster stops
-        session.chosen, session.is_implied = sole_running(known_clusters()), True
+        known = known_clusters()
+        session.chosen, session.is_implied = sole_running(known, wipes=wipes), True
+        if is_guess(session) and has_stopped_default(known):
+            session.name_guess(
+                f"using cluster {session.chosen}, the only one that runs; {DEFAULT} is stopped, "
+                f"and needs -c {DEFAULT}"
+            )
     return session.chosen
+
+
+def is_guess(session: Session) -> bool:
+    """Whether the cluster was chosen only because it runs."""
+    return session.is_implied and session.chosen != DEFAULT
+
+
+def has_stopped_default(known: Sequence[KnownCluster]) -> bool:
+    """Whether `default` exists and does not run. Its volume may be missing."""
+    states = {each.name: each.state for each in known}
+    if DEFAULT in states:
+        return states[DEFAULT] != "running"
+    return recorded_directory(DEFAULT) is not None
 
 
 def created_name(session: Session) -> str:
@@ -65,9 +88,14 @@ def checked_name(name: str) -> str:
     return name
 
 
-def sole_running(known: Sequence[KnownCluster]) -> str:
+def sole_running(known: Sequence[KnownCluster], *, wipes: bool = False) -> str:
     """The cluster of a command without `-c`."""
     running = [each.name for each in known if each.state == "running" and not is_target(each)]
+    if running and (wipes or has_stopped_default(known)):
+        temporary = {each.name for each in known if each.name in running and is_temporary(each)}
+        if temporary.issuperset(running):
+            return DEFAULT
+        running.sort(key=temporary.__contains__)  # the hint names the first
     if len(running) == 1:
         return running[0]
     if running and DEFAULT not in running:

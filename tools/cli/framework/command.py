@@ -405,6 +405,7 @@ class Root(Settable, Group):
             code = exit_code_after(error, session, arguments)
         if session.mistake is not None:
             with_lookalike(session.mistake, ())
+        session.print_guess()
         session.print_mistake()
         return code
 

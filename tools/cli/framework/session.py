@@ -25,6 +25,8 @@ DEBUG = 2
 HOME = "\x1b[H"
 LINE_CLEAR = "\x1b[K"
 REST_CLEAR = "\x1b[J"
+HINTS = ("hint", "instead", "next")
+"""The keys of JSON documents whose values are commands."""
 
 
 class Session:
@@ -37,6 +39,8 @@ class Session:
         """The cluster on which the command acts; "" = none so far."""
         self.is_implied = False
         """The command has chosen that cluster without `-c`."""
+        self._guess = ""
+        """The note about a guessed cluster, while it waits for the end of a command with JSON."""
         self.colour: Choice = "auto"
         self.verbosity = 0
         self.mistake: Failure | None = None
@@ -63,7 +67,10 @@ class Session:
 
     def result(self, document: Mapping[str, object], lines: Iterable[str]) -> None:
         """Print the result of a command: the document with `--json`, else the lines."""
-        self.line(encode(document) if self.json else "\n".join(lines))
+        if self.json:
+            self.line(encode(self._with_safe_hints(document)))
+        else:
+            self.line("\n".join(map(self.safe_line, lines)))
 
     def source(self, document: Mapping[str, object], lines: Iterable[str]) -> None:
         """Print a result that a shell or file takes. Control characters stay, except on a tty."""
@@ -94,7 +101,22 @@ class Session:
     def warn(self, warnings: Iterable[str]) -> None:
         """Print warnings about data, also with `-q`. A JSON document has them as a field."""
         for text in () if self.json else warnings:
-            write_error(f"{self.err('warning:', 'yellow', 'bold')} {printable(text)}")
+            label = self.err("warning:", "yellow", "bold")
+            write_error(f"{label} {printable(self._with_safe_hint(text))}")
+
+    def name_guess(self, text: str) -> None:
+        """Print a note about a guessed cluster, also with `-q`. With `--json` it waits for the end
+        of the command, because an error must be the only object on stderr."""
+        self._guess = "\n".join(filter(None, (self._guess, text)))
+        if not self.json:
+            self.print_guess()
+
+    def print_guess(self) -> None:
+        """Print the note of `name_guess`, once."""
+        text, self._guess = self._guess, ""
+        if text:
+            lines = "\n".join(map(printable, text.split("\n")))
+            write_error(f"{self.err('note:', 'yellow')} {lines}")
 
     def ignore_setting(self, mistake: Failure) -> None:
         """Ignore a setting with a mistake. The first mistake is reported after the command."""
@@ -128,25 +150,56 @@ class Session:
         if not (name := self.chosen):
             return hint
         # Imported here: most commands succeed.
-        from conclave.cluster.directories.known_clusters import ephemeral_directory, known_clusters
+        from conclave.cluster.directories.known_clusters import ephemeral_directory
         from conclave.cluster.model.hints import for_cluster, for_repetition
 
-        others_run = True
-        with suppress(OSError):  # the failure may be that no file can be opened
-            others_run = any(k.state == "running" and k.name != name for k in known_clusters())
+        others_run = has_rival(name)
         if self.is_implied and (others_run or name != "default"):
             hint = for_repetition(name, hint)
         is_ephemeral = ephemeral_directory(name) is not None
         return for_cluster(name, hint, is_ephemeral=is_ephemeral, others_run=others_run)
 
+    def safe_line(self, line: str) -> str:
+        """Adapt the hint at the end of a line of a result."""
+        text, label, hint = line.partition(" try: " if " try: " in line else " next: ")
+        return text + label + self._with_safe_hint(hint)
+
+    def _with_safe_hint(self, text: str) -> str:
+        """Add `-c default` to the commands in a text. Other names are there already."""
+        if self.chosen != "default" or "conclave " not in text or not has_rival(self.chosen):
+            return text
+        from conclave.cluster.model.hints import for_cluster
+
+        return for_cluster(self.chosen, text, others_run=True)
+
+    def _with_safe_hints(self, value: object, key: str = "") -> object:
+        """Apply `_with_safe_hint` to the hints in a JSON document."""
+        if isinstance(value, dict):
+            return {name: self._with_safe_hints(each, name) for name, each in value.items()}
+        if isinstance(value, list):
+            return [self._with_safe_hints(each, key) for each in value]
+        return self._with_safe_hint(value) if isinstance(value, str) and key in HINTS else value
+
     def fail(self, failure: Failure) -> None:
         """Print a failure on stderr."""
         failure.hint = self.safe_hint(failure.hint)
+        failure.cause, self._guess = "\n".join(filter(None, (failure.cause, self._guess))), ""
         if self.json:
             text = encode(error_document(failure))
         else:
             text = "\n".join(error_lines(failure, self.err))
         write_error(text)
+
+
+def has_rival(name: str) -> bool:
+    """Whether a command without `-c` may reach another cluster than this one."""
+    from conclave.cluster.directories.known_clusters import known_clusters
+
+    if os.environ.get("CONCLAVE_CLUSTER", "") not in ("", name):
+        return True
+    with suppress(OSError):  # the failure may be that no file can be opened
+        return any(each.state == "running" and each.name != name for each in known_clusters())
+    return True
 
 
 def write(text: str) -> None:

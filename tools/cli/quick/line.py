@@ -141,7 +141,9 @@ class QuickCommand:
         in the options, which click has to report."""
         try:
             module = import_module(f"{__package__}.{self._name[0]}")
-            return int(getattr(module, self._name[-1])(self.session, self.options))
+            code = getattr(module, self._name[-1])(self.session, self.options)
+            self.session.print_guess()
+            return int(code)
         except UsageMistake:
             return None
         except BaseException as error:
