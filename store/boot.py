@@ -113,6 +113,7 @@ def open_store(
         directory.release()
         raise
     directory.fatal_path.unlink(missing_ok=True)
+    directory.make_private()
     engine, mark, log, image = trusted.engine, trusted.mark, trusted.log, trusted.image
     end = partial(die, directory.fatal_path, on_exit)
     writer = Writer(trusted.committer(), BatchValidator(image, config), config, end)

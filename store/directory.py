@@ -12,6 +12,8 @@ descriptor of the file is closed, and it does not name its owner.
 
 import fcntl
 import os
+import stat
+from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
@@ -35,7 +37,7 @@ class DataDirectory:
             DirectoryHeld: another process holds the lock.
         """
         check(self._lock is None, "the data directory was acquired twice")
-        self.path.parent.mkdir(parents=True, exist_ok=True)
+        self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         descriptor = os.open(self.lock_path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -53,6 +55,16 @@ class DataDirectory:
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
+
+    def make_private(self) -> None:
+        """Take all rights from other users. A copy, or an earlier release, may have given some."""
+        files: list[Path] = []
+        with suppress(OSError):
+            files += self.path.iterdir()
+        for path in (self.path, self.mark_path, *files):
+            with suppress(OSError):  # it is missing, or belongs to another user
+                if (mode := stat.S_IMODE(path.stat().st_mode)) & 0o077:
+                    path.chmod(mode & ~0o077)
 
     def holds_database(self) -> bool:
         """Whether the directory contains any file, intact or not."""

@@ -114,6 +114,7 @@ class FileMedium:
     def create_engine(self, config: StoreConfig, records: Sequence[Operation]) -> LevelDBEngine:
         shutil.rmtree(self._path, ignore_errors=True)
         try:
+            self._path.mkdir(mode=0o700, exist_ok=True)
             engine = LevelDBEngine(self._path, config, create=True)
             try:
                 engine.write(records)

@@ -79,6 +79,18 @@ def test_first_start_creates_the_store_and_a_restart_keeps_it(tmp_path: Path) ->
     second.close()
 
 
+def test_start_makes_the_store_private(written: Written, tmp_path: Path) -> None:
+    path = written.copy(tmp_path)
+    for file in tmp_path.rglob("*"):
+        file.chmod(0o755 if file.is_dir() else 0o644)
+
+    open_at(path).close()
+
+    assert {file.stat().st_mode & 0o777 for file in tmp_path.glob("n1.*")} == {0o600}
+    assert {file.stat().st_mode & 0o777 for file in path.glob("MANIFEST-*")} == {0o600}
+    assert path.stat().st_mode & 0o777 == 0o700
+
+
 def test_start_without_data_or_membership_is_refused(tmp_path: Path) -> None:
     with pytest.raises(Quarantined, match="no data"):
         open_at(tmp_path / "n1", first=False)
