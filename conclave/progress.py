@@ -16,6 +16,8 @@ from contextvars import ContextVar
 from typing import NamedTuple
 
 THROTTLE_S = 0.1
+RECEIVING = "receiving the snapshot"
+"""An activity that counts bytes. Its total tells a save how much space it needs."""
 GRPC_METADATA = b"conclave-progress"
 """With this key, a client asks for progress while a node prepares a snapshot. etcd ignores it."""
 

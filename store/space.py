@@ -5,6 +5,7 @@ disk: room for its next log, and for the compactions of its database.
 """
 
 import os
+import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -31,9 +32,10 @@ def reserve_for(store_bytes: int) -> int:
 
 
 def free_bytes(path: Path) -> int:
-    """The space that this user has left on the disk of a path."""
+    """The space that this user has left on the disk of a path. A file system that reports no size,
+    such as ramfs and many of FUSE, counts as unlimited."""
     found = os.statvfs(path)
-    return found.f_bavail * found.f_frsize
+    return found.f_bavail * found.f_frsize if found.f_blocks else sys.maxsize
 
 
 def reserve_on(path: Path, stores: Iterable[Path]) -> int:

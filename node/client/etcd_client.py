@@ -114,6 +114,11 @@ class EtcdClient:
         if connection is not None:
             connection.close()
 
+    @property
+    def timeout_s(self) -> float:
+        """The time for each call."""
+        return self._timeout
+
     def log_in(self, name: str, password: str) -> None:
         """Log in as a user. If that fails, the former login remains."""
         request = rpc.AuthenticateRequest(name=name, password=password)
@@ -196,6 +201,11 @@ class EtcdClient:
         """Return the status of the connected member."""
         answer = self._read("Maintenance/Status", rpc.StatusRequest().SerializeToString())
         return rpc.StatusResponse.FromString(answer)
+
+    def has_auth(self) -> bool:
+        """Whether authentication is enabled. A real etcd may tell that only to `root`."""
+        answer = self._read("Auth/AuthStatus", rpc.AuthStatusRequest().SerializeToString())
+        return rpc.AuthStatusResponse.FromString(answer).enabled
 
     def alarms(self) -> list[rpc.AlarmMember]:
         """List the raised alarms."""
@@ -323,7 +333,7 @@ class EtcdClient:
                 before, received = received, received + len(blob)
                 if before // _REPORT_BYTES != received // _REPORT_BYTES:
                     total = received + response.remaining_bytes
-                    progress.report("receiving the snapshot", received, total)
+                    progress.report(progress.RECEIVING, received, total)
                 yield blob
             else:
                 progress.report("the node prepares the snapshot", response.remaining_bytes)

@@ -83,6 +83,26 @@ class BoltReader:
         inline = header[BUCKET.size :]
         return iter(_leaf(inline, _header(inline, LEAF, "an inline bucket"), None))
 
+    def last_up_to(self, bucket: bytes, key: bytes) -> Item | None:
+        """The last item of a bucket whose key is not greater than `key`. It reads one leaf.
+
+        Raises:
+            Damaged: a page is invalid.
+        """
+        header, seen = self._root().get(bucket, b""), set[int]()
+        number = BUCKET.unpack_from(header)[0] if len(header) >= BUCKET.size else 0
+        items = () if number else self.items(bucket)
+        while number:
+            if number in seen:
+                raise Damaged(f"page {number} is used twice")
+            seen.add(number)
+            page, flags, count = self._page(number)
+            if flags == LEAF:
+                items, number = iter(_leaf(page, count, None)), 0
+            else:
+                number = _child_for(page, count, key)
+        return max((item for item in items if item[0] <= key), default=None)
+
     def _root(self) -> dict[bytes, bytes]:
         """The headers of the buckets, by name."""
         return {
@@ -184,3 +204,14 @@ def _branch(page: bytes, count: int) -> list[int]:
         raise Damaged("a page is too short for its elements")
     starts = range(HEADER.size, end, BRANCH_ELEMENT.size)
     return [BRANCH_ELEMENT.unpack_from(page, start)[2] for start in starts]
+
+
+def _child_for(page: bytes, count: int, key: bytes) -> int:
+    """The last child of a branch whose first key is not greater than `key`, else the first."""
+    children = _branch(page, count)
+    for index in reversed(range(1, count)):
+        element = HEADER.size + index * BRANCH_ELEMENT.size
+        position, key_bytes, _ = BRANCH_ELEMENT.unpack_from(page, element)
+        if page[element + position : element + position + key_bytes] <= key:
+            return children[index]
+    return children[0]

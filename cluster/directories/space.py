@@ -1,0 +1,78 @@
+"""Keeps maintenance from filling a disk on which nodes run. A node exits if a write fails.
+
+Work names the space that it expects to need, and is refused if that would touch the reserve of the
+running nodes (`store.space`). The nodes of all this user's clusters count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from functools import cache, partial
+from math import ceil
+from pathlib import Path
+from shlex import quote
+
+from conclave.cluster.directories.known_clusters import known_clusters
+from conclave.cluster.model.errors import Conflict
+from conclave.progress import Step, also_listening
+from conclave.store.space import free_bytes, reserve_on
+
+
+class DiskLow(Conflict):
+    """Maintenance was refused or stopped, because a disk lacks the space."""
+
+
+def running_reserve(directory: Path) -> int:
+    """The bytes that the running nodes need on the disk of a directory."""
+    running = (each.directory for each in known_clusters() if each.state == "running")
+    return reserve_on(directory, [store for data in running for store in data.glob("n*/db")])
+
+
+def check_room(what: str, directory: Path, needed_bytes: int, reserve: int | None = None) -> None:
+    """Check that some bytes fit in a directory. `what` names the work, such as "the snapshot".
+
+    Args:
+        reserve: by default that of the running nodes.
+
+    Raises:
+        DiskLow: they do not.
+        OSError: the directory cannot be examined.
+    """
+    reserve = running_reserve(directory) if reserve is None else reserve
+    free = free_bytes(directory)
+    if free >= needed_bytes + reserve:
+        return
+    needs = [f"{what} needs about {_mib(needed_bytes)}"] * bool(needed_bytes)
+    needs += [f"the running nodes need {_mib(reserve)}"] * bool(reserve)
+    lacking = _mib(needed_bytes + reserve - free) if needed_bytes else "some space"
+    raise DiskLow(
+        f"there is not enough space for {what} in {directory}",
+        hint=f"free {lacking} there (df -h {quote(str(directory))}), then run the command again",
+        data={"cause": f"{free >> 20} MiB are free, but {', and '.join(needs)}"},
+    )
+
+
+@contextmanager
+def keeping_reserve(what: str, directory: Path, needed_bytes: int = 0) -> Iterator[None]:
+    """Check the room before a block, and again at each progress that it reports. An estimate may be
+    too low, and other programs write too. Raises like `check_room`."""
+    reserve = running_reserve(directory)
+    check_room(what, directory, needed_bytes, reserve)
+    with also_listening(lambda _: check_room(what, directory, 0, reserve)):
+        yield
+
+
+def stopping_at_reserve(what: str, directory: Path, activity: str) -> AbstractContextManager[None]:
+    """Check the room while a block reports an activity that counts the bytes which it writes."""
+    reserve = cache(partial(running_reserve, directory))
+
+    def check(step: Step) -> None:
+        if step.activity == activity:
+            check_room(what, directory, max(0, step.total - step.done), reserve())
+
+    return also_listening(check)
+
+
+def _mib(size_bytes: int) -> str:
+    return f"{ceil(size_bytes / (1 << 20))} MiB"
