@@ -45,7 +45,7 @@ _PACKAGES = {
     ("cluster.management", "cluster.management.data"): (
         "caches disk_loss recovery_commands saved_states seeding snapshot_import"
     ),
-    ("cluster.operations", "cluster.operations.members"): "change miscount next_step",
+    ("cluster.operations", "cluster.operations.members"): "change next_step",
     ("cluster.operations", "cluster.operations.stores"): (
         "aside drive intent next_store_step=next_step prepare rescue scratch site survey survivor"
     ),
@@ -112,6 +112,7 @@ _PACKAGES = {
         "status_view table"
     ),
     ("tools.bench", "tools.bench"): "place=endpoint",
+    ("tools.cli.backup", "cluster.operations.backups"): "files newest",
     ("tools.cli", "tools.settings"): "duration=click_types",
     ("tools.cli", "tools.cli"): "doctor=machine_check progress=launch_progress",
     ("tools.cli", "tools.cli.commands"): (

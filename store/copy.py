@@ -1,7 +1,7 @@
 """Copies the files of a member for a saved state or for another founder, and restores them.
 
     to save:     copy_member (while the member is suspended or stopped), then settle
-    to restore:  link_member (another copy), then place_member (moves it into the member's place)
+    to restore:  link_member (another copy, which then takes the member's place)
     to found:    clone_founder
 
 A copy of a suspended member has the files that a kill at that moment would have left, and the
@@ -88,20 +88,6 @@ def link_member(settled: Path, target: Path, *, sync: bool = True) -> None:
     shutil.copyfile(DataDirectory(settled).mark_path, mark)
     for path in (mark, target, target.parent) if sync else ():
         sync_path(path)
-
-
-def place_member(copy: Path, target: Path) -> None:
-    """Move a copy to the place of a member that does not run. If this is interrupted, repeat it.
-
-    Raises:
-        OSError: a file cannot be deleted or moved.
-    """
-    if copy.exists():
-        shutil.rmtree(target, ignore_errors=True)
-        os.rename(copy, target)
-    mark = DataDirectory(copy).mark_path
-    if mark.exists():
-        os.replace(mark, DataDirectory(target).mark_path)
 
 
 def clone_founder(source: Path, target: Path, cluster_id: int, member_id: int) -> None:

@@ -47,6 +47,7 @@ from conclave.cluster.model.request_id import current_request_id
 
 if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess
+    from conclave.cluster.model.backup import RestoredSnapshot, SavedSnapshot, SnapshotStatus
     from conclave.cluster.model.document import (
         Affected,
         Alarm,
@@ -94,7 +95,12 @@ OPERATION_MS = 3_600_000
 RESTORE_MS = 300_000
 """Time limit of a restore. Services that keep a copy of the keys start again after it, and
 Kubernetes takes long on a busy machine."""
-OWN_LIMITS_MS = {**IDLE_MS, "restore": RESTORE_MS, "recover": OPERATION_MS, "install": OPERATION_MS}
+OWN_LIMITS_MS = {
+    **IDLE_MS,
+    "restore": RESTORE_MS,
+    **dict.fromkeys(("recover", "install"), OPERATION_MS),
+    **dict.fromkeys(("snapshot.save", "snapshot.status", "snapshot.restore"), OPERATION_MS),
+}
 """For commands without `timeout_ms`. An earlier supervisor reports no progress, so there these
 limit the whole command."""
 
@@ -112,6 +118,8 @@ class ClusterClient:
         self.given_timeout_ms = timeout_ms
         """None = `timeout_ms` counts the time without progress."""
         self._until: float | None = None
+        self._user: tuple[str, str] | None = None
+        """Of `authenticate`, for the requests that this client sends to the members itself."""
 
     def within(self, timeout_s: float) -> Self:
         """A client for the requests of one wait. They share its timeout, which alone limits their
@@ -283,6 +291,23 @@ class ClusterClient:
         """Restart all members with a saved state; returns when the cluster is ready."""
         return self.call("restore", name=name)
 
+    def save_snapshot(self, path: str) -> SavedSnapshot:
+        """Save a snapshot at an absolute path."""
+        return cast("SavedSnapshot", self.call("snapshot.save", path=path))
+
+    def snapshot_status(self, path: str) -> SnapshotStatus:
+        """Check the snapshot at an absolute path."""
+        return cast("SnapshotStatus", self.call("snapshot.status", path=path))
+
+    def restore_snapshot(
+        self, path: str, *, bump_revision: bool | int = False, dry_run: bool = False
+    ) -> RestoredSnapshot:
+        """Replace the data of all nodes with the snapshot at an absolute path."""
+        done = self.call(
+            "snapshot.restore", path=path, bump_revision=bump_revision, dry_run=dry_run
+        )
+        return cast("RestoredSnapshot", done)
+
     def recover(self, *, dry_run: bool = False) -> Recovery:
         """Bring back a cluster that has lost its majority for good, or only plan that."""
         return cast("Recovery", self.call("recover", dry_run=dry_run))
@@ -369,7 +394,9 @@ class ClusterClient:
 
     def authenticate(self, user: str, password: str) -> dict[str, Any]:
         """Set the user with which the supervisor manages the members of a real etcd."""
-        return self.call("authenticate", user=user, password=password)
+        answer = self.call("authenticate", user=user, password=password)
+        self._user = user, password
+        return answer
 
     def transfer(self, to: str | None = None, *, timeout_ms: int = 5_000) -> dict[str, Any]:
         """Transfer leadership; returns {"from", "to", "term", "ms"} when the new leader leads."""
@@ -465,9 +492,9 @@ class ClusterClient:
             hint=f"run kill -9 {pid} in that container",
         )
 
-    def compact(self) -> int:
-        """Compact the history of all keys up to the newest revision; returns it."""
-        return self.compact_to(None)
+    def compact(self, revision: int | None = None, *, timeout_ms: int | None = None) -> int:
+        """Compact the history of all keys, by default up to the newest revision; returns it."""
+        return self.compact_to(revision, timeout_ms=timeout_ms)
 
     def compact_to(
         self,
@@ -489,14 +516,14 @@ class ClusterClient:
             revision,
             timeout_s=timeout_s,
             idle_s=idle_ms / 1e3,
-            login=login,
+            login=login or self._user,
         )
 
     def alarms(self, *, login: tuple[str, str] | None = None) -> list[Alarm]:
         """The active alarms."""
         from conclave.cluster.client.alarms import active
 
-        return active(self.status(), self.token(), login)
+        return active(self.status(), self.token(), login or self._user)
 
     def disarm(self, *, force: bool = False, login: tuple[str, str] | None = None) -> list[Alarm]:
         """Disarm all alarms; returns them.
@@ -506,7 +533,7 @@ class ClusterClient:
         """
         from conclave.cluster.client.alarms import disarm
 
-        return disarm(self.status, self.token(), login, force=force)
+        return disarm(self.status, self.token(), login or self._user, force=force)
 
     def add_service(self, settings: ServiceSettings, *, start: bool = True) -> dict[str, Any]:
         """Start a service; returns its name, port and pid when it is ready. Without `start`, it is

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from conclave.cluster.client.etcd_access import CALL_S, as_owner, open_client, serving_endpoints
 from conclave.cluster.client.permission import KEYS, check_owned
+from conclave.cluster.directories.space import check_room, running_reserve
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.model.document import NodeDocument, StatusDocument
@@ -90,8 +92,10 @@ def compact(
 
     Raises:
         BadRequest: the revision does not exist yet.
+        DiskLow: the nodes could not record the deletions.
         ClusterError: as `as_owner`.
     """
+    _check_room_to_compact(status)
     limit_s = idle_s if timeout_s is None else timeout_s
     with as_owner("compact the history", status, token, login, timeout_s=limit_s) as client:
         header = client.range(COUNT_NOTHING).header
@@ -107,6 +111,15 @@ def compact(
         with deadline.following():
             _compact(client, revision)
     return revision
+
+
+def _check_room_to_compact(status: StatusDocument) -> None:
+    """The nodes first write a record for each deletion. A compaction is the way to more space, so
+    it needs only a part of their reserve."""
+    running = (node["name"] for node in status["nodes"] if node["state"] == "running")
+    for store in (Path(status["directory"], name, "db") for name in running):
+        with suppress(OSError):  # a target has none, or it is in another container
+            check_room("the compaction", store, running_reserve(store) // 8, reserve=0)
 
 
 def _compaction_limit(

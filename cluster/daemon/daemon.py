@@ -38,9 +38,10 @@ from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.data.caches import restart_caches
 from conclave.cluster.management.data.disk_loss import DiskLoss
+from conclave.cluster.management.data.maintenance_commands import MaintenanceCommands
 from conclave.cluster.management.data.recovery_commands import RecoveryCommands
+from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.management.data.saved_states import SavedStates
 from conclave.cluster.management.data.seeding import Seeding
 from conclave.cluster.management.fault_commands import FaultCommands
@@ -69,10 +70,11 @@ from conclave.cluster.model.errors import (
 )
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import LIVE
-from conclave.cluster.operations.members import miscount
+from conclave.cluster.operations import miscount
 from conclave.cluster.operations.members.change import Changes
 from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.turns import Turns
+from conclave.cluster.operations.worker import Worker
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
@@ -195,19 +197,14 @@ class Daemon:
         self._member_commands = MemberCommands(
             self._commands, self._registry, requests, controller, self._turns
         )
-        SavedStates(self.supervisor, self._registry, paths, self._commands, self._turns)
-        self._seeding = Seeding(config, paths, self._turns, self._forker.fork)
+        replacement = Replacement(self._commands, self._registry, paths, self._turns)
+        worker = Worker(self._forker.fork, paths.supervisor_log, self.status, self._token)
+        SavedStates(self._commands, self._registry, replacement)
+        RecoveryCommands(self._commands, replacement, worker)
+        MaintenanceCommands(self._commands, requests, worker, self.status, self._token)
+        self._seeding = Seeding(config, replacement, worker)
         self.supervisor.await_stores = self._seeding.complete
-        recovery = RecoveryCommands(
-            self._commands,
-            self._registry,
-            paths,
-            self._turns,
-            self._forker.fork,
-            self.status,
-            own_token,
-        )
-        self._turns.reconcilers += [recovery, controller]
+        self._turns.reconcilers += [replacement, controller]
         self.supervisor.health.unfinished = lambda: [each.text for each in self._turns.unfinished()]
         self._expiries = None
         if credentials is not None and not config.target:
@@ -504,9 +501,6 @@ class Daemon:
         answer = await self._commands.call(method, params)
         if self.events.seq != seq:  # a traced service sees the effect as soon as others do
             await self._taps.proxy.catch_up()
-        if method == "restore":
-            restarted = await restart_caches(self._services, self._commands.call)
-            return {**answer, "restarted": restarted}
         return answer
 
     async def _history(self, _: Params) -> Mapping[str, Any]:
@@ -519,6 +513,9 @@ class Daemon:
             with suppress(ClusterError):
                 self._own_token = await asyncio.to_thread(self._engine.token)
         return {"token": self._own_token, "login": login}
+
+    def _token(self) -> str:
+        return self._own_token
 
     def _connect(self, failures: int) -> EtcdClient:
         """A client that prefers the leader, and after each failure the next member."""
@@ -675,8 +672,7 @@ def _run_locked(
     paths = directories.paths
     wipe, failure = wanted.ephemeral, ""
     try:
-        if unfinished := intent.pending(paths):
-            intent.install(paths, unfinished)
+        intent.resume(paths)
         changes = Changes(paths)
         with _reading_snapshot(progress):
             config, identity, new_base = _resolve_config(wanted, paths, changes)
@@ -691,9 +687,6 @@ def _run_locked(
         engine = program.engine(config, paths.for_members(), reservation, files)
         if identity is None:
             identity = engine.draw(config.names)
-            if config.seed_path:
-                with _reading_snapshot(progress):
-                    identity = engine.seed(Path(config.seed_path), identity)
         configuration.save(paths.config, config, identity)
         if not config.ephemeral:
             create_record(paths, identity.names)

@@ -133,11 +133,11 @@ class DashboardCommand:
         """Answer a request of the page like one on the management socket, with one exception."""
         from conclave.cluster.dashboard.server import refuse
 
-        if request.path == "/v1/rpc" and chooses_programs(request.body):
+        if request.path == "/v1/rpc" and chooses_files(request.body):
             refuse(
                 response,
                 403,
-                "only the command line can set the drill directory or add services",
+                "only the command line can name files, set the drill directory or add services",
             )
         else:
             self._management(request, response)
@@ -168,13 +168,13 @@ class DashboardCommand:
         write_json(self._paths.dashboard, msgspec.to_builtins(opened))
 
 
-def chooses_programs(body: bytes) -> bool:
-    """Whether a call decides which programs this machine runs: it adds a service, or names the
-    folder of drills, which run commands."""
+def chooses_files(body: bytes) -> bool:
+    """Whether a call decides which programs this machine runs, or which files it uses: it adds a
+    service, names a snapshot file, or names the directory of drills, which run commands."""
     try:
         call = decode(body, Envelope, "the request")
     except BadRequest:
         return False  # the management API refuses it
-    if call.method == "service.add":
+    if call.method == "service.add" or call.method.startswith("snapshot."):
         return True
     return call.method == "dashboard" and not call.params.keys().isdisjoint({"directory", "drills"})

@@ -17,7 +17,6 @@ import os
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -115,13 +114,6 @@ class EtcdEngine(Engine):
         """The IDs that the members will compute themselves."""
         members = tuple((name, member_id([self.peer_url(name)], self._token)) for name in names)
         return Identity(cluster_id([member for _, member in members]), members)
-
-    def seed(self, snapshot: Path, identity: Identity) -> Identity:
-        """Restore the snapshot for each member."""
-        from conclave.cluster.engine.stores.etcd import EtcdStores  # most clusters start empty
-
-        stores = EtcdStores(self._binary, {name: self.peer_url(name) for name in identity.names})
-        return stores.seed(snapshot, self._paths, identity)
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
         """Add the program, so that a restore uses the same release."""

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
@@ -56,15 +55,6 @@ class Engine(Protocol):
 
     def draw(self, names: tuple[str, ...]) -> Identity:
         """Choose the cluster ID and the member IDs of a new cluster."""
-
-    def seed(self, snapshot: Path, identity: Identity) -> Identity:
-        """Create the stores of a new cluster, if its nodes cannot read a snapshot themselves.
-        Returns the IDs in them.
-
-        Raises:
-            ClusterError: the snapshot cannot be restored.
-        """
-        return identity
 
     def process_config(
         self,

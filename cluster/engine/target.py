@@ -64,7 +64,7 @@ FIXED: Final = "conclave does not manage the members of an external etcd"
 REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     {
         **dict.fromkeys(("add", "promote", "remove", "replace", "save", "restore"), FIXED),
-        **dict.fromkeys(("recover", "install"), FIXED),
+        **dict.fromkeys(("recover", "install", "snapshot.restore"), FIXED),
         "authenticate": "the target file names the user",
         "slow": "the target has no command for this fault",
         "failpoint": "failpoints are not supported on a target",

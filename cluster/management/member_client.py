@@ -129,6 +129,18 @@ class Members:
         except ClientError as error:
             raise _refusal("defragment it", error) from error
 
+    def bytes_in_use(self, endpoint: str, timeout_s: float) -> int:
+        """The size that a member's database has after a defragmentation.
+
+        Raises:
+            ClusterError: it refused or did not answer.
+        """
+        try:
+            with self._client([endpoint], timeout_s) as client:
+                return client.status().dbSizeInUse
+        except ClientError as error:
+            raise _refusal("defragment it", error) from error
+
     def learners(
         self, endpoints: Sequence[str], timeout_s: float, *, local: bool = False
     ) -> dict[int, bool]:
@@ -258,6 +270,8 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
             return ClusterError(text, hint=AS_ROOT)  # a real etcd knows no supervisor
         if error.text.endswith(BAD_LOGIN):
             return ClusterError(text, hint="check the user and the password")
+        if "no space left on device" in error.text:
+            return ClusterError(text, hint="free space on its disk, then run the command again")
         if "too many learner" in error.text:
             return ClusterError(text, hint="conclave promote learners, or conclave remove learners")
     return ClusterError(text, hint="conclave status")

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from conclave.cluster.management import params
 from conclave.cluster.management.params import Params
-from conclave.cluster.model import document, recovery
+from conclave.cluster.model import backup, document, recovery
 
 
 class Method(NamedTuple):
@@ -47,11 +47,19 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
             "every etcd request. `login` contains a target's user and password, and is otherwise "
             "`null`.",
         ),
+        "down": Method(params.Down, "stopped wiped"),
+    },
+    "Data": {
+        "snapshot.save": Method(params.SaveSnapshot, backup.SavedSnapshot),
+        "snapshot.status": Method(params.CheckSnapshot, backup.SnapshotStatus),
+        "snapshot.restore": Method(params.RestoreSnapshot, backup.RestoredSnapshot),
         "save": Method(params.Save, "name ms"),
         "restore": Method(params.Restore, "name ms restarted"),
         "recover": Method(params.Recover, recovery.Recovery),
         "install": Method(params.Install, recovery.Replaced),
-        "down": Method(params.Down, "stopped wiped"),
+        "compact": Method(params.Compact, "revision"),
+        "alarm.list": Method(Params, "alarms", "Return the active alarms, with their members."),
+        "alarm.disarm": Method(params.Disarm, "alarms"),
     },
     "Nodes": {
         "resolve": Method(params.Resolve, "selector resolved"),

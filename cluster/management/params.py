@@ -153,15 +153,15 @@ class Transfer(Params, frozen=True):
 
 
 class Defrag(OnNodes, frozen=True):
-    """Defragment the nodes' databases, one node at a time. A real
-    etcd does not serve requests during defragmentation."""
+    """Defragment the nodes' databases, one node at a time, until one fails. A real etcd does not
+    serve requests during defragmentation."""
 
     timeout_ms: Milliseconds | None = None
     """Time out after this duration. Default: after 2 minutes without progress."""
 
 
 class Authenticate(Params, frozen=True):
-    """Set the etcd user for membership changes, `transfer` and `defrag`. Only a real etcd with
+    """Set the etcd user for membership changes, `transfer` and maintenance. Only a real etcd with
     authentication needs one. The supervisor keeps it in memory until it stops."""
 
     user: str
@@ -255,6 +255,53 @@ class Install(Params, frozen=True):
 
     name: str = ""
     """Their directory; "" = wait for the latest recovery or restore, and return its result."""
+
+
+class OnSnapshot(Params, frozen=True):
+    """Base class of commands for a snapshot file."""
+
+    path: str
+    """An absolute path, as the supervisor sees it."""
+
+    def __post_init__(self) -> None:
+        if not self.path.startswith("/") or "\0" in self.path:
+            raise ValueError(f"'path' must be an absolute path, not {self.path!r}")
+
+
+class SaveSnapshot(OnSnapshot, frozen=True):
+    """Save a snapshot of the most current node, as `conclave snapshot save` does. The save goes on
+    if the client disconnects."""
+
+
+class CheckSnapshot(OnSnapshot, frozen=True):
+    """Check the checksum and all pages of a snapshot, as `conclave snapshot status` does."""
+
+
+class RestoreSnapshot(OnSnapshot, frozen=True):
+    """Replace the data of all nodes, as `conclave snapshot restore --yes` does. `path` may be a
+    directory that was set aside. The restore goes on if the client disconnects."""
+
+    bump_revision: bool | Annotated[int, msgspec.Meta(ge=0)] = False
+    """Add this many revisions, and mark the history as compacted. `true` = pass every revision that
+    clients may have seen."""
+    dry_run: bool = False
+    """Only check the snapshot, and return the warnings."""
+
+
+class Compact(Params, frozen=True):
+    """Discard the history of all keys before a revision."""
+
+    revision: Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)] | None = None
+    """Default: the latest revision."""
+    timeout_ms: Milliseconds | None = None
+    """Time out after this duration. Default: after 2 minutes without progress."""
+
+
+class Disarm(Params, frozen=True):
+    """Disarm the alarms, and return them."""
+
+    force: bool = False
+    """Also disarm CORRUPT, and NOSPACE while a database is full."""
 
 
 class Down(Params, frozen=True):

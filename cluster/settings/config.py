@@ -475,7 +475,7 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
         if not trusted:  # root does not run a program that another user chose
             config = replace(config, etcd_path="")
         if document.get("changed") and len(document["members"]) < config.nodes:
-            config = config.resized(len(document["members"]))  # see `members.miscount`
+            config = config.resized(len(document["members"]))  # see `operations.miscount`
         return config, _identity(document, config.names)
     except FileNotFoundError:
         return None

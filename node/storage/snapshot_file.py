@@ -13,11 +13,9 @@ import gzip
 import mmap
 import zlib
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
 from hashlib import sha256
-from itertools import chain
 from pathlib import Path
 from stat import S_ISREG
 from tempfile import TemporaryFile
@@ -25,7 +23,10 @@ from typing import IO, Final
 
 from conclave import progress
 from conclave.node.errors import ConfigError
-from conclave.node.machine.restore import SnapshotUnusable, count_keys
+from conclave.node.machine.auth import ON
+from conclave.node.machine.export import ending_at
+from conclave.node.machine.record import INLINE_BYTES_MAX
+from conclave.node.machine.restore import SnapshotUnusable, compact_revision, count_keys
 from conclave.store.bolt import BoltReader, BoltWriter
 from conclave.store.bolt.page import PAGE_BYTES_MIN
 from conclave.store.errors import Damaged
@@ -36,6 +37,12 @@ OTHER_COMPRESSIONS: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"B
 PIECE_BYTES: Final = 1 << 20
 STREAM_BYTES_MAX: Final = 128 << 30
 """Sixteen times the largest database that etcd recommends."""
+COPYING: Final = "reading the snapshot"
+"""The activity that writes a temporary copy."""
+VERSION_OVERHEAD_BYTES: Final = 33
+"""The revision of a version, and its element in a page."""
+RECORD_OVERHEAD_BYTES: Final = 24
+"""About what a record of a store needs besides that."""
 Buckets = Iterable[tuple[bytes, Iterable[tuple[bytes, bytes]]]]
 
 
@@ -45,6 +52,14 @@ class Compressed(ConfigError):
     def __init__(self, name: str, program: str) -> None:
         super().__init__(f"{name} is compressed with {program}, but only gzip is supported")
         self.program = program
+
+
+class NoCopy(ConfigError):
+    """A temporary copy cannot be written. The snapshot itself may be intact."""
+
+    def __init__(self, name: str, directory: Path | None, error: OSError) -> None:
+        super().__init__(f"cannot copy {name} to {directory or '$TMPDIR'}: {error.strerror}")
+        self.error = error
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +72,30 @@ class Summary:
     size_bytes: int
     sha256: str
     has_checksum: bool
+    data_bytes: int
+    """The size of all versions in a database of etcd that has no unused pages."""
+    state_bytes: int
+    """Their estimated size in a node's store."""
+
+
+class _Sizes:
+    """Measures the versions that pass through it."""
+
+    def __init__(self) -> None:
+        self.versions = self.data_bytes = self.inline_bytes = 0
+
+    def measured(self, items: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+        for item in items:
+            size = len(item[1])
+            self.versions += 1
+            self.data_bytes += size + VERSION_OVERHEAD_BYTES
+            self.inline_bytes += size if size <= INLINE_BYTES_MAX else 0
+            yield item
+
+    def state_bytes(self, keys: int) -> int:
+        """A store has a second record for each key, with its value if that is small."""
+        second_copies = self.inline_bytes * keys // max(1, self.versions)
+        return self.data_bytes + second_copies + RECORD_OVERHEAD_BYTES * (self.versions + 2 * keys)
 
 
 class _Hashed:
@@ -74,10 +113,21 @@ class _Hashed:
 class SnapshotFile:
     """A snapshot whose size and checksum are right. All methods may raise ConfigError."""
 
-    def __init__(self, file: IO[bytes], name: str, hashed: _Hashed | None = None) -> None:
-        """Map a regular file, which may be closed afterwards. `name` is for messages."""
+    def __init__(
+        self,
+        file: IO[bytes],
+        name: str,
+        hashed: _Hashed | None = None,
+        directory: Path | None = None,
+    ) -> None:
+        """Map a regular file, which may be closed afterwards, and must not change.
+
+        Args:
+            name: for messages.
+            directory: for temporary copies; None = $TMPDIR.
+        """
         self.name = name
-        self._content = content = _map(file, name)
+        self._content = content = _map(file, name, directory)
         extra = len(content) % PAGE_BYTES_MIN
         end = len(content) - extra if extra == DIGEST_BYTES else _padded_checksum_at(content)
         self.has_checksum = end < len(content)
@@ -111,10 +161,12 @@ class SnapshotFile:
                 return cls(file, str(path))
 
     @classmethod
-    def from_stream(cls, stream: IO[bytes] | gzip.GzipFile, name: str) -> SnapshotFile:
+    def from_stream(
+        cls, stream: IO[bytes], name: str, directory: Path | None = None
+    ) -> SnapshotFile:
         """Read a stream to its end, into a temporary file without a name."""
-        with _reading(name), _spooled(stream, name) as file:
-            return cls(file, name)
+        with _reading(name), _spooled(stream, name, directory) as file:
+            return cls(file, name, directory=directory)
 
     @classmethod
     def receive(cls, pieces: Iterable[bytes], file: IO[bytes], name: str) -> SnapshotFile:
@@ -129,12 +181,27 @@ class SnapshotFile:
 
     def summary(self) -> Summary:
         """Read and check all pages."""
+        sizes = _Sizes()
+
+        def items(bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
+            stored = self._read("checking the snapshot", bucket)
+            return sizes.measured(stored) if bucket == b"key" else stored
+
         with self.decoding():
             for bucket in set(self.database.buckets()) - {b"key"}:
                 for _ in self.database.items(bucket):
                     pass
-            revision, keys = count_keys(partial(self._read, "checking the snapshot"))
-        return Summary(revision, keys, len(self._content), self.digest, self.has_checksum)
+            revision, keys = count_keys(items)
+        return Summary(
+            *(revision, keys, len(self._content), self.digest, self.has_checksum),
+            data_bytes=sizes.data_bytes,
+            state_bytes=sizes.state_bytes(keys),
+        )
+
+    def has_auth(self) -> bool:
+        """Whether authentication is enabled."""
+        with self.decoding():
+            return dict(self.database.items(b"auth")).get(b"authEnabled") == ON
 
     def position(self) -> tuple[int, int]:
         """As `position_of`."""
@@ -153,8 +220,8 @@ class SnapshotFile:
         match bucket:
             case b"alarm":
                 return ()
-            case b"key" if bump_to:
-                return chain(stored, [(revision, b"")])
+            case b"key":
+                return ending_at(stored, bump_to or compact_revision(self.database.items) or 0)
             case b"meta" if bump_to:
                 return sorted({**dict(stored), b"scheduledCompactRev": revision}.items())
         return stored
@@ -166,6 +233,7 @@ class SnapshotFile:
     def pieces(self) -> Iterator[bytes]:
         """The bytes of the file, without compression."""
         for start in range(0, len(self._content), PIECE_BYTES):
+            progress.report(progress.RECEIVING, start, len(self._content))
             yield bytes(self._content[start : start + PIECE_BYTES])
 
     @contextmanager
@@ -213,7 +281,7 @@ def _padded_checksum_at(content: memoryview) -> int:
     return len(content)
 
 
-def _map(file: IO[bytes], name: str) -> memoryview:
+def _map(file: IO[bytes], name: str, directory: Path | None) -> memoryview:
     """Map the content of a file into memory, without compression."""
     file.seek(0)
     start = file.read(8)
@@ -223,7 +291,10 @@ def _map(file: IO[bytes], name: str) -> memoryview:
     if not start.startswith(GZIP):
         return _map_plain(file, name)
     file.seek(0)
-    with gzip.GzipFile(fileobj=file, mode="rb") as stream, _spooled(stream, name) as plain:
+    with (
+        gzip.GzipFile(fileobj=file, mode="rb") as stream,
+        _spooled(stream, name, directory) as plain,
+    ):
         return _map_plain(plain, name)
 
 
@@ -235,18 +306,28 @@ def _map_plain(file: IO[bytes], name: str) -> memoryview:
 
 
 @contextmanager
-def _spooled(stream: IO[bytes] | gzip.GzipFile, name: str) -> Iterator[IO[bytes]]:
-    with TemporaryFile() as file:
+def _spooled(
+    stream: IO[bytes] | gzip.GzipFile, name: str, directory: Path | None
+) -> Iterator[IO[bytes]]:
+    with ExitStack() as stack:
+        with _copying(name, directory):
+            file = stack.enter_context(TemporaryFile(dir=directory, buffering=0))
         while piece := stream.read(PIECE_BYTES):
             if file.tell() >= STREAM_BYTES_MAX:
                 raise ConfigError(f"{name} is larger than {STREAM_BYTES_MAX >> 30} GiB")
-            try:
-                file.write(piece)
-                file.flush()
-            except OSError as error:
-                raise ConfigError(f"cannot copy {name} to $TMPDIR: {error.strerror}") from error
-            progress.report("reading the snapshot", file.tell())
+            with _copying(name, directory):
+                while piece:
+                    piece = piece[file.write(piece) :]
+            progress.report(COPYING, file.tell())
         yield file
+
+
+@contextmanager
+def _copying(name: str, directory: Path | None) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise NoCopy(name, directory, error) from error
 
 
 @contextmanager

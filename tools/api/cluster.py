@@ -28,7 +28,9 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.model.backup import RestoredSnapshot, SavedSnapshot, SnapshotStatus
 from conclave.cluster.model.document import (
+    Alarm,
     Event,
     FaultDocument,
     HealthDocument,
@@ -413,7 +415,7 @@ class Cluster(Nodes):
         return NodeHandle(self.client, added["node"])
 
     def log_in_supervisor(self, user: str, password: str) -> Self:
-        """Set the etcd user for membership changes, `transfer` and `defrag`, until the cluster
+        """Set the etcd user for membership changes, `transfer` and maintenance, until the cluster
         stops. Only the engine `etcd` with authentication needs one."""
         self.client.authenticate(user, password)
         return self
@@ -436,6 +438,43 @@ class Cluster(Nodes):
         """
         self.client.restore(name)
         return self
+
+    def save_snapshot(self, path: str | os.PathLike[str]) -> SavedSnapshot:
+        """Save a backup in etcd's format, as `conclave snapshot save`.
+
+        Returns its `revision`, `keys`, `sha256` and `warnings`. A previous file that it does not
+        supersede is kept under another name.
+        """
+        return self.client.save_snapshot(_absolute(path))
+
+    def snapshot_status(self, path: str | os.PathLike[str]) -> SnapshotStatus:
+        """Check a backup, as `conclave snapshot status`. Returns its `revision` and `keys`.
+
+        Raises:
+            BadRequest: it is damaged, or not a snapshot.
+        """
+        return self.client.snapshot_status(_absolute(path))
+
+    def restore_snapshot(
+        self,
+        path: str | os.PathLike[str],
+        *,
+        bump_revision: bool | int = False,
+        dry_run: bool = False,
+    ) -> RestoredSnapshot:
+        """Replace all data with a backup, as `conclave snapshot restore --yes`.
+
+        Returns the `warnings`, and in `set_aside` the directory with the old data. To get that data
+        back, restore this directory.
+
+        Args:
+            bump_revision: let the revision jump ahead, so that watchers list again. `True` passes
+                every revision that clients may have seen.
+            dry_run: only check the backup, and return the warnings.
+        """
+        return self.client.restore_snapshot(
+            _absolute(path), bump_revision=bump_revision, dry_run=dry_run
+        )
 
     def recover(self, *, dry_run: bool = False) -> Recovery:
         """Bring back a cluster that has lost its majority for good, as `conclave recover --yes`.
@@ -567,10 +606,14 @@ class Cluster(Nodes):
             client = self.client.within(seconds(timeout))
             return compare(client.status(), seconds(timeout), client.token())
 
-    def compact(self) -> int:
-        """Compact the history up to the latest revision, and return that revision. Watches from an
-        older revision are then rejected."""
-        return self.client.compact()
+    def compact(self, revision: int | None = None, *, timeout: Duration | None = None) -> int:
+        """Compact the history up to a revision, by default the latest, and return that revision.
+        Watches from an older revision are then rejected."""
+        return self.client.compact(revision, timeout_ms=maybe_milliseconds(timeout))
+
+    def alarms(self) -> list[Alarm]:
+        """The active alarms, each with the `member` that raised it."""
+        return self.client.alarms()
 
     def disarm(self, *, force: bool = False) -> Self:
         """Disarm the alarms. Without `force`, a full or corrupt database raises `Conflict`."""
@@ -584,6 +627,11 @@ class Cluster(Nodes):
 
         clear(self.status(), self.client.token())
         return self
+
+
+def _absolute(path: str | os.PathLike[str]) -> str:
+    """The supervisor has another working directory."""
+    return str(Path(path).absolute())
 
 
 def _limit_ms(limit: Duration | None) -> float | None:

@@ -11,7 +11,6 @@ import json
 import mmap
 import os
 import secrets
-import shutil
 import signal
 import subprocess
 import time
@@ -19,7 +18,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Final
 
 import psutil
@@ -35,13 +33,12 @@ from conclave.cluster.engine.stores.etcd_log import (
 )
 from conclave.cluster.engine.stores.interface import Contents, copy_unchanged
 from conclave.cluster.host.log_file import last_lines
-from conclave.cluster.host.ownership import inner_folder
-from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
-from conclave.cluster.settings.config import ClusterPaths, Identity
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.settings.config import Identity
 from conclave.cluster.traffic.kubernetes.protobuf import Fields
 from conclave.node.errors import ConfigError
 from conclave.node.options.founding_id import cluster_id, member_id
-from conclave.node.storage.snapshot_file import SnapshotFile, position_of, write_snapshot
+from conclave.node.storage.snapshot_file import SnapshotFile, Summary, position_of, write_snapshot
 from conclave.store.bolt import BoltReader
 from conclave.store.errors import Damaged
 
@@ -57,6 +54,9 @@ ALONE: Final = {"alone": "unix://peer:1"}
 
 class EtcdStores:
     """The data directories of one cluster."""
+
+    empty_bytes = 2 * 64_000_000
+    """etcd allocates its log file and the next one in advance. Source: server/storage/wal."""
 
     def __init__(self, etcd_path: str, peer_urls: Mapping[str, str]) -> None:
         """`etcd_path` is as in `ClusterConfig`. `peer_urls` has the URL of each node."""
@@ -86,6 +86,7 @@ class EtcdStores:
             member_id=member,
             voters=voters,
             learners=learners,
+            has_auth=state.has_auth(),
         )
 
     def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
@@ -93,6 +94,9 @@ class EtcdStores:
         if requests := _requests(log):
             state = self._apply(state, requests, scratch)
         _rewrite(state, snapshot)
+
+    def size_for(self, summary: Summary) -> int:
+        return summary.data_bytes
 
     def create(
         self,
@@ -113,24 +117,6 @@ class EtcdStores:
         file.unlink()
         members = tuple((name, member_id([self._peer_urls[name]], token)) for name in old.names)
         return Identity(cluster_id([member for _, member in members]), members, old.changed)
-
-    def seed(self, snapshot: Path, paths: ClusterPaths, identity: Identity) -> Identity:
-        """Create the data directories of a new cluster, as `Engine.seed`."""
-        if found := [path for path in map(paths.database, identity.names) if path.exists()]:
-            raise Conflict(f"{found[0]} already exists", hint="use another name (-c)")
-        inner_folder(paths.saved)
-        with TemporaryDirectory(prefix=".scratch-", dir=paths.saved) as folder:
-            try:
-                file = SnapshotFile.at(snapshot)
-                identity = self.create(
-                    file, Path(folder), identity, learners=(), bump_to=0, may_keep_ids=False
-                )
-            except ConfigError as error:
-                raise BadRequest(str(error), hint="use another backup") from error
-            for name in identity.names:
-                inner_folder(paths.folder(name))
-                shutil.move(Path(folder, name, "db"), paths.database(name))
-        return identity
 
     def _restore(
         self, file: Path, directory: Path, name: str, peers: Mapping[str, str], token: str

@@ -21,7 +21,7 @@ from conclave.cluster.model.recovery import Condition
 from conclave.cluster.settings.config import Identity
 
 if TYPE_CHECKING:
-    from conclave.node.storage.snapshot_file import SnapshotFile
+    from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 
 COPY_ATTEMPTS: Final = 10
 OF_THE_HOST: Final = frozenset(
@@ -51,6 +51,8 @@ class Contents:
     voters: frozenset[int] = frozenset()
     learners: frozenset[int] = frozenset()
     """Zeros and empty values mean that the store does not tell."""
+    has_auth: bool | None = None
+    """Authentication is enabled; None = unknown."""
 
 
 class Changing(Exception):
@@ -59,6 +61,9 @@ class Changing(Exception):
 
 class Stores(Protocol):
     """The stores of one engine. `scratch` is an empty directory, which the caller deletes."""
+
+    empty_bytes: int
+    """The disk space of a store without data."""
 
     def check(self) -> None:
         """Check that the programs for `export` and `create` exist.
@@ -79,6 +84,9 @@ class Stores(Protocol):
 
     def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
         """Write a snapshot file of a readable store, with all of its log applied."""
+
+    def size_for(self, summary: Summary) -> int:
+        """The estimated size of a snapshot's data in a store, as its quota counts it."""
 
     def create(
         self,

@@ -16,7 +16,7 @@ from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
 from conclave.node.storage.disk import encode_conf
 from conclave.node.storage.restore import first_state
 from conclave.node.storage.salvage import Salvaged
-from conclave.node.storage.snapshot_file import SnapshotFile
+from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.boot import check_against_mark, open_store
 from conclave.store.config import OFFLINE
 from conclave.store.copy import clone_founder
@@ -32,6 +32,8 @@ WRITE_FAILURES: Final[tuple[type[Exception], ...]] = (DiskFailed, *LevelDBEngine
 
 class OwnStores:
     """LevelDB directories with their marks."""
+
+    empty_bytes = 0
 
     def check(self) -> None:
         """No programs are needed."""
@@ -50,6 +52,9 @@ class OwnStores:
     def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
         with _salvaged(database, scratch) as (salvaged, _):
             salvaged.export(snapshot)
+
+    def size_for(self, summary: Summary) -> int:
+        return summary.state_bytes
 
     def create(
         self,
@@ -143,6 +148,7 @@ def _describe(salvaged: Salvaged, mark: MarkFigures | None, repaired: str) -> Co
         member_id=image.meta.member_id,
         voters=frozenset(conf.voters),
         learners=frozenset(conf.learners),
+        has_auth=salvaged.machine.auth.enabled,
     )
     if salvaged.machine.corrupt:
         return replace(found, condition="corrupt", detail="it has a CORRUPT alarm")

@@ -1,8 +1,7 @@
 """The commands `save` and `restore`, which bring a running cluster back to an earlier state.
 
     save      suspend all nodes ─► copy their databases ─► resume
-    restore   link the saved files into .next ─► kill all nodes ─► rename .next to .restore
-              ─► move the files into the nodes' directories ─► start
+    restore   link the saved files into a scratch directory ─► `replacement`
 
 A saved state has the files of all members. So Raft continues as after a power failure of all
 members at the moment of the save: with the same keys, revisions, leases, users and members.
@@ -10,10 +9,9 @@ members at the moment of the save: with the same keys, revisions, leases, users 
 The folders below `saved/`, and what the next start does with them after a crash:
 
     NAME/        saved.json, and n1/db … of each node
-    .next/       a state that is being copied; deleted
     .replaced/   the earlier state of a name during a save; put back if the new one is missing
-    .restore/    a restore that is committed; completed
     import-…/    made from a snapshot file for one restore, marked by the file `imported`; deleted
+    .next/       a state that version 0.8.0 or earlier was copying; deleted
 """
 
 from __future__ import annotations
@@ -21,31 +19,28 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import Any, Final
 
-from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.directories.space import keeping_reserve
 from conclave.cluster.host.places import read_json, write_json
-from conclave.cluster.host.refusal import refusal, usable
-from conclave.cluster.management.commands import Commands
+from conclave.cluster.host.refusal import usable
+from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.management.params import SavedState
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
-from conclave.cluster.operations.turns import Turns
-from conclave.cluster.resources import restored_stores
-from conclave.cluster.settings.config import ClusterPaths
-from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.operations.stores import intent
+from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.progress import report
 from conclave.store.directory import sync_path
+from conclave.store.space import size_of_tree
 
-START_MS: Final = 60_000
-COMMITTED: Final = ".restore"
 IMPORTED: Final = "imported"
 """This file is in a state that was made from a snapshot file, and is deleted after its use."""
 
@@ -108,68 +103,47 @@ def put_back(replaced: Path) -> None:
     shutil.rmtree(replaced, ignore_errors=True)
 
 
-def finish_restore(paths: ClusterPaths) -> None:
-    """Put the copies of a committed restore in place, if there is one."""
-    if not (committed := paths.saved / COMMITTED).exists():
-        return
-    from conclave.store.copy import place_member
-
-    for folder in committed.iterdir():
-        place_member(folder / "db", paths.database(folder.name))
-    restored_stores.record(paths, {})
-    shutil.rmtree(committed)
-
-
 class SavedStates:
     """The saved states of one cluster."""
 
     def __init__(
-        self,
-        supervisor: Supervisor,
-        registry: NodeRegistry,
-        paths: ClusterPaths,
-        commands: Commands,
-        turns: Turns,
+        self, commands: Commands, registry: NodeRegistry, replacement: Replacement
     ) -> None:
-        """Complete an interrupted restore, and register the commands. No node runs yet.
+        """Clean up after an interrupted save, and register the commands.
 
         Raises:
-            StartFailed: the restore cannot be completed.
+            StartFailed: the directory cannot be used.
         """
-        self._supervisor = supervisor
+        self._supervisor = commands.supervisor
         self._registry = registry
-        self._paths = paths
-        self._commands = commands
-        self._turns = turns
-        self._next = paths.saved / ".next"
+        self._replacement = replacement
+        self._paths = paths = replacement.paths
         self._replaced = paths.saved / ".replaced"
-        self._committed = paths.saved / COMMITTED
         with usable(paths.saved):
             put_back(self._replaced)
-            for left in (self._next, *(file.parent for file in paths.saved.glob(f"*/{IMPORTED}"))):
+            imported = (file.parent for file in paths.saved.glob(f"*/{IMPORTED}"))
+            for left in (paths.saved / ".next", *imported):
                 shutil.rmtree(left, ignore_errors=True)
-            finish_restore(self._paths)
         commands.register(
             save=self._run("save", self._save), restore=self._run("restore", self._restore)
         )
 
-    def _run(self, command: str, act: Callable[[str], Any]) -> Callable[[SavedState], Any]:
+    def _run(
+        self, command: str, act: Callable[[str], Awaitable[Result]]
+    ) -> Callable[[SavedState], Awaitable[Result]]:
         """Make a handler that runs in its turn."""
 
-        async def alone(name: str) -> Mapping[str, Any]:
+        async def alone(name: str) -> Result:
             began_ms = self._supervisor.events.now_ms()
             self._check_all_members()
-            try:
-                await act(name)
-            finally:
-                shutil.rmtree(self._next, ignore_errors=True)
+            done = await act(name)
             ms = round(self._supervisor.events.now_ms() - began_ms, 3)
-            return {"name": name, "ms": ms}
+            return {"name": name, "ms": ms, **done}
 
-        async def run(params: SavedState) -> Mapping[str, Any]:
+        async def run(params: SavedState) -> Result:
             if not NAME.fullmatch(params.name):
                 raise BadRequest(f"invalid state name {params.name!r}: use a-z 0-9 - _")
-            return await self._turns.run(command, partial(alone, params.name))
+            return await self._replacement.alone(command, partial(alone, params.name))
 
         return run
 
@@ -197,73 +171,61 @@ class SavedStates:
 
     # Save.
 
-    async def _save(self, name: str) -> None:
-        nodes, folder = list(self._supervisor.nodes), self._paths.saved / name
-        async with self._supervisor.all_paused():
-            await self._in_thread(lambda: self._copy([node.name for node in nodes]))
-        members = {node.name: node.member_id for node in nodes}
-        changed_at = self._supervisor.changed_at
+    async def _save(self, name: str) -> Result:
+        paths = self._paths
+        members = {node.name: node.member_id for node in self._supervisor.nodes}
+        needed = sum(size_of_tree(paths.database(member)) for member in members)
 
-        def finish() -> None:
+        def copy(folder: Path) -> None:
+            from conclave.store.copy import copy_member
+
+            for done, member in enumerate(members, 1):
+                copy_member(paths.database(member), folder / member / "db")
+                report("copying the stores", done, len(members))
+
+        def finish(folder: Path, changed_at: int) -> None:
             from conclave.store.copy import settle
 
             for done, member in enumerate(members, 1):
-                settle(self._next / member / "db")
+                settle(folder / member / "db")
                 report("syncing the copies", done, len(members))
-            describe(self._next, members, changed_at)
-            put_in_place(self._next, folder, self._replaced)
+            describe(folder, members, changed_at)
+            put_in_place(folder, paths.saved / name, self._replaced)
 
-        await self._in_thread(finish)
+        with keeping_reserve("the saved state", paths.data, needed), Scratch(paths) as scratch:
+            async with self._supervisor.all_paused():
+                await asyncio.to_thread(copy, scratch.path)
+            await asyncio.to_thread(finish, scratch.path, self._supervisor.changed_at)
         self._supervisor.events.append("cluster.saved", name=name)
-
-    def _copy(self, names: list[str]) -> None:
-        from conclave.store.copy import copy_member
-
-        self._clear_next()
-        for done, name in enumerate(names, 1):
-            copy_member(self._paths.database(name), self._next / name / "db")
-            report("copying the stores", done, len(names))
+        return {}
 
     # Restore.
 
-    async def _restore(self, name: str) -> None:
-        saved = self._find(name)
-        nodes = list(self._supervisor.nodes)
-        await self._in_thread(self._clear_next)
-        links = (partial(self._link, name, node.name) for node in nodes)
-        await asyncio.gather(*map(self._in_thread, links))  # together, because syncs wait
-        await self._supervisor.kill_all()
-        try:
-            os.rename(self._next, self._committed)
-            finish_restore(self._paths)
-        except OSError as error:
-            # Some nodes may have the new state, and others the old one: start none of them.
-            self._supervisor.closing = True
-            failed = refusal(error, self._paths.saved)
-            failed.hint = "conclave down, then conclave up, which completes the restore"
-            raise failed from error
-        self._supervisor.rewind(int(saved["changed_at"]))
-        self._supervisor.events.append("cluster.restored", name=name)
-        with self._registry.equal_stores():
-            await asyncio.gather(*(self._supervisor.start(node) for node in nodes))
-        await asyncio.gather(*(self._supervisor.ready(node) for node in nodes))
-        await self._supervisor.await_work(
-            nodes,
-            self._supervisor.health.ready,
-            Deadline(START_MS),
-            "waiting for the restored cluster to start",
+    async def _restore(self, name: str) -> Result:
+        nodes, identity = list(self._supervisor.nodes), self._registry.identity
+        wanted = intent.Intent(
+            old=identity,
+            new=identity,
+            learners=[node.name for node in nodes if node.learner],
+            seed_digest=self._registry.config.seed_digest,
+            state=name,
+            changed_at=int(self._find(name)["changed_at"]),
         )
+        with Scratch(self._paths) as scratch:
+            links = (asyncio.to_thread(self._link, name, node.name, scratch.path) for node in nodes)
+            await asyncio.gather(*links)  # together, because syncs wait
+            await asyncio.to_thread(intent.write, scratch.path, wanted)
+            self._replacement.commit(scratch.path)
+        after = await self._replacement.complete()
+        await asyncio.gather(*map(self._supervisor.ready, nodes))
+        return {"restarted": after.restarted}
 
-    def _link(self, name: str, node: str) -> None:
+    def _link(self, name: str, node: str, folder: Path) -> None:
         from conclave.store.copy import link_member
 
-        saved, copy = self._paths.saved / name / node / "db", self._next / node / "db"
         # The data of an ephemeral cluster do not outlive a power cut anyway.
-        link_member(saved, copy, sync=not self._supervisor.config.ephemeral)
-
-    def _clear_next(self) -> None:
-        inner_folder(self._paths.saved)
-        shutil.rmtree(self._next, ignore_errors=True)
+        sync = not self._supervisor.config.ephemeral
+        link_member(self._paths.saved / name / node / "db", folder / node / "db", sync=sync)
 
     def _find(self, name: str) -> Mapping[str, Any]:
         """The document of a saved state.
@@ -289,14 +251,3 @@ class SavedStates:
                 f"-c {self._supervisor.config.name}",
             )
         return saved
-
-    async def _in_thread(self, work: Callable[[], None]) -> None:
-        """Work on files in a thread.
-
-        Raises:
-            ClusterError: the system refused.
-        """
-        try:
-            await asyncio.to_thread(work)
-        except OSError as error:
-            raise refusal(error, self._paths.saved) from error

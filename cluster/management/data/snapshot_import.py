@@ -13,7 +13,7 @@ from pathlib import Path
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.management.data.saved_states import IMPORTED, describe
 from conclave.cluster.model.recovery import Replaced
-from conclave.cluster.operations.stores import aside
+from conclave.cluster.operations.stores import aside, intent
 from conclave.cluster.operations.stores.drive import old_supervisor_error
 from conclave.cluster.operations.stores.prepare import Bump, Source, prepare_restore
 from conclave.cluster.operations.stores.scratch import Scratch, give_to_owner
@@ -31,8 +31,9 @@ def restore_as_saved_state(
     """
     paths, state = site.paths, site.paths.saved / f"import-{os.urandom(4).hex()}"
     with site.explaining(), Scratch(paths) as scratch:
-        wanted = prepare_restore(site, source, bump, scratch.path)
-        if wanted.new != wanted.old:
+        result = prepare_restore(site, source, bump, scratch.path)
+        wanted = intent.read(scratch.path)
+        if wanted is None or wanted.new != wanted.old:
             raise old_supervisor_error(site)
         for name in wanted.new.names:
             settle(scratch.path / name / "db")
@@ -41,9 +42,9 @@ def restore_as_saved_state(
         paths.aside.mkdir(mode=0o700, exist_ok=True)
         give_to_owner(paths, paths.aside, *scratch.path.rglob("*"))
         client.save(state.name)
-        aside.move(state, Path(wanted.result["set_aside"]))
+        aside.move(state, Path(result["set_aside"]))
         os.rename(scratch.path, state)
         try:
-            return {**wanted.result, "restarted": client.restore(state.name).get("restarted", [])}
+            return {**result, "restarted": client.restore(state.name).get("restarted", [])}
         finally:
             shutil.rmtree(state, ignore_errors=True)

@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from conclave.cluster.client.patience import IDLE_MS
+from conclave.cluster.directories.space import check_room
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.management import params as api
@@ -29,6 +30,7 @@ from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
+from conclave.store.space import size_of_tree
 
 COMPARE_MS: Final = 30_000
 LOGIN_MS: Final = 10_000
@@ -121,6 +123,7 @@ class MemberCommands:
 
     async def _add(self, params: api.Add, deadline: Deadline) -> Result:
         name = self._registry.free_name()
+        self._check_room_for_store(name)
         self._registry.prepare(name)
         actual = await self._controller.observe(name, deadline)
         await self._controller.perform(
@@ -178,6 +181,7 @@ class MemberCommands:
         self._check_room_for_learner(actual.members, actual.node_id or actual.unstarted_id)
         if node is not None and leaves:
             self._check_removable(node)
+            self._check_room_for_store(name)
         self._registry.prepare(name)
         change = Change("replace", name, actual.node_id if leaves else 0, learner)
         await self._controller.perform(change, actual, deadline, joins=joins)
@@ -186,12 +190,21 @@ class MemberCommands:
     async def _defrag(self, params: api.Defrag, deadline: Deadline) -> Result:
         """etcd's maintenance request. It changes no membership, but needs the same client."""
 
+        failed: list[str] = []
+
         async def act(node: Node) -> bool:
             if node.state is not State.RUNNING:
                 raise Degraded(f"the node is {node.state.value}", hint="conclave status")
+            if failed:  # the same cause could take this node down too
+                raise ClusterError(f"skipped, because it has failed on {failed[0]}")
             self._commands.check_hit("defrag", [node.name])
-            with self._commands.hitting([node.name]):
-                await self._defragment(node, deadline)
+            try:
+                with self._commands.hitting([node.name]):
+                    await self._check_room_for_rewrite(node)
+                    await self._defragment(node, deadline)
+            except ClusterError:
+                failed.extend([] if node.learner else [node.name])  # a learner refuses the request
+                raise
             self._supervisor.events.append("node.defragmented", node.name)
             return True
 
@@ -226,6 +239,21 @@ class MemberCommands:
         return {"user": params.user}
 
     # Checks.
+
+    async def _check_room_for_rewrite(self, node: Node) -> None:
+        """A real etcd writes a second database. Unlike a node, it does not check the space."""
+        if self._supervisor.config.engine == "etcd" and node.database is not None:
+            request = (await self._requests.client()).bytes_in_use
+            needed = await asyncio.to_thread(request, node.direct_endpoint, CALL_S)
+            check_room("the defragmentation", node.database, needed)
+
+    def _check_room_for_store(self, name: str) -> None:
+        """Check that a new node's copy of the data fits. The smallest store is the estimate."""
+        stores = [node.database for node in self._supervisor.nodes.serving if node.database]
+        if stores:
+            data = stores[0].parent.parent
+            directory = data / name if (data / name).is_dir() else data
+            check_room(f"the store of {name}", directory, min(map(size_of_tree, stores)))
 
     def _check_room_for_learner(self, members: Mapping[int, bool], own_id: int) -> None:
         """Check that there is no other learner, because the new node starts as one and only one is

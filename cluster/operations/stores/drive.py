@@ -6,6 +6,7 @@ them and launches a supervisor, which installs them as it would after an interru
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import closing
@@ -33,9 +34,10 @@ from conclave.cluster.operations.stores.rescue import endangered_files
 from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survey import survey
-from conclave.cluster.operations.stores.survivor import plan
+from conclave.cluster.operations.stores.survivor import Survey, plan
 
 START_S: Final = 600.0
+RECENT_S: Final = 1.0
 T = TypeVar("T")
 
 
@@ -48,6 +50,8 @@ class Driver:
         self._conclave = conclave
         self.has_begun = False
         """The operation goes on if this process is interrupted."""
+        self._recent: tuple[float, Site, Survey] | None = None
+        """The time and the findings of `examine`."""
 
     def site(self) -> Site:
         """The cluster as it is now.
@@ -66,7 +70,11 @@ class Driver:
                 raise
             if (site := Site(data)).config.ephemeral:
                 raise
-            return site
+            if not intent.lacks_only_files(site.paths):
+                return site
+            with site.explaining(), closing(claim(site.paths.lock, data)):
+                intent.resume(site.paths)
+            return Site(data)
         return Site(Path(status["directory"]), status, self._client.token())
 
     def recover(self, *, dry_run: bool = False) -> Recovery:
@@ -78,7 +86,7 @@ class Driver:
             self.has_begun = not dry_run
             return self._client.recover(dry_run=dry_run)
         made, result = None, None
-        if intent.pending(site.paths) is not None:
+        if _is_unfinished(site):
             result = None if dry_run else self._complete(site)
         elif dry_run:
             with site.explaining():
@@ -88,15 +96,30 @@ class Driver:
         name = self._client.name
         return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": made, "result": result}
 
+    def examine(self) -> tuple[Site, Survey]:
+        """Read the stores. A restore that follows at once does not read them again."""
+        site = self.site()
+        if intent.pending(site.paths) is not None:  # its stores are being moved
+            return site, Survey(cluster=site.config.name, nodes=())
+        with site.explaining():
+            found = survey(site)
+        self._recent = time.monotonic(), site, found
+        return site, found
+
     def restore(self, source: Source, bump: Bump) -> Replaced:
         """Replace the data of all nodes. An unfinished operation is completed first."""
-        site = self.site()
-        if intent.pending(site.paths) is not None:
+        recent, self._recent = self._recent, None
+        found: Survey | None
+        if recent is not None and time.monotonic() - recent[0] < RECENT_S:
+            _, site, found = recent
+        else:
+            site, found = self.site(), None
+        if _is_unfinished(site):
             earlier = self._complete(site)
             if _is_same(earlier, source, bump):
                 return earlier
-            site, self.has_begun = self.site(), False
-        return self._replace(site, partial(prepare_restore, site, source, bump))[1]
+            site, found, self.has_begun = self.site(), None, False
+        return self._replace(site, partial(prepare_restore, site, source, bump, found=found))[1]
 
     def _replace(self, site: Site, prepare: Callable[[Path], T]) -> tuple[T, Replaced]:
         """Prepare new stores in a scratch directory, commit them, and wait until they serve."""
@@ -113,9 +136,10 @@ class Driver:
         return prepared, self._complete(site)
 
     def _complete(self, site: Site) -> Replaced:
-        """Wait until the cluster serves with the stores that were committed last."""
+        """Wait until the committed stores serve."""
         self.has_begun = True
         if site.status is None:
+            committed = intent.pending(site.paths)
             config = replace(site.config, name=self._client.name)
             if config.directory:
                 config = replace(config, directory=str(site.paths.data))
@@ -123,8 +147,16 @@ class Driver:
                 deque(launch(config, idle_s=START_S, retain=True, conclave=self._conclave), 0)
             except ClusterError as error:
                 error.message = f"the cluster does not start with its new data: {error.message}"
+                if committed and committed.result:
+                    intent.tell_of_old(error, site.paths, committed.result)
                 raise
         return self._client.install()
+
+
+def _is_unfinished(site: Site) -> bool:
+    """Whether a recovery or a restore is committed, and its result was not reported."""
+    committed = intent.pending(site.paths)
+    return committed is not None and committed.result is not None
 
 
 def has_old_supervisor(site: Site) -> bool:

@@ -1,4 +1,4 @@
-"""The record of a recovery or a restore, and the steps that put its new stores in place.
+"""The record of a replacement of all stores, and the steps that put the new ones in place.
 
     saved/.scratch-…/    new stores (n1/db …) and intent.json; deleted if their command is killed
     saved/.operation/    the same directory after `commit`, until the nodes have started
@@ -11,6 +11,8 @@ Only the holder of `supervisor.lock` may commit, install or finish.
 from __future__ import annotations
 
 import os
+import shutil
+import stat
 import time
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
@@ -21,9 +23,10 @@ from typing import Final
 
 import msgspec
 
+from conclave.cluster.directories.space import check_room
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
-from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations.stores import aside
 from conclave.cluster.operations.stores.rescue import RESCUED
@@ -31,8 +34,9 @@ from conclave.cluster.operations.stores.scratch import discard
 from conclave.cluster.resources import restored_stores
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import ClusterPaths, Identity
-from conclave.store.directory import DataDirectory
+from conclave.store.directory import DataDirectory, sync_path
 from conclave.store.errors import DirectoryHeld
+from conclave.store.space import reserve_for, size_of_tree
 
 FILE: Final = "intent.json"
 OLD_FILES: Final = ("db", "db.fatal", "db.synced", RESCUED)
@@ -45,11 +49,17 @@ class Intent(msgspec.Struct, frozen=True, kw_only=True):
 
     old: Identity
     new: Identity
-    learners: list[str]
+    learners: list[str] = []
     seed_digest: str
-    result: Replaced
+    result: Replaced | None = None
+    """Of a recovery or a restore, which set the old stores aside. None = they are deleted: a saved
+    state rolls them back, and a first start has none."""
     uuids: dict[str, str] = {}
-    """Of the new stores by node, if the IDs stay."""
+    """Of the new stores by node, if older stores have the same IDs and must not return."""
+    state: str = ""
+    """The name of a saved state."""
+    changed_at: int = 0
+    """The log index of the last membership change in the new stores."""
 
 
 def write(folder: Path, intent: Intent) -> None:
@@ -57,9 +67,22 @@ def write(folder: Path, intent: Intent) -> None:
     write_json(folder / FILE, {"format": 1, **msgspec.to_builtins(intent)})
 
 
+def read(folder: Path) -> Intent | None:
+    """The intent beside some stores; None = there is none."""
+    try:
+        return msgspec.convert(read_json(folder / FILE), Intent)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except (ValueError, msgspec.ValidationError) as error:
+        raise Conflict(
+            f"{folder / FILE} is corrupt: {error}",
+            hint=f"mv {quote(str(folder))} DIR, then repeat the recovery or the restore",
+        ) from error
+
+
 def pending(paths: ClusterPaths) -> Intent | None:
     """The intent that is committed and not finished; None = there is none."""
-    return _read(_committed(paths))
+    return read(_committed(paths))
 
 
 def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> Intent:
@@ -69,9 +92,10 @@ def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> I
         voters: nodes that are known to vote now. The new stores must not undo a promotion.
 
     Raises:
-        Conflict: their command has ended, or another one has changed the cluster.
+        Conflict: their command has ended, or another one has changed the cluster. Or the stores
+            could not be moved.
     """
-    intent, stored = _read(folder), configuration.load(paths.config)
+    intent, stored = read(folder), configuration.load(paths.config)
     if (
         intent is None
         or stored is None
@@ -83,47 +107,82 @@ def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> I
             "the cluster or the new stores changed in the meantime, so nothing was replaced",
             hint="run the command again",
         )
+    check_movable(paths, intent.new.names)
+    _check_room(paths, folder, intent)
+    sync_path(paths.data)  # `saved` may be new
     aside.move(folder, _committed(paths))
     return intent
 
 
-def install(paths: ClusterPaths, intent: Intent) -> None:
-    """Take the steps on files, before a new supervisor reads `cluster.json`."""
-    move_stores(paths, intent)
-    record_ids(paths, intent)
+def resume(paths: ClusterPaths) -> None:
+    """Take the remaining steps on files, before a new supervisor reads `cluster.json`. An intent
+    with a result stays, until the nodes have started and its command can report that."""
+    _convert_earlier(paths)
+    if (intent := pending(paths)) is not None:
+        move_stores(paths, intent)
+        record_ids(paths, intent)
+        if intent.result is None:
+            finish(paths)
+
+
+def lacks_only_files(paths: ClusterPaths) -> bool:
+    """Whether a replacement is unfinished that `resume` completes without a start."""
+    intent = pending(paths)
+    return _earlier(paths).exists() if intent is None else intent.result is None
 
 
 def unmoved(paths: ClusterPaths, intent: Intent) -> list[str]:
     """The nodes whose new store is not in its place yet."""
-    return [name for name in intent.new.names if (_committed(paths) / name / "db").exists()]
+    new = _committed(paths)
+    return [
+        name
+        for name in intent.new.names
+        if (new / name / "db").exists() or (new / name / "db.mark").exists()
+    ]
+
+
+def tell_of_old(error: ClusterError, paths: ClusterPaths, result: Replaced) -> None:
+    """Add the place of the old data to an error after the commit, and the way back."""
+    place = _place_of_old(paths, result)
+    error.data = {**error.data, "set_aside": str(place), "undo": result["undo"]}
+    if place.exists():
+        error.message += f"; the old data is in {place}"
+    else:
+        error.message += f"; the old data is unchanged, and will be set aside in {place}"
+    if result["undo"]:
+        error.hint = "; ".join(filter(None, (error.hint, f"to go back: {result['undo']}")))
 
 
 def move_stores(paths: ClusterPaths, intent: Intent) -> None:
-    """Set the old stores aside, and move the new ones into their places."""
-    place = paths.aside / Path(intent.result["set_aside"]).name  # the data may have been moved
+    """Move the old stores away, and the new ones into their places."""
+    place = _place_of_old(paths, intent.result) if intent.result else None
     for name in unmoved(paths, intent):
         new, folder = _committed(paths) / name, paths.folder(name)
-        if not aside.cluster_id_of(place):
+        if place and not aside.cluster_id_of(place):
             aside.create(place, intent.old.cluster_id)
+        is_new = not folder.exists()
         inner_folder(folder)
+        if is_new:
+            sync_path(folder.parent)
+        _make_private(new)
+        files = [file for file in ("db.mark", "db") if (new / file).exists()]
         with _without_process(folder):
-            for file in OLD_FILES:
-                aside.set_aside(folder / file, place / name)
-            if (new / "db.mark").exists():
-                aside.set_aside(folder / "db.mark", place / name)
-                aside.move(new / "db.mark", folder / "db.mark")
-            aside.move(new / "db", folder / "db")
+            for file in dict.fromkeys((*OLD_FILES, *files) if "db" in files else files):
+                _clear(folder / file, place / name if place else None)
+            for file in files:
+                aside.move(new / file, folder / file)
 
 
 def record_ids(paths: ClusterPaths, intent: Intent) -> None:
     """Record the IDs and the revision of the stores that were moved."""
     restored_stores.record(paths, {intent.new.member_id(n): u for n, u in intent.uuids.items()})
-    if (revision := intent.result["bumped_to"] or 0) > highest_bump(paths):
+    if intent.result and (revision := intent.result["bumped_to"] or 0) > highest_bump(paths):
         write_json(_bumped(paths), {"revision": revision})
     stored = configuration.load(paths.config)
     if stored is not None and stored[1] == intent.old:
-        config = replace(stored[0], seed_digest=intent.seed_digest)
-        configuration.save(paths.config, config, intent.new)
+        wanted = replace(stored[0], seed_digest=intent.seed_digest), intent.new
+        if wanted != stored:
+            configuration.save(paths.config, *wanted)
 
 
 def finish(paths: ClusterPaths) -> None:
@@ -139,7 +198,7 @@ def highest_bump(paths: ClusterPaths) -> int:
 
 
 def check_movable(paths: ClusterPaths, names: tuple[str, ...]) -> None:
-    """Check before a commit that `install` can move the stores.
+    """Check that the stores of these nodes can be moved.
 
     Raises:
         Conflict: it could not.
@@ -157,24 +216,64 @@ def check_movable(paths: ClusterPaths, names: tuple[str, ...]) -> None:
             )
 
 
+def _check_room(paths: ClusterPaths, folder: Path, intent: Intent) -> None:
+    """A store is copied to and from a node's own disk. After the commit, there is no way back."""
+    names = [name for name in intent.new.names if is_mount_point(paths.folder(name))]
+    old_bytes = {name: size_of_tree(paths.database(name)) for name in names}
+    for name in names:
+        new_bytes = size_of_tree(folder / name)
+        if (growth := new_bytes - old_bytes[name]) > 0:
+            check_room(f"the store of {name}", paths.folder(name), growth, reserve_for(new_bytes))
+    if names and intent.result:
+        check_room("the old stores", paths.data, sum(old_bytes.values()))
+
+
+def _place_of_old(paths: ClusterPaths, result: Replaced) -> Path:
+    return paths.aside / Path(result["set_aside"]).name  # the data may have been moved
+
+
+def _clear(path: Path, place: Path | None) -> None:
+    """Set a file or a directory aside, or else delete it."""
+    if place is not None:
+        aside.set_aside(path, place)
+    elif path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def _make_private(root: Path) -> None:
+    """A command builds stores with its caller's umask."""
+    for path in (root, *root.rglob("*")):
+        if (mode := stat.S_IMODE(path.lstat().st_mode)) & 0o077 and not path.is_symlink():
+            with suppress(PermissionError):  # the file system has no modes
+                path.chmod(mode & 0o700)
+
+
+def _convert_earlier(paths: ClusterPaths) -> None:
+    """Up to version 0.8.0, the stores of a saved state or a first start were committed as
+    `saved/.restore`, without an intent. One beside them is newer."""
+    folder = _earlier(paths)
+    if not folder.exists() or (stored := configuration.load(paths.config)) is None:
+        return
+    if pending(paths):
+        discard(folder)
+        return
+    config, identity = stored
+    write(folder, Intent(old=identity, new=identity, seed_digest=config.seed_digest))
+    aside.move(folder, _committed(paths))
+
+
+def _earlier(paths: ClusterPaths) -> Path:
+    return paths.saved / ".restore"
+
+
 def _committed(paths: ClusterPaths) -> Path:
     return paths.saved / ".operation"
 
 
 def _bumped(paths: ClusterPaths) -> Path:
     return paths.saved / ".bumped.json"
-
-
-def _read(folder: Path) -> Intent | None:
-    try:
-        return msgspec.convert(read_json(folder / FILE), Intent)
-    except (FileNotFoundError, NotADirectoryError):
-        return None
-    except (ValueError, msgspec.ValidationError) as error:
-        raise Conflict(
-            f"{folder / FILE} is corrupt: {error}",
-            hint=f"mv {quote(str(folder))} DIR, then repeat the recovery or the restore",
-        ) from error
 
 
 @contextmanager

@@ -1,9 +1,9 @@
-"""Chooses the next step of a committed recovery or restore from the actual state. Pure.
+"""Chooses the next step of a committed replacement of all stores from the actual state. Pure.
 
     STOP ─► MOVE ─► START ─► WAIT ─► FINISH or FAIL
 
 No progress is stored, so the operation can continue after an interruption at any point.
-`next_step` does the same for a membership change.
+`members.next_step` does the same for a membership change.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Builds the new stores of a recovery or a restore in a scratch directory, with their intent.
+"""Builds new stores from a snapshot in a scratch directory, with their intent.
 
-A recovery is the restore of a snapshot of the survivor. Nothing here changes a node's store.
+A recovery is the restore of a snapshot of the survivor. A first start restores the file of
+`--from-snapshot`. Nothing here changes a node's store.
 """
 
 from __future__ import annotations
@@ -12,8 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
 
+from conclave.cluster.directories.space import check_room, keeping_reserve
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
-from conclave.cluster.model.recovery import BUMP, OperationName, RecoveryPlan
+from conclave.cluster.model.recovery import BUMP, OperationName, RecoveryPlan, Replaced
 from conclave.cluster.operations.stores import aside, intent
 from conclave.cluster.operations.stores.scratch import give_to_owner
 from conclave.cluster.operations.stores.site import Site
@@ -21,6 +23,7 @@ from conclave.cluster.operations.stores.survey import export_store, read_store, 
 from conclave.cluster.operations.stores.survivor import Survey, choose, doubt, member_changes, plan
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.mark import Mark
+from conclave.store.space import size_of_tree
 
 REVISION_MAX: Final = 1 << 62
 """Leaves half of etcd's revisions for later writes."""
@@ -36,6 +39,23 @@ class Source:
     snapshot: SnapshotFile
     summary: Summary
     warnings: Sequence[str] = ()
+
+    def planned(self, operation: OperationName) -> Replaced:
+        """The result of an operation that has not replaced anything yet."""
+        return {
+            "operation": operation,
+            "source": self.name,
+            "sha256": self.summary.sha256,
+            "revision": self.summary.revision,
+            "keys": self.summary.keys,
+            "bytes": self.summary.size_bytes,
+            "bumped_to": None,
+            "nodes": [],
+            "set_aside": "",
+            "undo": "",
+            "warnings": list(self.warnings),
+            "restarted": [],
+        }
 
 
 def source_in(site: Site, place: Path) -> Source:
@@ -79,8 +99,10 @@ def before_stop(site: Site) -> RecoveryPlan:
     """
     made = plan(survey(site))
     check_plan(made)
-    if made["needed"]:
+    if survivor := made["survivor"]:
         _check_site(site)
+        size = size_of_tree(site.paths.database(survivor))
+        check_room("the recovery", site.paths.data, 2 * size)  # to export the survivor
     return made
 
 
@@ -102,26 +124,42 @@ def prepare_recovery(site: Site, folder: Path) -> RecoveryPlan:
     return made
 
 
-def prepare_restore(site: Site, source: Source, bump: Bump, folder: Path) -> intent.Intent:
-    """Build stores from a snapshot. The nodes may run."""
+def prepare_restore(
+    site: Site, source: Source, bump: Bump, folder: Path, found: Survey | None = None
+) -> Replaced:
+    """Build stores from a snapshot. The nodes may run. `found` is a recent survey."""
     _check_site(site)
-    found = survey(site)
-    return _build(site, found, source, folder, "restore", bump)
+    return _build(site, found or survey(site), source, folder, "restore", bump)
+
+
+def prepare_first(site: Site, snapshot: SnapshotFile, folder: Path) -> None:
+    """Build the first stores of a cluster."""
+    _check_site(site)
+    old, needed = site.identity, len(site.identity.names) * site.stores.empty_bytes
+    with keeping_reserve("the new stores", site.paths.data, needed):
+        new = site.stores.create(snapshot, folder, old, learners=(), bump_to=0, may_keep_ids=True)
+    _seal(site, folder, intent.Intent(old=old, new=new, seed_digest=snapshot.digest))
+
+
+def check_room_for(site: Site, summary: Summary) -> None:
+    """Check that new stores with this data fit beside the old ones. Raises `DiskLow`."""
+    check_room("the new stores", site.paths.data, _bytes_for(site, summary))
+
+
+def _bytes_for(site: Site, summary: Summary) -> int:
+    """One more store than there are nodes: LevelDB compacts, and etcdutl reads a copy."""
+    size, nodes = site.stores.size_for(summary), len(site.identity.names)
+    return nodes * (site.stores.empty_bytes + size) + size
 
 
 def _check_site(site: Site) -> None:
-    if (site.paths.saved / ".restore").exists():  # the next start would overwrite the new stores
-        raise Conflict(
-            "the restore of a saved state is unfinished",
-            hint=f"{site.command('down')}, then {site.command('up')}",
-        )
     site.stores.check()
     intent.check_movable(site.paths, site.identity.names)
 
 
 def _build(
     site: Site, found: Survey, source: Source, folder: Path, operation: OperationName, bump: Bump
-) -> intent.Intent:
+) -> Replaced:
     summary, stores = source.summary, found.stores.values()
     seen = max(intent.highest_bump(site.paths), *(each.revision or 0 for each in stores))
     bump_to = _bumped(summary.revision, seen, bump)
@@ -136,42 +174,43 @@ def _build(
     # Like etcdutl, a plain restore keeps the IDs, so that saved states and faults remain valid. New
     # IDs shut out members elsewhere, and tell clients that a bump is more than a compaction.
     all_here = all(each.condition == "intact" for each in stores) and not found.external_members
-    identity = site.stores.create(
-        source.snapshot,
-        folder,
-        site.identity,
-        learners=learners,
-        bump_to=bump_to,
-        may_keep_ids=all_here and not bump_to,
-    )
+    with keeping_reserve("the new stores", site.paths.data, _bytes_for(site, summary)):
+        identity = site.stores.create(
+            source.snapshot,
+            folder,
+            site.identity,
+            learners=learners,
+            bump_to=bump_to,
+            may_keep_ids=all_here and not bump_to,
+        )
     config, place = site.config, aside.new_place(site.paths, operation)
     is_seed = os.path.realpath(source.name) == config.seed_path
     undo = aside.undo_command(place, config.name, bump=bool(bump_to))
+    result: Replaced = {
+        **source.planned(operation),
+        "bumped_to": bump_to or None,
+        "nodes": list(identity.names),
+        "set_aside": str(place),
+        "undo": undo if choose(found.stores) else "",
+        "warnings": warnings,
+    }
     record = intent.Intent(
         old=site.identity,
         new=identity,
         learners=learners,
         seed_digest=summary.sha256 if is_seed else config.seed_digest,
         uuids={name: _uuid(folder / name) for name in identity.names if identity == site.identity},
-        result={
-            "operation": operation,
-            "source": source.name,
-            "sha256": summary.sha256,
-            "revision": summary.revision,
-            "keys": summary.keys,
-            "bytes": summary.size_bytes,
-            "bumped_to": bump_to or None,
-            "nodes": list(identity.names),
-            "set_aside": str(place),
-            "undo": undo if choose(found.stores) else "",
-            "warnings": warnings,
-            "restarted": [],
-        },
+        result=result,
     )
+    _seal(site, folder, record)
+    return result
+
+
+def _seal(site: Site, folder: Path, record: intent.Intent) -> None:
+    """Make the stores durable, and then record their intent."""
     aside.sync_tree(folder)
     intent.write(folder, record)
     give_to_owner(site.paths, *folder.rglob("*"), folder)
-    return record
 
 
 def _uuid(node_folder: Path) -> str:

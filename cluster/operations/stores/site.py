@@ -42,7 +42,7 @@ class Site:
         if self.config.target:
             raise BadRequest("conclave does not manage the data of an external etcd")
         self.status = status
-        self._token = token
+        self.token = token
 
     @cached_property
     def stores(self) -> Stores:
@@ -74,7 +74,7 @@ class Site:
     def connect(self, node: NodeDocument, timeout_s: float) -> EtcdClient:
         """A client of one running node."""
         assert self.status is not None
-        return open_client(self.status, [node["client"]], token=self._token, timeout_s=timeout_s)
+        return open_client(self.status, [node["client"]], token=self.token, timeout_s=timeout_s)
 
     def command(self, words: str) -> str:
         """A command line for this cluster."""

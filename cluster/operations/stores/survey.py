@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from conclave.cluster.directories.space import keeping_reserve
 from conclave.cluster.engine.stores.interface import OF_THE_HOST, Changing, Contents
 from conclave.cluster.model.document import NodeDocument
 from conclave.cluster.model.state import State
@@ -21,6 +23,7 @@ from conclave.cluster.resources.restored_stores import expected_uuid
 from conclave.cluster.resources.served_nodes import read_served
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.storage.snapshot_file import SnapshotFile
+from conclave.store.space import size_of_tree
 
 STATUS_S: Final = 1.0
 IN_MEMORY: Final = "its files were deleted while it ran"
@@ -64,10 +67,10 @@ def read_store(site: Site, folder: Path, cluster_id: int) -> Contents:
     """Read the store in a node's directory. Without a `cluster_id`, no store is foreign.
 
     Raises:
-        OSError, Changing: it cannot be copied.
+        OSError, Changing, DiskLow: it cannot be copied.
     """
     database = _database_in(site, folder)
-    with Scratch(site.paths) as scratch:
+    with _room_for_copy(site, database, copies=1) as scratch:
         try:
             found = site.stores.read(database, scratch.path)
         except OSError as error:
@@ -86,9 +89,20 @@ def read_store(site: Site, folder: Path, cluster_id: int) -> Contents:
 
 def export_store(site: Site, folder: Path) -> SnapshotFile:
     """Return a snapshot of the readable store in a node's directory, with its whole log."""
-    with Scratch(site.paths) as scratch:
-        site.stores.export(_database_in(site, folder), scratch.path, scratch.path / "exported.db")
+    database = _database_in(site, folder)
+    with _room_for_copy(site, database, copies=2) as scratch:
+        site.stores.export(database, scratch.path, scratch.path / "exported.db")
         return SnapshotFile.at(scratch.path / "exported.db")  # mapped, so it outlasts its name
+
+
+@contextmanager
+def _room_for_copy(site: Site, database: Path, *, copies: int) -> Iterator[Scratch]:
+    needed = copies * size_of_tree(database)
+    with (
+        keeping_reserve(f"a copy of {database.parent.name}'s store", site.paths.data, needed),
+        Scratch(site.paths) as scratch,
+    ):
+        yield scratch
 
 
 def _examine(site: Site, name: str, *, serving: bool) -> Contents:

@@ -64,7 +64,8 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("trace.close", {"name": "shell"}),
 ]
 """A tour of all methods, except those that need real members, and `down`, which is the last."""
-REAL_ONLY = {"add", "defrag", "save", "restore", "recover", "install"}
+REAL_ONLY = {"add", "defrag", "save", "restore", "recover", "install", "compact"}
+REAL_ONLY |= {name for name in METHODS if name.startswith(("snapshot.", "alarm."))}
 
 
 LISTED = {each for names in EVENTS for each in names.split(", ")}

@@ -129,6 +129,7 @@ resume_command = _command(
 defrag_command = _command(
     "defrag",
     "Defragment node databases to free disk space, one node at a time.\n\n"
+    "A node whose disk lacks the space refuses. The first failure ends the command. "
     "With --engine etcd, a node does not serve requests while it is being defragmented.",
     click.option(
         "--timeout",

@@ -18,15 +18,15 @@ from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
 from conclave.tools.cli.options.connection import connection_options
 from conclave.tools.own_program import conclave_command
 from conclave.tools.settings.click_types import PathType, click_type
 from conclave.tools.terminal.progress_bar import WorkBar
 
 if TYPE_CHECKING:
-    from conclave.cluster.operations.stores.prepare import Bump, Source
-    from conclave.cluster.operations.stores.site import Site
+    from conclave.cluster.model.backup import SnapshotFacts
+    from conclave.cluster.operations.stores.prepare import Bump
     from conclave.node.storage.snapshot_file import Summary
 
 # The commands import most modules themselves, so that `--help` stays fast.
@@ -35,7 +35,6 @@ SCHEMA = "conclave/snapshot.save.v1"
 STATUS_SCHEMA = "conclave/snapshot.status.v1"
 RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
-NO_QUORUM = "there is no quorum, so the snapshot may lack acknowledged writes"
 OLD_SUPERVISOR = (
     "the supervisor is of an earlier version, so the data that is set aside lacks the writes of "
     "the last second; stop the writers first, or restart the cluster"
@@ -66,11 +65,12 @@ def snapshot_command() -> None:
 def save_command(session: Session, /, **options: Any) -> None:
     """Save keys, history, leases and users of the most current node to FILE.
 
-    An existing FILE is replaced only after the snapshot is complete. Use `-` to write to stdout. If
-    stdout is a terminal or --json is set, `-` is treated as a file name.
+    An existing FILE is replaced only after the snapshot is complete. A backup of another cluster,
+    or a newer one, is kept beside it. Use `-` to write to stdout. If stdout is a terminal or --json
+    is set, `-` is treated as a file name.
     """
-    from conclave.tools.cli.backup.files import keep_if_newer, save, save_to_stdout
-    from conclave.tools.cli.backup.newest import newest
+    from conclave.cluster.operations.backups.files import hold, save
+    from conclave.tools.cli.backup.arguments import chosen_member
 
     path, to_stdout = Path(options["file"]), options["file"] in STDOUT
     is_text = session.json or sys.stdout.isatty()
@@ -83,25 +83,20 @@ def save_command(session: Session, /, **options: Any) -> None:
             code=Exit.USAGE,
             hint="conclave snapshot save FILE, or conclave snapshot save - | gzip > FILE.gz",
         )
-    warnings: list[str] = []
-
-    def note_quorum(new: Summary) -> None:
-        if not member.has_quorum:
-            warnings.extend([NO_QUORUM, *(() if to_stdout else keep_if_newer(path, new))])
-
-    with newest(session, options) as member, WorkBar("saving", shown=session.draws):
+    with chosen_member(session, options) as member, WorkBar("saving", shown=session.draws):
         if to_stdout:
-            note_quorum(summary := save_to_stdout(member.pieces))
+            snapshot, summary = hold(member.pieces)  # so that no reader gets a damaged snapshot
         else:
-            summary = save(member.pieces, path, before_rename=note_quorum)
-    contents = f"node {member.node}, {summary_text(summary)}"
+            saved = save(member, path)
     if to_stdout:
-        session.note(f"Snapshot of {contents}")
-    else:
-        document = {"schema": SCHEMA, "path": str(path), **summary_fields(summary)}
-        document |= {"node": member.node, "quorum": member.has_quorum, "warnings": warnings}
-        session.done(document, [f"Snapshot saved at {path}", f"  {contents}"])
-    session.warn(warnings)
+        for piece in snapshot.pieces():
+            write_bytes(piece)
+        session.note(f"Snapshot of node {member.node}, {summary_text(summary)}")
+        session.warn(filter(None, [member.doubt]))
+        return
+    lines = [f"Snapshot saved at {path}", f"  node {saved['node']}, {facts_text(saved)}"]
+    session.done({"schema": SCHEMA, **saved}, lines)
+    session.warn(saved["warnings"])
 
 
 @snapshot_command.command("status", cls=Command, short_help="Check the snapshot in FILE.")
@@ -112,17 +107,15 @@ def status_command(session: Session, file: str) -> None:
 
     FILE may be compressed with gzip. Use `-` for stdin. The exit code is 2 for a corrupt file.
     """
-    from conclave.tools.cli.backup.files import NO_CHECKSUM, read
+    from conclave.cluster.operations.backups.read import status
+    from conclave.tools.cli.backup.arguments import input_of
 
     with WorkBar("reading the snapshot", shown=session.draws):
-        snapshot, summary = read(file, "conclave snapshot status -")
-    warnings = [] if summary.has_checksum else [NO_CHECKSUM]
-    document = {"schema": STATUS_SCHEMA, "path": file, **summary_fields(summary)}
-    document |= {"checksum": summary.has_checksum, "warnings": warnings}
-    verdict = "intact" if summary.has_checksum else "readable"
-    lines = [f"{snapshot.name} is {verdict}: {summary_text(summary)}", f"  sha256 {summary.sha256}"]
-    session.result(document, lines)
-    session.warn(warnings)
+        found = status(input_of(file))
+    verdict = "intact" if found["checksum"] else "readable"
+    lines = [f"{found['path']} is {verdict}: {facts_text(found)}", f"  sha256 {found['sha256']}"]
+    session.result({"schema": STATUS_SCHEMA, **found, "path": file}, lines)
+    session.warn(found["warnings"])
 
 
 def parse_bump(text: str) -> Bump:
@@ -147,10 +140,11 @@ def parse_bump(text: str) -> Bump:
     f"list again. Without N: {BUMP:,} above the highest known revision.",
 )
 @click.option("--mark-compacted", is_flag=True, help="As in etcdutl; implies --bump-revision.")
+@click.option("--dry-run", is_flag=True, help="Only check FILE, and print the warnings.")
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @pass_session
 def restore_command(
-    session: Session, file: str, bump: Bump | None, mark_compacted: bool, yes: bool
+    session: Session, file: str, bump: Bump | None, mark_compacted: bool, dry_run: bool, yes: bool
 ) -> None:
     """Replace a cluster's keys, history, leases and users with the snapshot in FILE.
 
@@ -160,7 +154,9 @@ def restore_command(
 
     FILE may be compressed with gzip, or be a directory that was set aside. Use `-` for stdin.
     """
+    from conclave.cluster.operations.backups.restore import read_source, with_consequences
     from conclave.cluster.operations.stores.drive import Driver, has_old_supervisor
+    from conclave.tools.cli.backup.arguments import input_of
 
     client, bump = connect(session), bump or ("auto" if mark_compacted else 0)
     driver = Driver(client, conclave_command())
@@ -176,7 +172,7 @@ def restore_command(
             hint=f"conclave ls, or {create}" if Path(file).is_file() else "conclave ls",
         ) from error
     with working(session, driver, "reading the snapshot"):
-        source = source_of(site, file, bump)
+        source = with_consequences(read_source(site, input_of(file), bump), *driver.examine())
     if is_old := has_old_supervisor(site):
         source = replace(source, warnings=[*source.warnings, OLD_SUPERVISOR])
     session.warn(source.warnings)
@@ -184,6 +180,10 @@ def restore_command(
         session.note(NO_BUMP)
     contents = summary_text(source.summary)
     question = f"replace all data in {client.name} with the snapshot {file} ({contents})"
+    document = {"schema": RESTORE_SCHEMA, "path": str(Path(file)), "ms": 0.0}
+    if dry_run:
+        session.result({**document, **source.planned("restore")}, [f"Plan: {question}."])
+        return
     confirm(session, question, yes, no="nothing was changed")
     began = time.monotonic()
     with working(session, driver, "restoring", MAY_BE_RESTORED if is_old else RESTORE_GOES_ON):
@@ -195,32 +195,13 @@ def restore_command(
         else:
             result = driver.restore(source, bump)
     ms = round((time.monotonic() - began) * 1e3, 3)
-    document = {"schema": RESTORE_SCHEMA, "path": str(Path(file)), "ms": ms, **result}
-    session.done(document, result_lines(client.name, result))
+    session.done({**document, "ms": ms, **result}, result_lines(client.name, result))
     session.warn(text for text in result["warnings"] if text not in source.warnings)
-
-
-def source_of(site: Site, file: str, bump: Bump) -> Source:
-    """Read a snapshot, or the stores in a directory."""
-    from conclave.cluster.operations.stores.prepare import Source, source_in
-    from conclave.tools.cli.backup.files import NO_CHECKSUM, read
-
-    if file != "-" and Path(file).is_dir():
-        with site.explaining():
-            return source_in(site, Path(file))
-    option = f" --bump-revision {bump}" if bump else ""
-    snapshot, summary = read(file, site.command(f"snapshot restore - --yes{option}"))
-    return Source(snapshot.name, snapshot, summary, [] if summary.has_checksum else [NO_CHECKSUM])
 
 
 def summary_text(summary: Summary) -> str:
     return contents_text(summary.revision, summary.keys, summary.size_bytes)
 
 
-def summary_fields(summary: Summary) -> dict[str, object]:
-    return {
-        "bytes": summary.size_bytes,
-        "sha256": summary.sha256,
-        "revision": summary.revision,
-        "keys": summary.keys,
-    }
+def facts_text(facts: SnapshotFacts) -> str:
+    return contents_text(facts["revision"], facts["keys"], facts["bytes"])

@@ -30,7 +30,7 @@ import msgspec
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.management.params import parse_params
-from conclave.cluster.model.errors import Unsafe
+from conclave.cluster.model.errors import BadRequest, Unsafe
 from conclave.cluster.model.recovery import Recovery
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.plan.source import (
@@ -142,6 +142,11 @@ class RecordingClient(ClusterClient):
         if (recovers or params.get("lose_disk")) and not self._may_lose_data:
             hint = "a target does not allow that" if "target" in self.status() else CONSENT_HINT
             raise Unsafe(f"{method} would lose data of {self.name!r}; {hint}")
+        if method == "snapshot.restore" and not params.get("dry_run"):
+            raise BadRequest(
+                "a drill cannot restore a file, because its checks do not know that data",
+                hint="use the steps 'snapshot' and 'restore' of a drill file",
+            )
         if recovers:
             self._performer.proceed()
             done = self._performer.record(
@@ -161,8 +166,10 @@ class RecordingClient(ClusterClient):
         send = partial(super().call, method, deadline_ms=deadline_ms, **sent)
         return self._performer.record(step, send)
 
-    def compact(self) -> int:
+    def compact(self, revision: int | None = None, *, timeout_ms: int | None = None) -> int:
         """Compact as a step does, so that the checks know of it."""
+        if revision is not None:
+            raise BadRequest("a drill compacts only the latest revision", hint="call compact()")
         return self._performer.compact()
 
 

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import tempfile
 import time
 from contextlib import suppress
 from itertools import count
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.contents import COUNT_NOTHING
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.client.permission import LOAD_KEYS
-from conclave.cluster.model.errors import BadRequest, Conflict
-from conclave.cluster.model.node_choice import endpoints_of, serving_first
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.recovery import Replaced
 from conclave.node.client.etcd_client import ClientError
-from conclave.node.errors import ConfigError
 from conclave.node.proto import rpc
 from conclave.tools.check.convert import message_of, response_of
 from conclave.tools.check.history import Operation, Range
@@ -55,29 +53,22 @@ class DataSteps:
 
     def _snapshot(self, name: str) -> dict[str, Any]:
         # Imported here: few drills need the stores.
+        from conclave.cluster.operations.backups.files import hold
+        from conclave.cluster.operations.backups.newest import newest_node
         from conclave.cluster.operations.stores.prepare import Source
-        from conclave.node.storage.snapshot_file import SnapshotFile
 
-        status, asked_ns, why = self._cluster.status(), time.monotonic_ns(), "no node is running"
-        names = {node["client"]: node["name"] for node in status["nodes"]}
-        for endpoint in serving_first(status, endpoints_of(status)):
-            try:
-                with (
-                    open_client(status, [endpoint], token=self._cluster.token()) as client,
-                    tempfile.TemporaryFile(dir=status["directory"]) as file,
-                ):
-                    # After a linearizable read, the member has every acknowledged write.
-                    client.range(COUNT_NOTHING)
-                    # The snapshot is mapped, so it outlasts the file.
-                    snapshot = SnapshotFile.receive(client.snapshot(), file, "the snapshot")
-                source = Source("the drill's snapshot", snapshot, snapshot.summary())
-            except (ClientError, ConfigError, OSError) as error:
-                why = str(error)
-                continue
-            self._snapshots[name] = self._snapshots[""] = source, asked_ns
-            output = f"revision {source.summary.revision}"
-            return {"done": [names.get(endpoint, endpoint)], "output": output}
-        raise StepFailed(why, hint="take the snapshot while the cluster has a quorum")
+        status, asked_ns = self._cluster.status(), time.monotonic_ns()
+        hint = "take the snapshot while the cluster has a quorum"
+        try:
+            with newest_node(status, self._cluster.token()) as member:
+                if member.doubt:
+                    raise ClusterError(member.doubt, hint=hint)
+                snapshot, summary = hold(member.pieces, Path(status["directory"]))
+        except ClusterError as error:
+            raise StepFailed(error.message, hint=error.hint) from error
+        source = Source("the drill's snapshot", snapshot, summary)
+        self._snapshots[name] = self._snapshots[""] = source, asked_ns
+        return {"done": [member.node], "output": f"revision {summary.revision}"}
 
     def _restore(self, name: str) -> dict[str, Any]:
         from conclave.cluster.operations.stores import drive

@@ -13,7 +13,7 @@ from conclave import BadRequest, Cluster, Conflict, Degraded
 from conclave.cluster.settings.config import ANY_PORTS
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
-from conclave.store.copy import link_member, place_member
+from conclave.store.copy import link_member
 from tests.support.conclave_process import ConclaveHome
 from tests.support.home import at_home
 
@@ -112,7 +112,7 @@ def test_refusals(c: Cluster) -> None:
 
 
 def test_interrupted_restore_is_completed_or_dropped_as_a_whole(tmp_path: Path) -> None:
-    """The supervisor has died before, and then after, a restore was committed."""
+    """A supervisor of version 0.8.0 has died before, and then after, a restore was committed."""
     settings = {"name": "broken", "port_base": ANY_PORTS, "ready_timeout": PATIENCE}
     with at_home(tmp_path):
         with Cluster.up(3, **settings) as cluster:
@@ -133,7 +133,8 @@ def test_interrupted_restore_is_completed_or_dropped_as_a_whole(tmp_path: Path) 
         assert [path.name for path in (data / "saved").iterdir()] == ["import-seeded"]
 
         os.rename(committed, data / "saved" / ".restore")
-        place_member(data / "saved/.restore/n1/db", data / "n1/db")
+        shutil.rmtree(data / "n1/db")
+        os.rename(data / "saved/.restore/n1/db", data / "n1/db")  # its mark has not followed
         with Cluster.up(3, **settings) as cluster:
             assert cluster.kv.get("k") == b"saved"
             cluster.wait_converged(PATIENCE).check_consistent()

@@ -58,9 +58,8 @@ def commit(paths, learners=(), voters=()):
 
 def start(paths):
     """The steps of a supervisor."""
-    if unfinished := intent.pending(paths):
-        intent.install(paths, unfinished)
-        intent.finish(paths)
+    intent.resume(paths)
+    intent.finish(paths)
     sweep(paths)
 
 

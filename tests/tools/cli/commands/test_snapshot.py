@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import stat
 from hashlib import sha256
 from pathlib import Path
@@ -11,8 +10,6 @@ import pytest
 
 from conclave.node.storage.restore import digest_of
 from conclave.node.storage.snapshot_file import write_snapshot
-from conclave.tools.cli.backup.files import save
-from conclave.tools.cli.framework.exit import Failure
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.etcd_process import running_etcd
 from tests.support.etcdctl import Etcdctl
@@ -59,45 +56,6 @@ def test_missing_directory_is_named(run: RunConclave, tmp_path: Path) -> None:
 
     assert result.exit_code == 1
     assert error_of(result)["message"] == f"cannot write {file}: no such file or directory"
-
-
-def test_damaged_snapshot_does_not_replace_a_good_one(tmp_path: Path) -> None:
-    file = tmp_path / "saved.db"
-    file.write_text("the one before")
-
-    with pytest.raises(Failure, match="received snapshot is corrupt"):
-        save([b"x" * 4096, bytes(32)], file)
-
-    assert file.read_text() == "the one before"
-    assert list(tmp_path.iterdir()) == [file]
-
-
-def test_device_or_pipe_is_not_replaced(tmp_path: Path) -> None:
-    pipe = tmp_path / "pipe"
-    os.mkfifo(pipe)
-
-    with pytest.raises(Failure, match="not a regular file"):
-        save([b"content"], pipe)
-
-    assert pipe.is_fifo()
-
-
-def test_overlapping_saves_leave_one_whole_snapshot(tmp_path: Path) -> None:
-    file, contents = tmp_path / "saved.db", []
-    for size in (10_000, 90_000):
-        write_snapshot(file, [(b"key", ()), (b"meta", [(b"filler", os.urandom(size))])])
-        contents.append(file.read_bytes())
-    (tmp_path / "saved.db.killed.conclave-part").write_text("of a killed save")
-
-    def slow():
-        yield contents[0][:12_000]
-        save([contents[1]], file)
-        yield contents[0][12_000:]
-        assert file.read_bytes() == contents[1]
-
-    save(slow(), file)
-
-    assert (file.read_bytes(), list(tmp_path.iterdir())) == (contents[0], [file])
 
 
 def test_status_refuses_a_cut_file_without_advice_to_overwrite_it(run, tmp_path: Path) -> None:

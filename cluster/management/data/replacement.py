@@ -1,0 +1,231 @@
+"""Completes a committed replacement of all stores, and restarts the nodes with them.
+
+A recovery, a restore, a saved state and a first start from a snapshot all end here.
+`cluster.operations.stores` describes the protocol. No node can start while a store is moved.
+The callers have their turn (`cluster.operations.turns`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, TypeVar
+
+from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.data.caches import restart_caches
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.model.document import Operation
+from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
+from conclave.cluster.model.recovery import Replaced, command_for
+from conclave.cluster.model.state import State
+from conclave.cluster.operations.stores import intent, scratch
+from conclave.cluster.operations.stores.intent import Intent
+from conclave.cluster.operations.stores.next_step import Actual, Step, next_step
+from conclave.cluster.operations.stores.rescue import rescue
+from conclave.cluster.operations.turns import Turns, Unfinished
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.progress import report
+
+START_MS: Final = 300_000
+HEALTHY_MS: Final = 5_000
+"""Time for the last nodes to connect. The operation has succeeded without them."""
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class Aftermath:
+    """What the restart adds to the result of a replacement."""
+
+    warnings: list[str] = field(default_factory=list)
+    restarted: list[str] = field(default_factory=list)
+
+
+class Replacement:
+    """The replacements of one cluster. Implements `Reconciler`."""
+
+    def __init__(
+        self, commands: Commands, registry: NodeRegistry, paths: ClusterPaths, turns: Turns
+    ) -> None:
+        self._commands = commands
+        self._supervisor = commands.supervisor
+        self._registry = registry
+        self._turns = turns
+        self.paths = paths
+        self.intent = intent.pending(paths)
+        """Committed, and not finished. One of an earlier run was installed at the start."""
+        self._is_adopted = True
+        self.is_preparing = False
+        """A recovery has stopped the nodes, and has not committed yet."""
+        self.last: Replaced | None = None
+        """The result of the latest recovery or restore."""
+        scratch.sweep(paths)
+
+    def unfinished(self) -> list[Unfinished]:
+        if self.intent is None and not self.is_preparing:
+            return []
+        name: Operation = "recover"
+        if self.intent is not None:
+            name = self.intent.result["operation"] if self.intent.result else "restore"
+        command = command_for(self._supervisor.config.name, "recover")
+        return [Unfinished(name, f"'{name}' is unfinished; to wait for its result: {command}")]
+
+    async def attempt(self) -> None:
+        await self.complete()
+
+    async def alone(self, name: str, work: Callable[[], Awaitable[T]]) -> T:
+        """Run a command in its turn. It goes on if its client disconnects."""
+        try:
+            return await self._turns.run(name, work)
+        except OSError as error:
+            raise scratch.disk_refusal(error, self.paths) from error
+
+    def commit(self, folder: Path) -> None:
+        """Commit the stores in a scratch directory. Raises like `intent.commit`."""
+        voters = [node.name for node in self._supervisor.nodes.serving if not node.learner]
+        self.intent = intent.commit(self.paths, folder, voters)
+        self._is_adopted = False
+
+    async def stop_nodes(self) -> None:
+        """Kill all nodes, and prevent their start."""
+        supervisor = self._supervisor
+        supervisor.stores_in_use = True
+        async with supervisor.all_paused():
+            for node in supervisor.nodes:
+                if node.pid is not None:
+                    await asyncio.to_thread(rescue, self.paths, node.name, node.pid)
+            await supervisor.kill_all()
+
+    async def install_first(self) -> None:
+        """Put the committed first stores in place. The caller starts the nodes."""
+        assert self.intent is not None
+        self._supervisor.stores_in_use = True
+        await asyncio.to_thread(intent.move_stores, self.paths, self.intent)
+        await self._adopt(self.intent)
+        self._finish()
+
+    async def complete(self) -> Aftermath:
+        """Complete the committed replacement, if there is one."""
+        after = Aftermath()
+        if (wanted := self.intent) is None:
+            return after
+        try:
+            await self._take_steps(wanted, after)
+        except ClusterError as error:
+            if wanted.result:
+                intent.tell_of_old(error, self.paths, wanted.result)
+            raise
+        finally:
+            # Nodes that fail with the new stores must not block the next operation.
+            if self._is_adopted and not self._supervisor.closing:
+                self._finish()
+        if result := wanted.result:
+            warnings = [*result["warnings"], *after.warnings]
+            self.last = {**result, "warnings": warnings, "restarted": after.restarted}
+        return after
+
+    async def result(self) -> Replaced:
+        """Complete the committed replacement, and return the latest result."""
+        await self.complete()
+        if self.last is None:
+            raise BadRequest("no recovery or restore is unfinished", hint="conclave status")
+        return self.last
+
+    def _finish(self) -> None:
+        intent.finish(self.paths)
+        self.intent = None
+
+    async def _take_steps(self, wanted: Intent, after: Aftermath) -> None:
+        supervisor, restarts, is_late = self._supervisor, not self._is_adopted, False
+        keeps_faults = not wanted.result or (wanted.new == wanted.old and supervisor.health.ready())
+
+        def step() -> Step:
+            return next_step(self._observe(wanted, is_late=is_late))
+
+        while True:
+            match step():
+                case Step.STOP:
+                    await self.stop_nodes()
+                case Step.MOVE:
+                    await asyncio.to_thread(intent.move_stores, self.paths, wanted)
+                case Step.START:
+                    if not keeps_faults and supervisor.faults.clear_all():
+                        after.warnings.append("the injected faults were removed")
+                    await self._start_nodes(wanted)
+                case Step.WAIT:
+                    try:
+                        await supervisor.await_work(
+                            supervisor.nodes,
+                            lambda: step() is not Step.WAIT,
+                            Deadline(START_MS),
+                            "start",
+                        )
+                    except WaitTimeout:
+                        is_late = True
+                case Step.FINISH:
+                    if wanted.result:
+                        await self._await_health(after)
+                    await self._start_services(after, restart_caching=restarts)
+                    return
+                case Step.FAIL:
+                    logs = command_for(supervisor.config.name, "logs")
+                    raise StartFailed("the nodes do not serve with their new data", hint=logs)
+
+    def _observe(self, wanted: Intent, *, is_late: bool) -> Actual:
+        supervisor, nodes = self._supervisor, self._supervisor.nodes
+        return Actual(
+            is_held=supervisor.stores_in_use and not any(node.live for node in nodes),
+            is_moved=not intent.unmoved(self.paths, wanted),
+            is_adopted=self._is_adopted,
+            is_ready=supervisor.health.ready(),
+            is_starting=any(node.state is State.STARTING for node in nodes),
+            is_hopeless=is_late or (nodes.lacks_quorum and all(node.starts for node in nodes)),
+        )
+
+    async def _adopt(self, wanted: Intent) -> None:
+        supervisor = self._supervisor
+        await asyncio.to_thread(intent.record_ids, self.paths, wanted)
+        self._registry.adopt(wanted.new, wanted.seed_digest)
+        supervisor.nodes.renumber(dict(wanted.new.members), wanted.learners)
+        supervisor.rewind(wanted.changed_at)
+        self._is_adopted, supervisor.stores_in_use = True, False
+
+    async def _start_nodes(self, wanted: Intent) -> None:
+        supervisor = self._supervisor
+        await self._adopt(wanted)
+        name = wanted.result["operation"] if wanted.result else wanted.state
+        supervisor.events.append("cluster.restored", name=name)
+        report("starting the nodes", 0)
+        with self._registry.equal_stores():
+            await asyncio.gather(*map(supervisor.start_quietly, supervisor.nodes))
+
+    async def _await_health(self, after: Aftermath) -> None:
+        supervisor, nodes = self._supervisor, self._supervisor.nodes
+
+        def is_healthy() -> bool:
+            return all(each["code"] == "unfinished" for each in supervisor.health.look()["reasons"])
+
+        if not list(supervisor.faults):
+            with suppress(WaitTimeout):
+                await supervisor.until(is_healthy, Deadline(HEALTHY_MS), "health")
+        after.warnings += [f"{node.name} has not started" for node in nodes if not node.live]
+
+    async def _start_services(self, after: Aftermath, *, restart_caching: bool) -> None:
+        """Also start the services of a cluster that had no quorum when it was launched."""
+        services = self._commands.services
+        try:
+            if restart_caching:
+                after.restarted = await restart_caches(services, self._commands.call)
+        except ClusterError as error:
+            error.message = f"the data was replaced, but a service failed: {error.message}"
+            raise
+        finally:
+            await services.resume_all()
+        after.warnings += [
+            f"service {each.name} is {each.state.value}; see conclave logs {each.name}"
+            for each in services
+            if each.state is not State.RUNNING and (each.live or each.starts)
+        ]

@@ -1,0 +1,42 @@
+"""The JSON documents about snapshot files."""
+
+from __future__ import annotations
+
+from typing import TypedDict
+
+from conclave.cluster.model.recovery import Replaced
+
+
+class SnapshotFacts(TypedDict):
+    """A snapshot file."""
+
+    path: str
+    bytes: int
+    """Without compression."""
+    sha256: str
+    revision: int
+    keys: int
+    warnings: list[str]
+
+
+class SavedSnapshot(SnapshotFacts):
+    """The result of a save."""
+
+    node: str
+    """The member that has sent the snapshot."""
+    quorum: bool
+    """A quorum has confirmed that it has every acknowledged write."""
+
+
+class SnapshotStatus(SnapshotFacts):
+    """A file whose pages are all intact."""
+
+    checksum: bool
+    """It has a checksum, so its values are verified too."""
+
+
+class RestoredSnapshot(Replaced):
+    """The result of a restore. After a dry run, `nodes` and `set_aside` are empty."""
+
+    path: str
+    ms: float

@@ -1,0 +1,6 @@
+"""Snapshot files. The command line, the management socket and drills all use these rules.
+
+save      `newest` chooses the member, `files` writes, and `lineage` tells what must be kept
+status    `read` checks all pages
+restore   `restore` copies and checks the file, and warns. `stores` then replaces the data.
+"""

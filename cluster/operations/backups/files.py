@@ -1,0 +1,185 @@
+"""Writes a snapshot so that its path is always whole, and no other backup is lost.
+
+The functions raise `ClusterError`. They fill no disk on which nodes run.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import glob
+import os
+import tempfile
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from itertools import chain, count
+from pathlib import Path
+from typing import IO, Final
+
+from conclave.cluster.directories.space import DiskLow, check_room, stopping_at_reserve
+from conclave.cluster.model.backup import SavedSnapshot
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.operations.backups.lineage import reason_to_keep, revision_of
+from conclave.cluster.operations.backups.newest import Newest
+from conclave.cluster.operations.backups.read import facts, open_snapshot
+from conclave.node.errors import ConfigError
+from conclave.node.storage.snapshot_file import Compressed, NoCopy, SnapshotFile, Summary
+from conclave.progress import RECEIVING
+from conclave.store.directory import sync_path
+
+UNFINISHED: Final = ".conclave-part"
+WRITE_BACK_BYTES: Final = 4 << 20
+LOCK_S: Final = 10.0
+
+
+def save(member: Newest, path: Path) -> SavedSnapshot:
+    """Save the snapshot of a member."""
+    summary, kept = write(member.pieces, path)
+    warnings = [*filter(None, [member.doubt]), *kept]
+    return {**facts(str(path), summary, warnings), "node": member.node, "quorum": not member.doubt}
+
+
+def write(pieces: Iterable[bytes], path: Path) -> tuple[Summary, list[str]]:
+    """Write a snapshot to a new file beside `path`, check it, and rename it to `path`.
+
+    A previous file that the snapshot does not supersede gets another name. The returned warnings
+    say so.
+    """
+    with _writing(path, "rerun with a different FILE"):
+        if path.exists() and not path.is_file():
+            raise ClusterError(
+                f"cannot write {path}: not a regular file",
+                hint="use a regular file, or - for stdout",
+            )
+        with _unfinished(path) as (file, unfinished):
+            snapshot, summary = _receive(_written_back(pieces, file.fileno()), file, path.parent)
+            os.fsync(file.fileno())
+            with _alone_in(path.parent):
+                warnings = list(_keep_previous(path, snapshot))
+                os.replace(unfinished, path)
+    _sync_names(path.parent)
+    return summary, warnings
+
+
+def hold(pieces: Iterable[bytes], directory: Path | None = None) -> tuple[SnapshotFile, Summary]:
+    """Write a snapshot to a file without a name, by default in $TMPDIR, and check it."""
+    with (
+        _writing("a temporary file", "" if directory else "export TMPDIR=DIR"),
+        tempfile.TemporaryFile(dir=directory) as file,
+    ):
+        # The snapshot is mapped, so it outlasts the file.
+        return _receive(pieces, file, directory or Path(tempfile.gettempdir()))
+
+
+def _receive(
+    pieces: Iterable[bytes], file: IO[bytes], directory: Path
+) -> tuple[SnapshotFile, Summary]:
+    try:
+        check_room("the snapshot", directory, 0)
+        with stopping_at_reserve("the snapshot", directory, RECEIVING):
+            snapshot = SnapshotFile.receive(pieces, file, "it")
+        return snapshot, snapshot.summary()
+    except ConfigError as error:
+        raise ClusterError(
+            "the received snapshot is corrupt", hint="rerun the command", data={"cause": str(error)}
+        ) from error
+
+
+def _keep_previous(path: Path, new: SnapshotFile) -> Iterator[str]:
+    """Give the file at `path` a second name if it may have the last copy of some writes."""
+    if not path.exists():
+        return
+    try:
+        old = open_snapshot(path)
+        reason, suffix = reason_to_keep(old, new), f"revision-{revision_of(old)}"
+    except (ConfigError, DiskLow) as error:
+        if not isinstance(error, Compressed | NoCopy | DiskLow) and os.access(path, os.R_OK):
+            return  # it is damaged, or not a snapshot
+        reason, suffix = "could not be compared", "previous"
+    if not reason:
+        return
+    names = chain([suffix], (f"{suffix}-{number}" for number in count(2)))
+    paths = (path.with_name(f"{path.name}.{name}") for name in names)
+    kept = next(each for each in paths if not os.path.lexists(each))
+    try:
+        os.link(path, kept, follow_symlinks=False)
+    except OSError:  # the file system has no hard links, or the file is another user's
+        os.rename(path, kept)
+    _sync_names(path.parent)
+    yield f"the previous file {reason}, and was kept as {kept}"
+
+
+@contextmanager
+def _unfinished(path: Path) -> Iterator[tuple[IO[bytes], str]]:
+    """A new, locked file beside `path`, and its name. It is deleted unless the block renames it."""
+    prefix = f"{path.name[:48]}."
+    _remove_abandoned(path.parent, prefix)
+    descriptor, name = tempfile.mkstemp(UNFINISHED, prefix, path.parent)
+    try:
+        with open(descriptor, "w+b") as file:
+            with suppress(OSError):  # some network file systems have no locks
+                fcntl.flock(file, fcntl.LOCK_EX)
+            yield file, name
+    finally:
+        with suppress(OSError):
+            os.unlink(name)
+
+
+@contextmanager
+def _alone_in(directory: Path) -> Iterator[None]:
+    """Let no other save replace a file between its comparison and its replacement. Another program
+    may hold this lock for good, so the wait is limited."""
+    descriptor, deadline = -1, time.monotonic() + LOCK_S
+    with suppress(OSError):  # the directory is not readable, or has no locks
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        while time.monotonic() < deadline:
+            with suppress(BlockingIOError):
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            time.sleep(0.02)
+    try:
+        yield
+    finally:
+        if descriptor >= 0:
+            os.close(descriptor)
+
+
+@contextmanager
+def _writing(what: object, elsewhere: str) -> Iterator[None]:
+    """`elsewhere` tells how to choose another place; "" = there is no other."""
+    try:
+        yield
+    except DiskLow as error:
+        hint = f"{error.hint}; or {elsewhere} on another disk" if elsewhere else error.hint
+        raise ClusterError(error.message, hint=hint, data=error.data) from error
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise ClusterError(f"cannot write {what}: {reason}", hint=elsewhere) from error
+
+
+def _written_back(pieces: Iterable[bytes], descriptor: int) -> Iterator[bytes]:
+    """Let Linux write each part of the file to the disk as it arrives. One large sync at the end
+    would stall the members that share the disk."""
+    start = end = 0
+    for piece in pieces:
+        yield piece
+        end += len(piece)
+        if end - start >= WRITE_BACK_BYTES:
+            with suppress(OSError):  # it is only advice
+                os.posix_fadvise(descriptor, start, end - start, os.POSIX_FADV_DONTNEED)
+            start = end
+
+
+def _remove_abandoned(directory: Path, prefix: str) -> None:
+    """Delete the files of killed saves. A running save locks its file before the first byte."""
+    for path in directory.glob(f"{glob.escape(prefix)}*{UNFINISHED}"):
+        with suppress(OSError):
+            if path.is_file() and path.stat().st_size:
+                with open(path, "rb") as file:
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    path.unlink()
+
+
+def _sync_names(directory: Path) -> None:
+    with suppress(OSError):  # a directory may be writable, and not readable
+        sync_path(directory)

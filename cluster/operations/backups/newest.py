@@ -1,0 +1,140 @@
+"""Chooses the member that gives a snapshot.
+
+A voter that serves a linearizable read has every acknowledged write, so the first such member is
+taken. Without a quorum there is none. The highest revision then decides, also among learners. For a
+cluster of conclave's, the stores count too: a stopped node may be ahead, and a log ahead of its
+node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from conclave.cluster.client.etcd_access import as_owner, open_client
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, WaitTimeout
+from conclave.cluster.model.node_choice import serving_first
+from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
+from conclave.node.proto import rpc
+from conclave.transport.grpc import Status
+
+NO_QUORUM: Final = "there is no quorum, so the snapshot may lack acknowledged writes"
+OF_LEARNER: Final = "the member is a learner, so the snapshot may lack acknowledged writes"
+Connect = Callable[[str], EtcdClient]
+"""Returns a client of one endpoint."""
+
+
+class Newest(NamedTuple):
+    """The chosen member, and the bytes of its snapshot."""
+
+    node: str
+    doubt: str
+    """Why it may lack acknowledged writes; "" = a quorum has confirmed that it has all."""
+    pieces: Iterable[bytes]
+
+
+class Stalled(WaitTimeout):
+    """The member sends nothing. A snapshot needs neither a leader nor a quorum."""
+
+
+@contextmanager
+def newest_node(
+    status: StatusDocument, token: str, login: tuple[str, str] | None = None
+) -> Iterator[Newest]:
+    """Choose among the nodes of a cluster, with the rights of its supervisor.
+
+    Raises:
+        ClusterError: none gives a snapshot.
+    """
+    everywhere = serving_first(status, status["endpoints"])
+    with (
+        as_owner("take a snapshot", status, token, login, endpoints=everywhere) as owner,
+        newest(
+            everywhere, lambda at: open_client(status, [at], token=owner.token), status
+        ) as found,
+    ):
+        yield found
+
+
+@contextmanager
+def newest(
+    endpoints: Sequence[str], connect: Connect, status: StatusDocument | None = None
+) -> Iterator[Newest]:
+    """Choose among some endpoints. `status` is that of their cluster, if it is conclave's.
+
+    Raises:
+        ClientError, Stalled: the chosen member has failed.
+    """
+    nodes = {node["client"]: node for node in status["nodes"]} if status else {}
+    if status is not None:
+        by_lag = sorted(endpoints, key=lambda at: (at in nodes and nodes[at]["lag"]) or 0)
+        by_lag.sort(key=lambda at: at in nodes and nodes[at]["role"] == "learner")
+        endpoints = serving_first(status, by_lag)
+    running = [at for at in endpoints if at not in nodes or nodes[at]["state"] == "running"]
+    chosen, revision, doubt = _most_current(running, connect)
+    if status and doubt and (stored := _newer_store(status, revision)):
+        yield stored
+        return
+    chosen = chosen or endpoints[0]  # its error explains the failure
+    name = nodes[chosen]["name"] if chosen in nodes else chosen
+    with connect(chosen) as client:
+        try:
+            yield Newest(name, doubt, client.snapshot())
+        except CallFailed as error:
+            if error.status != Status.DEADLINE_EXCEEDED:
+                raise
+            cause = (
+                f"{name} has sent nothing for {client.timeout_s:g} s: it is paused or overloaded, "
+                "or its disk or its network is stalled"
+            )
+            data = {"cause": cause, "grpc_status": error.status}
+            raise Stalled(error.text, hint="conclave status", data=data) from error
+
+
+def _most_current(endpoints: Iterable[str], connect: Connect) -> tuple[str, int, str]:
+    """Return an endpoint, its revision, and the doubt about it; "" = no endpoint serves."""
+    best, highest, only_learners = "", 0, True
+    for endpoint in endpoints:
+        with suppress(ClientError), connect(endpoint) as client:
+            member = client.status()
+            if member.leader and not member.isLearner and _is_confirmed(client):
+                return endpoint, member.header.revision, ""
+            only_learners &= member.isLearner
+            if member.header.revision > highest:
+                best, highest = endpoint, member.header.revision
+    return best, highest, OF_LEARNER if best and only_learners else NO_QUORUM
+
+
+def _is_confirmed(client: EtcdClient) -> bool:
+    """Whether a member serves a linearizable read. etcd checks the user after the quorum.
+
+    Raises:
+        CallFailed: its data is corrupt.
+    """
+    try:
+        client.range(rpc.RangeRequest(key=b"health", count_only=True))
+    except CallFailed as error:
+        if error.status == Status.DATA_LOSS:
+            raise
+        return error.status == Status.PERMISSION_DENIED or error.text.endswith(USER_NAME_EMPTY)
+    except ClientError:
+        return False
+    return True
+
+
+def _newer_store(status: StatusDocument, revision: int) -> Newest | None:
+    """The store that a recovery would take, if it is readable and has a higher revision."""
+    # Imported here: most backups have a quorum.
+    from conclave.cluster.operations.stores.prepare import source_in
+    from conclave.cluster.operations.stores.site import Site
+
+    with suppress(ClusterError):
+        site = Site(Path(status["directory"]), status)
+        with site.explaining():
+            source = source_in(site, site.paths.data)
+        if source.summary.revision > revision and (revision or status["state"] != "READY"):
+            return Newest(Path(source.name).name, NO_QUORUM, source.snapshot.pieces())
+    return None

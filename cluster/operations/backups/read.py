@@ -1,0 +1,102 @@
+"""Reads and checks the snapshot that a user names."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from shlex import quote
+from typing import IO, Final
+
+from conclave.cluster.directories.space import stopping_at_reserve
+from conclave.cluster.model.backup import SnapshotFacts, SnapshotStatus
+from conclave.cluster.model.errors import BadRequest
+from conclave.node.errors import ConfigError
+from conclave.node.storage.snapshot_file import COPYING, Compressed, NoCopy, SnapshotFile, Summary
+from conclave.transport.readable import readable
+
+WRITER_S: Final = 3.0
+"""Time for another program to open a named pipe."""
+NO_CHECKSUM: Final = (
+    "the file has no checksum, like a copy of etcd's database, so its values cannot be verified"
+)
+Input = Path | IO[bytes]
+"""A file, a named pipe, or stdin."""
+
+
+def status(file: Input) -> SnapshotStatus:
+    """Check all pages of a snapshot.
+
+    Raises:
+        ClusterError: it is not a whole snapshot.
+    """
+    with reading(file, "conclave snapshot status -"):
+        summary = open_snapshot(file).summary()
+    warnings = [] if summary.has_checksum else [NO_CHECKSUM]
+    return {**facts(name_of(file), summary, warnings), "checksum": summary.has_checksum}
+
+
+def open_snapshot(file: Input) -> SnapshotFile:
+    """Open a snapshot. A stream or a compressed file is copied to $TMPDIR.
+
+    Raises:
+        ConfigError: as `SnapshotFile`.
+        DiskLow: nodes need the space there.
+    """
+    with stopping_at_reserve("a copy of the snapshot", Path(tempfile.gettempdir()), COPYING):
+        if isinstance(file, Path) and os.path.isfile(file):
+            return SnapshotFile.at(file)
+        return private_copy(file, None)
+
+
+def facts(path: str, summary: Summary, warnings: list[str]) -> SnapshotFacts:
+    """The fields that all documents about a file have."""
+    return {
+        "path": path,
+        "bytes": summary.size_bytes,
+        "sha256": summary.sha256,
+        "revision": summary.revision,
+        "keys": summary.keys,
+        "warnings": warnings,
+    }
+
+
+def name_of(file: Input) -> str:
+    """The path of a snapshot, or `stdin`."""
+    return str(file) if isinstance(file, Path) else "stdin"
+
+
+def private_copy(file: Input, directory: Path | None) -> SnapshotFile:
+    """Copy a snapshot to a file without a name, so that no other program can change it.
+
+    Raises:
+        ConfigError: as `SnapshotFile`.
+    """
+    if not isinstance(file, Path):
+        return SnapshotFile.from_stream(file, name_of(file), directory)
+    try:
+        if file.exists() and not (file.is_file() or file.is_fifo()):
+            raise ConfigError(f"{file} is not a regular file")
+        with open(os.open(file, os.O_RDONLY | os.O_NONBLOCK), "rb") as stream:
+            readable(stream.fileno(), timeout_s=WRITER_S)  # a pipe without a writer is empty
+            os.set_blocking(stream.fileno(), True)
+            return SnapshotFile.from_stream(stream, str(file), directory)
+    except OSError as error:
+        raise ConfigError(f"cannot read {file}: {error.strerror}") from error
+
+
+@contextmanager
+def reading(file: Input, command: str) -> Iterator[None]:
+    """Explain why a block cannot read a snapshot. `command` is the user's, for one on stdin."""
+    try:
+        yield
+    except Compressed as error:
+        shown = quote(str(file)) if isinstance(file, Path) else "FILE"
+        raise BadRequest(str(error), hint=f"{error.program} -dc {shown} | {command}") from error
+    except NoCopy as error:
+        raise BadRequest(str(error), hint="export TMPDIR=DIR") from error
+    except ConfigError as error:
+        hint = "use another copy of this backup, or an earlier backup"
+        raise BadRequest(str(error), hint=hint) from error

@@ -1,0 +1,103 @@
+"""Reads the source of a restore, and finds what the user has to know before it.
+
+The source is a private copy, so the restore installs the bytes that were checked and shown. The
+copy is on the disk of the data, because $TMPDIR is often small.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from conclave.cluster.client.etcd_access import connect
+from conclave.cluster.directories.space import keeping_reserve
+from conclave.cluster.host.log_file import size_of
+from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError
+from conclave.cluster.model.hints import FREE_SPACE, for_cluster
+from conclave.cluster.operations.backups.read import NO_CHECKSUM, Input, private_copy, reading
+from conclave.cluster.operations.stores.prepare import Bump, Source, check_room_for, source_in
+from conclave.cluster.operations.stores.scratch import disk_refusal
+from conclave.cluster.operations.stores.site import Site
+from conclave.cluster.operations.stores.survivor import Survey, choose
+from conclave.node.client.etcd_client import ClientError
+from conclave.node.config import QUOTA_BYTES
+from conclave.node.storage.snapshot_file import NoCopy, SnapshotFile
+
+AUTH_S: Final = 2.0
+ENABLE_AGAIN: Final = "add the users, and run etcdctl auth enable"
+AUTH_WARNINGS: Final = {
+    (True, False): "the restore turns authentication off, so every client can read and write "
+    f"without a password; to turn it on again, {ENABLE_AGAIN}",
+    (None, False): f"authentication is off in the snapshot; if the cluster had it, {ENABLE_AGAIN}",
+    (False, True): "the restore turns authentication on, so clients need the snapshot's users",
+}
+"""By whether the cluster and the snapshot have authentication; None = no store tells."""
+
+
+def read_source(site: Site, file: Input, bump: Bump) -> Source:
+    """Read and check a snapshot, or the stores in a directory.
+
+    Raises:
+        ClusterError: it cannot be restored.
+    """
+    if isinstance(file, Path) and file.is_dir():
+        with site.explaining():
+            return source_in(site, file)
+    option = f" --bump-revision {bump}" if bump else ""
+    with reading(file, site.command(f"snapshot restore - --yes{option}")):
+        snapshot = copy_for(site, file)
+        summary = snapshot.summary()
+    return Source(snapshot.name, snapshot, summary, [] if summary.has_checksum else [NO_CHECKSUM])
+
+
+def copy_for(site: Site, file: Input) -> SnapshotFile:
+    """A private copy on the disk of a cluster.
+
+    Raises:
+        ConfigError: it is not a whole snapshot.
+        ClusterError: the disk has no room for it.
+    """
+    data, size = site.paths.data, size_of(file) if isinstance(file, Path) else 0
+    try:
+        with keeping_reserve("a copy of the snapshot", data, size):
+            return private_copy(file, data)
+    except NoCopy as error:
+        raise disk_refusal(error.error, site.paths) from error
+
+
+def with_consequences(source: Source, site: Site, found: Survey) -> Source:
+    """Add a warning for each way in which the restore changes more than the keys.
+
+    Raises:
+        ClusterError: the new stores do not fit on the disk.
+    """
+    with site.explaining():
+        check_room_for(site, source.summary)
+        auth = AUTH_WARNINGS.get((_has_auth(site, found), source.snapshot.has_auth()), "")
+        warnings = filter(None, (auth, _quota_warning(site, source)))
+    return replace(source, warnings=[*source.warnings, *warnings])
+
+
+def _has_auth(site: Site, found: Survey) -> bool | None:
+    """The survey has not read the stores of a cluster that serves, so its members are asked."""
+    if site.status is None or not found.serving:
+        newest = choose(found.stores)
+        return found.stores[newest].has_auth if newest else None
+    try:
+        with connect(site.status, site.token, AUTH_S) as client:
+            return client.has_auth()
+    except (ClientError, ClusterError) as error:
+        return str(error).endswith((USER_NAME_EMPTY, "permission denied")) or None
+
+
+def _quota_warning(site: Site, source: Source) -> str:
+    size, quota = site.stores.size_for(source.summary), site.config.quota_backend_bytes
+    quota = quota or QUOTA_BYTES
+    if not 0 < quota <= size:
+        return ""
+    return (
+        f"the data needs about {size} bytes, which exceeds the quota of {quota}, so puts will fail "
+        f"with NOSPACE; afterwards, start the cluster with a larger --quota-backend-bytes, or run "
+        f"{for_cluster(site.config.name, FREE_SPACE)}"
+    )

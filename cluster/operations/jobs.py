@@ -1,0 +1,70 @@
+"""The work that a child of the supervisor does (`worker`). Only that child imports this module.
+
+Each job gets the order of its handler, and returns a JSON document.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from conclave.cluster.directories.missing import unused_name
+from conclave.cluster.model.errors import StartFailed
+from conclave.cluster.operations.backups import read, restore
+from conclave.cluster.operations.backups.files import save
+from conclave.cluster.operations.backups.newest import newest_node
+from conclave.cluster.operations.stores import prepare
+from conclave.cluster.operations.stores.site import Site
+from conclave.cluster.operations.stores.survey import survey
+from conclave.cluster.operations.stores.survivor import plan
+from conclave.node.errors import ConfigError
+
+Order = Mapping[str, Any]
+
+
+def _on_site(work: Callable[[Site, Order], object]) -> Callable[[Order], object]:
+    def job(order: Order) -> object:
+        site = Site(Path(order["status"]["directory"]), order["status"], order["token"])
+        with site.explaining():
+            return work(site, order)
+
+    return job
+
+
+def _save(order: Order) -> object:
+    login = tuple(order["login"]) if order["login"] else None
+    with newest_node(order["status"], order["token"], login) as member:
+        return save(member, Path(order["path"]))
+
+
+def _restore(site: Site, order: Order) -> object:
+    """Without a directory for new stores, only check the source."""
+    source, found = restore.read_source(site, Path(order["path"]), order["bump"]), survey(site)
+    source = restore.with_consequences(source, site, found)
+    if "folder" not in order:
+        return source.planned("restore")
+    return prepare.prepare_restore(site, source, order["bump"], Path(order["folder"]), found)
+
+
+def _seed(site: Site, order: Order) -> None:
+    path = site.config.seed_path
+    try:
+        snapshot = restore.copy_for(site, Path(path))
+        if snapshot.digest != site.config.seed_digest:
+            raise ConfigError(f"{path} is not the snapshot file that this cluster was created from")
+        prepare.prepare_first(site, snapshot, Path(order["folder"]))
+    except ConfigError as error:
+        hint = f"conclave up -c {unused_name()} --from-snapshot FILE, with another backup"
+        raise StartFailed(str(error), hint=hint) from error
+
+
+JOBS: Final[Mapping[str, Callable[[Order], object]]] = {
+    "plan": _on_site(lambda site, _: plan(survey(site))),
+    "before-stop": _on_site(lambda site, _: prepare.before_stop(site)),
+    "recover": _on_site(lambda site, order: prepare.prepare_recovery(site, Path(order["folder"]))),
+    "restore": _on_site(_restore),
+    "seed": _on_site(_seed),
+    "save": _save,
+    "status": lambda order: read.status(Path(order["path"])),
+}
