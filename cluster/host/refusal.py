@@ -22,12 +22,14 @@ from pathlib import Path
 from shlex import quote
 
 from conclave.cluster.host.accounts import user_name
+from conclave.cluster.host.disk_hints import cluster_at, has_clusters, or_elsewhere, remount
 from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed, WaitTimeout
 
 VARIABLES = ("XDG_RUNTIME_DIR", "XDG_DATA_HOME", "XDG_CONFIG_HOME", "TMPDIR", "HOME")
 TEMPORARY = re.compile(r"conclave-\d+(?:(-ephemeral)|-[0-9a-f]{8})?")
 """Conclave's folders below /tmp or $TMPDIR."""
 CONTAINER_MARKS = ("/.dockerenv", "/run/.containerenv", "/var/run/secrets/kubernetes.io")
+AGAIN = "then run the command again"
 DENIED = (errno.EACCES, errno.EPERM)
 FULL = (errno.ENOSPC, errno.EDQUOT)
 MISSING = (errno.ENOENT, errno.ENOTDIR, errno.EEXIST, errno.ELOOP)
@@ -193,15 +195,18 @@ def explain(error: OSError, path: Path) -> tuple[str, str]:
         cause = f"{place} belongs to {user_name(owner)}, not to {user_name(os.geteuid())}"
         return cause, advice(place)
     if error.errno == errno.EROFS:
-        return "the file system is read-only", f"export {variable_of(path)}=DIR"
+        kept = or_elsewhere(f"{remount(path)}, {AGAIN}", path)
+        moved = f"export {variable_of(path)}=DIR"
+        return "the file system is read-only", kept if leaves_data(path) else moved
     if error.errno in FULL:
-        disk = quote(str(existing(path)))
-        return (
-            "the disk is full, or a quota is exceeded",
-            f"free some space (df -h {disk}), or export {variable_of(path)}=DIR on another disk",
-        )
+        kept = or_elsewhere(f"{free_space(path)}, {AGAIN}", path)
+        moved = f"{free_space(path)}, or export {variable_of(path)}=DIR on another disk"
+        return "the disk is full, or a quota is exceeded", kept if leaves_data(path) else moved
     if error.errno in (errno.ENOTDIR, errno.EEXIST) and not (place := existing(path)).is_dir():
-        return f"{place} is a file, not a directory", f"export {variable_of(place)}=DIR"
+        hint = f"export {variable_of(place)}=DIR"
+        if leaves_data(place):
+            hint = f"mv {quote(str(place))} DIR, {AGAIN}"
+        return f"{place} is a file, not a directory", hint
     if error.errno == errno.ELOOP and os.path.exists(path):
         return (
             f"{path} is a symbolic link, which conclave does not follow",
@@ -212,7 +217,20 @@ def explain(error: OSError, path: Path) -> tuple[str, str]:
         return f"{link} is a link to {target}, which does not exist", f"mount it, or rm {link}"
     if (limit := limit_behind(error.strerror or str(error))) is not None:
         return limit.text, limit.remedy
+    if cluster_at(path) is not None:
+        return "", or_elsewhere(f"free space or repair the disk, {AGAIN}", path)
     return "", "conclave doctor; XDG_RUNTIME_DIR and --data select the directories"
+
+
+def leaves_data(path: Path) -> bool:
+    """Whether data would be left behind if the variable of a path were changed."""
+    is_home = variable_of(path) in ("XDG_DATA_HOME", "HOME")
+    return cluster_at(path) is not None or (is_home and has_clusters())
+
+
+def free_space(path: Path) -> str:
+    """The advice for a disk that lacks space."""
+    return f"free some space (df -h {quote(str(existing(path)))})"
 
 
 def advice(place: Path) -> str:
@@ -223,6 +241,16 @@ def advice(place: Path) -> str:
             f"chown -R {os.geteuid()} DIR, the directory mounted at {os.environ[variable]}, or "
             f"start the container with --user {place.lstat().st_uid}"
         )
+    if place.is_symlink() and cluster_at(place.parent) is not None:
+        return f"rm {quote(str(place))}, {AGAIN}"
+    # After `su`, the variable still names the clusters of the previous user.
+    home = Path(os.environ.get(variable, "/nonexistent"))
+    is_inherited = place.is_relative_to(home) and not is_own(home)
+    if leaves_data(place) and not (is_inherited or place.is_symlink()):
+        if (cluster := cluster_at(place)) is not None:
+            return f"sudo chown -R {os.geteuid()} {quote(str(cluster.directory))}, {AGAIN}"
+        if not is_own(topmost_owned(place).parent):
+            return "use a directory that you can write to, or run the command as its owner"
     if is_shared(place.parent):
         return f"mkdir -pm 700 ~/.conclave && export {variable}=~/.conclave"
     made = topmost_owned(place)

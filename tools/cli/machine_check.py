@@ -6,6 +6,7 @@ of them. Nothing is changed: files and sockets of the checks are removed.
 
 from __future__ import annotations
 
+import errno
 import os
 import resource
 import shutil
@@ -15,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from importlib import import_module, metadata
 from pathlib import Path
@@ -26,8 +27,9 @@ from conclave import syscalls
 from conclave.cluster.client.client import ClusterClient, KnownCluster
 from conclave.cluster.client.patience import Unresponsive
 from conclave.cluster.directories import wiped
+from conclave.cluster.host.disk_hints import cluster_at, or_elsewhere
 from conclave.cluster.host.places import HOMELESS, SOCKET_PATH_MAX
-from conclave.cluster.host.refusal import LIMITS, Limit, unusable, with_limit
+from conclave.cluster.host.refusal import LIMITS, Limit, free_space, unusable, with_limit
 from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
@@ -321,9 +323,12 @@ def check_disk(path: Path) -> list[Finding]:
         fix = "set HOME, or conclave up --ephemeral, or conclave up --data DIR"
         return [Finding("disk", "warn", "there is no home directory for the data", fix)]
     home = nearest_existing(path)
-    if not os.access(home, os.W_OK):
-        return [Finding("disk", "fail", f"{home} is not writable", "set XDG_DATA_HOME")]
-    free = shutil.disk_usage(home).free
+    for folder in (home, *sorted(path.glob("n[0-9]*/"))):  # a node may have its own disk
+        if not os.access(folder, os.W_OK):
+            number = errno.EROFS if os.statvfs(folder).f_flag & os.ST_RDONLY else errno.EACCES
+            fix = unusable(folder, OSError(number, os.strerror(number))).hint
+            return [Finding("disk", "fail", f"{folder} is not writable", fix)]
+    free, has_data = shutil.disk_usage(home).free, cluster_at(path) is not None
     try:
         times = sync_times_ms(home)
     except OSError as error:
@@ -331,10 +336,12 @@ def check_disk(path: Path) -> list[Finding]:
         return [Finding("disk", "fail", with_limit(detail), unusable(home, error).hint)]
     room = Finding("disk", "ok", f"{format_bytes(free)} free at {home}")
     if free < DISK_WANTED:
-        room = Finding(
-            "disk", "warn", f"only {format_bytes(free)} free at {home}", "conclave up --data DIR"
-        )
-    return [room, judge_sync(times)]
+        fix = or_elsewhere(free_space(home), path) if has_data else "conclave up --data DIR"
+        room = Finding("disk", "warn", f"only {format_bytes(free)} free at {home}", fix)
+    sync = judge_sync(times)
+    if sync.fix and has_data:
+        sync = replace(sync, fix=or_elsewhere("reduce the other load on that disk", path))
+    return [room, sync]
 
 
 def sync_times_ms(directory: Path) -> list[float]:

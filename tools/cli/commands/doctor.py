@@ -52,7 +52,7 @@ def doctor_command(session: Session, data: str | None) -> None:
     clusters = known_clusters()
     stale = [known.name for known in clusters if known.state == "stale"]
     running = [known for known in clusters if known.state == "running"]
-    place = Path(data) if data else describe(name).directory
+    place = Path(data).absolute() if data else describe(name).directory
     findings = examine(runtime_root() / name, place, stale, stored_config(place), running)
     others = [] if data or session.cluster else [k for k in clusters if k.directory != place]
     for known in (each for each in others if each.state == "running"):
@@ -101,7 +101,8 @@ def finding_lines(findings: Sequence[Finding], paint: Paint) -> list[str]:
     for row, finding in zip(rows, findings, strict=True):
         lines += row
         if finding.fix:
-            # The first line of a wrapped path is a directory that must not be deleted.
-            width = None if "rm -r " in finding.fix else paint.width
+            # The first line of a wrapped path is a directory that must not be deleted or moved.
+            has_path = any(words in finding.fix for words in ("rm -r ", "mv ", "cp "))
+            width = None if has_path else paint.width
             lines += wrap(f"   {paint('fix:', 'dim')} {finding.fix}", width)
     return lines

@@ -29,7 +29,7 @@ from conclave.tools.terminal.view.event_view import parse_time
 
 UNFINISHED_S: Final = 3_600.0
 """A run without a report counts as unfinished after this time without a write to its folder."""
-ELSEWHERE: Final = "conclave drill run --report-dir DIR, or export XDG_DATA_HOME=DIR"
+ELSEWHERE: Final = "conclave drill run --report-dir DIR, or make that directory writable"
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
