@@ -3,11 +3,16 @@
 import gzip
 import json
 import shutil
+import socket
 from pathlib import Path
 
 import pytest
 
+from conclave import BadRequest
 from conclave.cluster.model.recovery import BUMP
+from conclave.cluster.operations.backups.restore import read_source
+from conclave.cluster.operations.stores.drive import Driver
+from tests.support.etcdctl import Etcdctl
 from tests.support.recovery import (
     BOTH_ENGINES,
     conclave,
@@ -18,6 +23,7 @@ from tests.support.recovery import (
     put,
     shape_of,
 )
+from tests.support.snapshots import snapshot_bytes
 
 pytestmark = pytest.mark.e2e
 
@@ -161,3 +167,68 @@ def test_each_of_two_restores_names_the_data_that_it_has_replaced(fresh, file):
 
     results = [json.loads(each.communicate(timeout=120)[0]) for each in both]
     assert [result["keys"] for result in results] == [1, 2]
+
+
+@BOTH_ENGINES
+def test_restore_warns_beforehand_of_authentication_and_quota(fresh, file, engine):
+    cluster = fresh(1, engine, "--quota-backend-bytes=1MiB", "--bcrypt-cost=4")
+    etcdctl = Etcdctl(cluster.endpoints)
+    for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+        etcdctl.done(*words.split())
+    file.write_bytes(snapshot_bytes([bytes(300_000)] * 4))
+
+    running = cluster.client.restore_snapshot(str(file), dry_run=True)
+    cluster.client.authenticate("root", "secret")
+    saved = cluster.client.save_snapshot(str(file.with_name("root.db")))
+    assert cluster.client.call("compact")["revision"] == saved["revision"] == 1
+    assert (
+        cluster.client.call("alarm.list") == cluster.client.call("alarm.disarm") == {"alarms": []}
+    )
+    cluster.down()
+    stopped = conclave(cluster, "snapshot", "restore", file, "-q")
+
+    auth, quota = running["warnings"]
+    assert "turns authentication off" in auth
+    assert "exceeds the quota of 1048576" in quota
+    assert stopped.stderr.index(auth) < stopped.stderr.index(quota) < stopped.stderr.index("--yes")
+    assert not (cluster.data / "removed").exists()
+
+
+def test_restore_installs_the_bytes_that_it_has_checked(fresh, file):
+    cluster = fresh(1)
+    file.write_bytes(snapshot_bytes([b"checked"]))
+    driver = Driver(cluster.client)
+    source = read_source(driver.site(), file, 0)
+    file.write_bytes(snapshot_bytes([b"another", b"backup"]))
+
+    driver.restore(source, 0)
+
+    assert keys(cluster) == {"k2"}
+
+
+def test_restore_names_the_old_data_if_the_start_fails(fresh, file):
+    cluster = fresh(1)
+    put(cluster, "old")
+    host, port = cluster.endpoints[0].split(":")
+    file.write_bytes(snapshot_bytes([b"new"]))
+    cluster.down()
+
+    with socket.create_server((host, int(port))):
+        failed = conclave(cluster, "snapshot", "restore", file, "--yes")
+
+    (place,) = cluster.data.glob("removed/*")
+    assert f"the old data is in {place}" in failed.stderr
+    follow(cluster, failed.stderr.rpartition("to go back: ")[2])
+    assert keys(cluster) == {"old"}
+
+
+def test_socket_refuses_paths_that_it_cannot_use(fresh, file):
+    client = fresh(1).client
+    file.write_text("not a snapshot")
+
+    for method in ("snapshot.save", "snapshot.status", "snapshot.restore"):
+        with pytest.raises(BadRequest, match="must be an absolute path"):
+            client.call(method, path="backup.db")
+    for check in (client.snapshot_status, client.restore_snapshot):
+        with pytest.raises(BadRequest, match="is not an etcd snapshot"):
+            check(str(file))

@@ -204,6 +204,7 @@ def test_page_cannot_add_a_service(daemon: Daemon, browser: Browser) -> None:
     settings = {"name": "intruder", "run": ["sleep", "60"]}
 
     assert browser.call("service.add", settings=settings).status == 403
+    assert browser.call("snapshot.save", path="/tmp/backup.db").status == 403
     assert daemon.client.status()["services"] == []
 
 

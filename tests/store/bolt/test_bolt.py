@@ -208,3 +208,12 @@ def test_damage_is_detected_or_items_stay_in_order(data: st.DataObject) -> None:
         return
     for items in found.values():
         assert list(items) == sorted(items)
+
+
+@given(st.dictionaries(keys, values, max_size=200), keys)
+def test_last_item_up_to_a_key_is_found(items: dict[bytes, bytes], key: bytes) -> None:
+    reader = BoltReader(written({b"bucket": items}))
+
+    for wanted in (key, *list(items)[:5]):
+        expected = max((item for item in items.items() if item[0] <= wanted), default=None)
+        assert reader.last_up_to(b"bucket", wanted) == expected

@@ -1,6 +1,7 @@
 """New stores replace the old ones as a whole, wherever the process is killed."""
 
 import os
+import shutil
 import sys
 import tempfile
 from itertools import count
@@ -140,3 +141,55 @@ def test_command_beside_a_wipe_leaves_no_directory(tmp_path):
         pass
 
     assert not paths.data.exists()
+
+
+def restore_state(paths):
+    with Scratch(paths) as scratch:
+        write(scratch.path, stores("new"))
+        intent.write(scratch.path, intent.Intent(old=OLD, new=OLD, seed_digest="", state="s"))
+        intent.commit(paths, scratch.path)
+    intent.resume(paths)
+
+
+def test_kill_during_a_saved_state_leaves_all_old_or_all_new(tmp_path):
+    replaced = []
+    for step in count():
+        paths = old_cluster(tmp_path / str(step))
+        killed = is_killed(step, restore_state, paths)
+
+        intent.resume(paths)
+
+        replaced.append(read(paths.data) == stores("new"))
+        assert replaced[-1] or read(paths.data) == stores("old"), step
+        assert (intent.pending(paths), paths.aside.exists()) == (None, False)
+        if not killed:
+            break
+    assert replaced == sorted(replaced)
+    assert min(replaced.count(False), replaced.count(True)) > 5
+
+
+@pytest.mark.parametrize("moved", range(5))
+def test_interrupted_saved_state_of_0_8_0_is_completed(tmp_path, moved):
+    paths = old_cluster(tmp_path)
+    committed = paths.saved / ".restore"
+    write(committed, stores("new"))
+    for name in ["n1/db", "n1/db.mark", "n2/db", "n2/db.mark"][:moved]:
+        shutil.rmtree(tmp_path / name, ignore_errors=True)
+        os.replace(committed / name, tmp_path / name)
+
+    assert intent.lacks_only_files(paths)
+    intent.resume(paths)
+
+    assert (read(tmp_path), list(paths.saved.iterdir())) == (stores("new"), [])
+
+
+def test_new_stores_are_private_under_any_umask(tmp_path):
+    paths, before = old_cluster(tmp_path), os.umask(0)
+    try:
+        commit(paths)
+        start(paths)
+    finally:
+        os.umask(before)
+
+    files = [*tmp_path.glob("n*/db*"), *tmp_path.glob("n*/db/*")]
+    assert {path.stat().st_mode & 0o077 for path in files} == {0}
