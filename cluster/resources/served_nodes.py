@@ -8,6 +8,7 @@ until it has served once.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from conclave.cluster.host.event import EventLog
@@ -15,6 +16,7 @@ from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.store.directory import sync_path
 
 
 class ServedNodes:
@@ -53,6 +55,9 @@ def create_record(paths: ClusterPaths, nodes: Sequence[str]) -> None:
     store means that the file was lost. Any node may then have served."""
     if not paths.started.exists():
         has_run = any(paths.database(node).exists() for node in nodes)
+        for parent in paths.data.resolve().parents:  # the path to the stores may be new too
+            with suppress(OSError):  # not readable, so conclave has not created it
+                sync_path(parent)
         write_json(paths.started, {"served": list(nodes) if has_run else []})
 
 
