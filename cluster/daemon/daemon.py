@@ -108,6 +108,7 @@ from conclave.progress import Step, listening, throttled
 from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
+    from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
 
 EXIT_INVARIANT = 72
@@ -206,13 +207,12 @@ class Daemon:
         self.supervisor.await_stores = self._seeding.complete
         self._turns.reconcilers += [replacement, controller]
         self.supervisor.health.unfinished = lambda: [each.text for each in self._turns.unfinished()]
-        self._expiries = None
+        self._certificates: ConnectionCheck | None = None
         if credentials is not None and not config.target:
-            from conclave.cluster.settings.expiry import Expiries  # loads cryptography
+            from conclave.cluster.settings import connection_check  # loads cryptography
 
-            expiries = Expiries(credentials, reloads_authorities=config.engine != "etcd")
-            self.supervisor.health.expired = lambda: expiries.reasons(config, time.time())
-            self._expiries = expiries
+            check = self._certificates = connection_check.ConnectionCheck(credentials, config)
+            self.supervisor.health.certificates = lambda: check.reasons(time.time())
         self._commands.register(token=self._own_credential, history=self._history)
         self._meter = Meter()
         self._orphans = Orphans()
@@ -442,7 +442,7 @@ class Daemon:
         )
         pids = [node.pid for node in nodes if node.pid]
         self._meter.keep([*pids, *(service.pid for service in self._services if service.pid)])
-        if self._tls and self._expiries and (expiries := self._expiries.current()):
+        if self._tls and self._certificates and (expiries := self._certificates.expiries.current()):
             self._tls["not_after"] = expiries[0].not_after.isoformat()
         now_ns = time.monotonic_ns()
         document = status_document(
@@ -595,6 +595,8 @@ class Daemon:
             reason = f"cannot use {error.filename}: {error.strerror}"
             raise StartFailed(f"cannot start {name}: {reason}", hint="conclave doctor") from error
         child = await self._forker.fork(name, payload)
+        if self._certificates is not None:
+            self._certificates.node_started(name)
         return self._engine.on_forked(child, nodes[name], self._registry.page_path(name))
 
     def _log_zygote(self, kind: str, pid: int | None) -> None:

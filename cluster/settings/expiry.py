@@ -44,18 +44,31 @@ class Expiries:
         self._credentials = credentials
         self._reloads_authorities = reloads_authorities
         self._trusted: list[Stored] = []
+        self._trusted_by_node: dict[str, list[Stored]] = {}
         self._stamps: object = None
         self._expiries: list[Expiry] = []
         self.current()
+
+    def node_started(self, name: str) -> None:
+        """Note that a node has read --trusted-ca-file."""
+        path = self._credentials.server.trusted_ca_file
+        if path and not self._reloads_authorities:
+            with suppress(OSError, ValueError, x509.InvalidVersion):
+                self._trusted_by_node[name] = _load(path)
+                lists = self._trusted_by_node.values()
+                self._trusted = list(dict.fromkeys(each for found in lists for each in found))
+                self._stamps = None
+
+    def trusted(self) -> list[Stored]:
+        """The authorities whose clients at least one node accepts."""
+        return self._trusted
 
     def current(self) -> list[Expiry]:
         """The certificates in use, the first to expire first. Files that cannot be used change
         nothing, because the nodes do not load them either."""
         server, client = self._credentials.server, self._credentials.client
-        paths = server.cert_file, server.key_file, server.trusted_ca_file
-        paths_of_client = client.cacert, client.cert, client.key
         with suppress(OSError, ValueError, BadCertificate, x509.InvalidVersion):
-            found = map(os.stat, filter(None, (*paths, *paths_of_client)))
+            found = map(os.stat, self._credentials.paths)
             stamps = [(each.st_ctime_ns, each.st_ino, each.st_size) for each in found]
             if stamps != self._stamps:
                 self._stamps = stamps
@@ -95,7 +108,9 @@ def renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
     """The hint that renews the certificates in these files."""
     replace = f"renew {' and '.join(paths)}"
     if config.tls.own:
-        hint = f"conclave down && rm -r {quote(os.path.dirname(paths[0]))} && conclave up"
+        directory = os.path.dirname(paths[0])
+        delete = f"rm -r {quote(directory)} && " if os.path.lexists(directory) else ""
+        hint = f"conclave down && {delete}conclave up"
     elif config.engine == "etcd":
         hint = f"{replace}, then conclave down && conclave up"
     else:

@@ -132,6 +132,13 @@ class Credentials:
     not_after: float
     """When the first certificate expires, in seconds since 1970."""
 
+    @property
+    def paths(self) -> list[str]:
+        """The files of the nodes and of their clients."""
+        server, client = self.server, self.client
+        of_server = server.cert_file, server.key_file, server.trusted_ca_file
+        return [path for path in (*of_server, client.cacert, client.cert, client.key) if path]
+
     def document(self) -> TlsDocument:
         """The part that the status shows."""
         return {

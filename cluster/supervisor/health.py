@@ -120,8 +120,8 @@ class ClusterFacts:
     a missing pair is not checked."""
     unfinished: Sequence[str] = ()
     """A sentence for each operation that has begun and not ended."""
-    expired: Sequence[HealthReason] = ()
-    """A reason for each expired certificate."""
+    certificates: Sequence[HealthReason] = ()
+    """The problems with certificates that keep clients from connecting."""
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
@@ -148,7 +148,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
             }
         )
     voters = [member["state"] for member in members if member["voter"]]
-    general = [*cluster.expired, *_cluster_reasons(cluster, leader, voters, limits)]
+    general = [*cluster.certificates, *_cluster_reasons(cluster, leader, voters, limits)]
     stalled = cluster.stalled_ms > limits.behind_ms
     if stalled and not reasons and _state(general) != "unavailable":
         general.append(_cluster_reason("behind", _no_commit_text(cluster)))

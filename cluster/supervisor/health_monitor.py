@@ -87,8 +87,8 @@ class HealthMonitor:
         self._recorded: object = None
         self.unfinished: Callable[[], list[str]] = list
         """Returns `ClusterFacts.unfinished`."""
-        self.expired: Callable[[], list[HealthReason]] = list
-        """Returns `ClusterFacts.expired`."""
+        self.certificates: Callable[[], list[HealthReason]] = list
+        """Returns `ClusterFacts.certificates`."""
 
     @property
     def limits(self) -> Limits:
@@ -200,7 +200,7 @@ class HealthMonitor:
             stalled_ms=stalled_ms,
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
             unfinished=self.unfinished(),
-            expired=self.expired(),
+            certificates=self.certificates(),
         )
 
     def _link_ages_ms(self, links: Links) -> dict[Pair, float]:

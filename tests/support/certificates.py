@@ -63,15 +63,21 @@ class ServerCertificates:
 
 def expire(path: Path, signer_key: bytes) -> None:
     """Replace a certificate by a copy that expired a minute ago. The key is in PEM format."""
+    reissue(path, signer_key, until=datetime.now(UTC) - timedelta(minutes=1))
+
+
+def reissue(
+    path: Path, signer_key: bytes, *, since: datetime | None = None, until: datetime | None = None
+) -> None:
+    """Replace a certificate by a copy with another validity."""
     old = x509.load_pem_x509_certificate(path.read_bytes())
-    until = datetime.now(UTC) - timedelta(minutes=1)
     builder = x509.CertificateBuilder(
         old.issuer,
         old.subject,
         old.public_key(),
         1,
-        old.not_valid_before_utc,
-        until,
+        since or old.not_valid_before_utc,
+        until or old.not_valid_after_utc,
         [*old.extensions],
     )
     key = load_pem_private_key(signer_key, None)

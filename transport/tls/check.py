@@ -36,9 +36,25 @@ def check_handshake(server: ServerFiles, client: ClientFiles, host: str) -> Hand
     Raises:
         BadCertificate: a file cannot be used, or one side refuses the other.
     """
+    connecting = client_context(client)
+    return shake_hands(server_context(server), connecting, server, client, host)
+
+
+def shake_hands(
+    accepting: ssl.SSLContext,
+    connecting: ssl.SSLContext,
+    server: ServerFiles,
+    client: ClientFiles,
+    host: str,
+) -> Handshake:
+    """Perform a handshake between two contexts. Their files are only named in errors.
+
+    Raises:
+        BadCertificate: one side refuses the other.
+    """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client_side = client_context(client).wrap_bio(to_client, to_server, server_hostname=host)
-    server_side = server_context(server).wrap_bio(to_server, to_client, server_side=True)
+    client_side = connecting.wrap_bio(to_client, to_server, server_hostname=host)
+    server_side = accepting.wrap_bio(to_server, to_client, server_side=True)
     arrived = False
     while not arrived:
         answered = _step(client_side, f"a client connecting to {host} rejects {server.cert_file}")
