@@ -396,7 +396,9 @@ def test_metrics_urls_show_figures_and_probes_only(either: Fixture, seat: Seat) 
 
 
 def test_readiness_is_reported_to_an_init_daemon(standing: Standing) -> None:
-    assert standing.daemon.recv(100) == b"READY=1"
+    before_ready = set(iter(lambda: standing.daemon.recv(100), b"READY=1"))
+
+    assert before_ready <= {b"EXTEND_TIMEOUT_USEC=60000000"}
 
 
 def test_process_that_was_started_is_the_member(standing: Standing) -> None:

@@ -43,7 +43,8 @@ def test_only_the_command_notifies_when_the_cluster_serves(
 
         with home.start("up", "1", "--attach", "--engine", engine, "--ports", "auto") as up:
             try:
-                assert systemd.recv(100) == b"READY=1"
+                before_ready = set(iter(lambda: systemd.recv(100), b"READY=1"))
+                assert before_ready == {b"EXTEND_TIMEOUT_USEC=60000000"}
                 status = home.client().status()
                 assert status["state"] == "READY"
                 for child in (status["supervisor"], status["nodes"][0], status["services"][0]):

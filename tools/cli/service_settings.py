@@ -24,6 +24,7 @@ from conclave.cluster.model.service_settings import (
 from conclave.cluster.model.state import DOWN
 from conclave.cluster.services.stored import STORED, read_services, replace_services
 from conclave.cluster.settings.config import ClusterConfig, paths_of
+from conclave.progress import report
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.settings.quantity import parse_duration
@@ -101,6 +102,7 @@ def start_services(
             failures.append(error)
         else:
             session.note(f" ✓ service {name}")
+            report("starting the services", 0)
     if failures:
         failures[0].message = f"the cluster is running, but {failures[0].message}"
         raise failures[0]

@@ -177,10 +177,14 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
     from conclave.node.api.server import ListeningSocket
     from conclave.node.kernel import name_process
     from conclave.tools.etcd.bootstrap import bootstrap, node_config
+    from conclave.tools.etcd.start_progress import StartProgress
 
     settings = listeners.settings
     os.umask(0o077)  # the data is for this user alone
-    data_dir, record = bootstrap(settings, journal)
+    start = StartProgress(os.environ.get(systemd.NOTIFY_SOCKET, ""))
+    with start.listening():
+        data_dir, record = bootstrap(settings, journal)
+        config = node_config(settings, data_dir, record)
 
     def serving() -> None:
         journal.write("info", "serving peer traffic", {"address": settings.peer_address})
@@ -189,8 +193,11 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
         if not record.served:
             data_dir.save(replace(record, served=True))
 
-    journal.on_serving = serving
-    journal.ready = lambda: report_ready(journal, settings)
+    def ready() -> None:
+        start.end()
+        report_ready(journal, settings)
+
+    journal.on_serving, journal.ready = serving, ready
     name_process(NAME)
     listening_sockets = tuple(
         ListeningSocket(
@@ -198,10 +205,9 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
         )
         for each in listeners.clients
     )
-    return run_until_end(
-        node_config(settings, data_dir, record),
-        ProcessContext(journal, listening_sockets=listening_sockets),
-    )
+    start.watch(data_dir.database)
+    with start.listening():
+        return run_until_end(config, ProcessContext(journal, listening_sockets=listening_sockets))
 
 
 def end_by_signal(number: int) -> None:

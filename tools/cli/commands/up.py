@@ -6,7 +6,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 from shlex import quote
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -21,6 +21,7 @@ from conclave.cluster.settings.config import (
     load,
     paths_of,
 )
+from conclave.progress import also_listening
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -32,10 +33,6 @@ from conclave.tools.settings.cluster_options.config import (
     cluster_config,
     up_options,
 )
-
-if TYPE_CHECKING:
-    pass
-
 
 SETTLED = ("directory", "ephemeral", "first_leader", "nodes", "unsafe_no_fsync")
 """Settings that apply only when a cluster is created. `check_settings` does not compare them."""
@@ -62,7 +59,9 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     ended = exit_message.read(paths_of(config).runtime)
     displaced = location_warnings(config.name, Path(config.directory)) if config.directory else []
     timeout_s, retain = options["timeout"] and options["timeout"] / 1_000, options["retain"]
-    launched = launch_cluster(session, config, timeout_s=timeout_s, retain=retain, owner=owner)
+    start_timeout = systemd.StartTimeout(notify_socket)
+    with also_listening(start_timeout.extend):
+        launched = launch_cluster(session, config, timeout_s=timeout_s, retain=retain, owner=owner)
     if ended:
         session.note(f" ! the previous supervisor exited: {ended}")
     status = launched.status or ClusterClient(config.name).status()
@@ -74,7 +73,8 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         from conclave.tools.cli.service_settings import start_services
 
         client, is_new = ClusterClient(config.name), not launched.already_up
-        start_services(session, client, status, services, launched=is_new)
+        with also_listening(start_timeout.extend):
+            start_services(session, client, status, services, launched=is_new)
 
     def announce() -> None:
         warnings = ignored_snapshot(config) if options["seed_path"] else []
