@@ -255,6 +255,11 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
             hint="choose another name (-c), or conclave down first",
         )
     stored = load(Path(status["directory"]) / "cluster.json")
+    if stored is not None and _is_superseded(config, stored[0], Path(status["directory"])):
+        with suppress(NotRunning, Stopping):
+            _call(paths, "down", {}, deadline)
+        _await_end(paths, status["supervisor"]["pid"], deadline)
+        return None
     if stored is not None:
         check_beginning(config, stored[0])
         _check_tls(config, stored[0])
@@ -277,6 +282,16 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
             return None
     ms = (time.monotonic() - began) * 1e3
     return cast("Progress", {"phase": "already-up", "ms": ms, "status": status})
+
+
+def _is_superseded(wanted: ClusterConfig, running: ClusterConfig, data: Path) -> bool:
+    """Whether a supervisor has stayed after a failed start with settings that are not wanted."""
+    from conclave.cluster.settings.config import changes_back, read_fallback
+
+    fallback = read_fallback(data / "cluster.json")
+    if fallback is None or not fallback.is_due or wanted.ephemeral:
+        return False
+    return bool(changes_back(running, wanted)) or wanted.seed_path != running.seed_path
 
 
 def _await_ready(paths: ClusterPaths, deadline: Deadline) -> None:

@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, Any
 from conclave.cluster.daemon.directory import ClaimedDirectories, remove_recreated_logs
 from conclave.cluster.daemon.linked_socket import LinkedSocket
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
+from conclave.cluster.daemon.trial import Trial, may_begin_again, roll_back
 from conclave.cluster.dashboard.command import DashboardCommand
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.host import exit_message
@@ -134,6 +135,7 @@ class Daemon:
         engine: Engine,
         credentials: Credentials | None,
         reach: Reach,
+        trial: Trial,
     ) -> None:
         own_token = engine.token()
         files = credentials.client if credentials is not None else None
@@ -145,6 +147,10 @@ class Daemon:
         self._engine = engine
         self._paths = paths
         self.events = EventLog(paths.events, time.time, time.monotonic)
+        self._trial = trial
+        self.events.follow(
+            lambda event: trial.confirm() if event["type"] == "cluster.ready" else None
+        )
         record = ServedNodes(paths.started, self.events)
         server = credentials.server if credentials is not None else None
         self._registry = NodeRegistry(
@@ -294,15 +300,17 @@ class Daemon:
             progress.report("node-failed", 0.0, node=f"service {name}", reason=reason)
         try:
             with (
+                progress.watching_launcher(self._trial.abandon),
                 listening(throttled(progress.step)),
                 self._registry.equal_stores() if self._seeding.is_due else nullcontext(),
             ):
                 if self._seeding.is_due:
-                    await startup.seed(self._seeding.complete())
+                    await startup.seed(self._seed())
                 await self._taps.begin()
                 await startup.run(self.status)
             await loading
         except ClusterError as error:
+            self._trial.abandon()
             progress.fail(error)
             self.events.append("cluster.start_failed", reason=error.message)
             await self._turns.attempt()
@@ -313,6 +321,14 @@ class Daemon:
         await self._member_commands.compare()
         await self._turns.attempt()
         await self._services.resume_all()
+
+    async def _seed(self) -> None:
+        try:
+            await self._seeding.complete()
+        except StartFailed as error:
+            if "--from-snapshot" in error.hint:  # the file is the cause, not the disk
+                self._trial.refuse_snapshot()
+            raise
 
     async def _sample_forever(self) -> None:
         while True:
@@ -672,12 +688,17 @@ def _run_locked(
     """Run with both directories locked, and release them in any case."""
     directories = ClaimedDirectories(wanted, paths)
     paths = directories.paths
-    wipe, failure = wanted.ephemeral, ""
+    wipe, failure, trial = wanted.ephemeral, "", Trial(paths)
     try:
+        roll_back(paths)
         intent.resume(paths)
         changes = Changes(paths)
         with _reading_snapshot(progress):
             config, identity, new_base = _resolve_config(wanted, paths, changes)
+        if identity is None:
+            trial.begin_first(config)
+        else:
+            trial.begin(config, moves_ports=bool(new_base))
         reach = reach_of(config)
         credentials = _credentials(config, paths, reach)
         names = [*identity.names, *changes.by_node] if identity else config.names
@@ -689,18 +710,19 @@ def _run_locked(
         engine = program.engine(config, paths.for_members(), reservation, files)
         if identity is None:
             identity = engine.draw(config.names)
-        configuration.save(paths.config, config, identity)
+        trial.save(config, identity)
         if not config.ephemeral:
             create_record(paths, identity.names)
         directories.record_location()
         daemon = Daemon(
-            config, identity, paths, reservation, zygote, program, engine, credentials, reach
+            config, identity, paths, reservation, zygote, program, engine, credentials, reach, trial
         )
         asyncio.run(daemon.run(progress, launched_at, owner))
         engine.close()
         reservation.close()
         wipe, failure = daemon.wipe, daemon.failure
     finally:
+        trial.end()
         directories.leave(wipe=wipe)
         if failure:
             exit_message.leave(paths.runtime, failure)
@@ -733,6 +755,8 @@ def _resolve_config(
     """The configuration to run, the stored identity (None = new cluster), and the first port to
     choose from (0 = keep the ports, ANY_PORTS = any)."""
     stored, identity = configuration.load(paths.config) or (None, None)
+    if stored is not None and may_begin_again(wanted, stored, paths):
+        stored, identity = None, None
     if stored is None and wanted.seed_path:
         wanted = replace(wanted, seed_digest=_digest_of(wanted.seed_path))
     if identity is not None:

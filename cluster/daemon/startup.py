@@ -15,7 +15,8 @@ import json
 import os
 import select
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -62,6 +63,25 @@ class ProgressPipe:
     def fail(self, error: ClusterError) -> None:
         """Report that the launch has failed, as the last line."""
         self._write({"error": error.document()})
+
+    @contextmanager
+    def watching_launcher(self, on_gone: Callable[[], None]) -> Iterator[None]:
+        """Call `on_gone` if the launcher stops waiting during the block."""
+        if self._descriptor is None:
+            yield
+            return
+        loop, watched = asyncio.get_running_loop(), os.dup(self._descriptor)
+
+        def notice() -> None:
+            loop.remove_reader(watched)
+            on_gone()
+
+        loop.add_reader(watched, notice)  # a pipe without a reader reports an error
+        try:
+            yield
+        finally:
+            loop.remove_reader(watched)
+            os.close(watched)
 
     def close(self) -> None:
         if self._descriptor is not None:

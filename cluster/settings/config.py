@@ -6,7 +6,7 @@ clusters are in `cluster.host.places`.
 
 The data directory:
 
-    cluster.json       configuration and identity
+    cluster.json       configuration and identity; the `Fallback` while new settings are on trial
     ports.json         client ports
     peers.json         peer ports of real etcds
     supervisor.lock    locked by the supervisor, with its pid
@@ -38,9 +38,10 @@ from dataclasses import asdict, dataclass, fields, replace
 from itertools import count
 from pathlib import Path
 from shlex import quote
-from typing import Any, Literal, get_args
+from typing import Any, Literal, NamedTuple, get_args
 from zlib import crc32
 
+from conclave.cluster.directories.known_clusters import holder
 from conclave.cluster.directories.missing import hint_without_settings
 from conclave.cluster.host.ownership import read_own
 from conclave.cluster.host.places import (
@@ -75,6 +76,12 @@ NODES_MAX = 16
 """A node's status page has this many slots. It is also more than one host can use."""
 ANY_PORTS = -1
 """Value of `port_base`: any free block, whatever ports the cluster had before."""
+OF_THE_DATA = frozenset(
+    {"name", "nodes", "engine", "target", "directory", "ephemeral", "unsafe_no_fsync"}
+    | {"first_leader", "seed_path", "seed_digest"}
+)
+"""The fields that say which data a cluster has, and where. A failed start does not undo them."""
+LOCK = "supervisor.lock"
 EngineName = Literal["conclave", "etcd"]
 LeaderLoss = Literal["fast", "etcd"]
 Transport = Literal["shared-memory", "zeromq"]
@@ -337,7 +344,7 @@ class ClusterPaths:
 
     @property
     def lock(self) -> Path:
-        return self.data / "supervisor.lock"
+        return self.data / LOCK
 
     @property
     def events(self) -> Path:
@@ -435,7 +442,41 @@ def paths_of(config: ClusterConfig, environment: Mapping[str, str] = os.environ)
     return ClusterPaths(data, runtime_root(environment) / config.name)
 
 
+class Fallback(NamedTuple):
+    """The way back to the last settings that worked (`cluster.daemon.trial`)."""
+
+    settings: dict[str, Any]
+    """The fields that the trial has changed, with their earlier values."""
+    ports: list[int]
+    """The earlier client ports; empty = the same."""
+    is_due: bool = False
+    """The supervisor still runs, but its start has failed or was interrupted."""
+
+
+def changes_back(tried: ClusterConfig, earlier: ClusterConfig) -> dict[str, Any]:
+    """The earlier values of the fields that differ, except those that describe the data."""
+    new = tried.document()
+    return {
+        name: value
+        for name, value in earlier.document().items()
+        if value != new[name] and name not in OF_THE_DATA
+    }
+
+
+def read_fallback(path: Path) -> Fallback | None:
+    """The fallback in `cluster.json`; None = there is none, or `load` refuses the file."""
+    try:
+        return Fallback(**parse_json(read_own(path))["fallback"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
+
+
 def save(path: Path, config: ClusterConfig, identity: Identity) -> None:
+    """Like `write`, but the file keeps its fallback."""
+    write(path, config, identity, read_fallback(path))
+
+
+def write(path: Path, config: ClusterConfig, identity: Identity, fallback: Fallback | None) -> None:
     """Write `cluster.json` atomically.
 
     Raises:
@@ -447,14 +488,17 @@ def save(path: Path, config: ClusterConfig, identity: Identity) -> None:
         "cluster_id": f"{identity.cluster_id:x}",
         "members": {name: f"{member:x}" for name, member in identity.members},
         "changed": identity.changed,
+        **({"fallback": fallback._asdict()} if fallback else {}),
     }
     if not config.target:  # its members have any names, and it never starts from this file
         _identity(document, config.names)
     write_json(path, document)
 
 
-def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
+def load(path: Path, *, falls_back: bool = False) -> tuple[ClusterConfig, Identity] | None:
     """Read `cluster.json`; None if the file does not exist.
+
+    Settings on trial count only while their supervisor runs, and never with `falls_back`.
 
     Raises:
         Conflict: the file is damaged, cannot be read or was written by a newer release.
@@ -471,6 +515,8 @@ def load(path: Path) -> tuple[ClusterConfig, Identity] | None:
         if document["format"] == 1:
             old = OLD_DEFAULTS.items()
             settings = {name: value for name, value in settings.items() if (name, value) not in old}
+        if "fallback" in document and (falls_back or not holder(path.with_name(LOCK))):
+            settings = {**settings, **Fallback(**document["fallback"]).settings}
         config = ClusterConfig.from_document(settings)
         if not trusted:  # root does not run a program that another user chose
             config = replace(config, etcd_path="")

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from conclave.node.proto import rpc
+from tests.support.home import at_home
 from tests.support.live_cluster import LiveCluster
 from tests.support.writers import Writers
 
@@ -74,3 +76,20 @@ def test_rolling_restart_under_writes_loses_nothing(cluster: LiveCluster) -> Non
         writers.more()
 
     writers.assert_nothing_lost(cluster.assert_equal_contents())
+
+
+def test_plain_up_after_a_failed_one_has_the_settings_that_worked(tmp_path: Path) -> None:
+    with at_home(tmp_path) as home:
+        home.done("up", "1", "--ports", "auto", "--max-txn-ops", "7")
+        home.done("kv", "put", "key", "kept")
+        before = home.client().status()
+        home.done("down")
+        token = f"jwt,priv-key={tmp_path}/missing,sign-method=HS256"
+
+        failed = home("up", "--auth-token", token, "--max-txn-ops", "8", "--retain")
+        home.done("up")
+
+        assert (failed.returncode, "--auth-token comes from" in failed.stderr) == (1, True)
+        assert home.done("kv", "get", "key", "--print-value-only") == "kept\n"
+        assert home.client().status()["endpoints"] == before["endpoints"]
+        home.done("up", "--max-txn-ops", "7")  # fails if the cluster runs with another value

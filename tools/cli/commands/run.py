@@ -32,6 +32,7 @@ from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
 from conclave.tools.cli.options.file_options import file_option, image_option, unmounted_option
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
+from conclave.tools.cli.options.setting_sources import preset_options
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
 from conclave.tools.drill.run.command_exit import ExitFile
 from conclave.tools.settings.cluster_options.config import (
@@ -392,7 +393,8 @@ def config_of(
         ephemeral = options["data"] is None
         options = {**options, "ephemeral": ephemeral}
     chosen = {**options, "size": None}
-    return cluster_config(created_name(session), chosen, usual_leader_loss=usual_leader_loss)
+    name, preset = created_name(session), preset_options(ctx)
+    return cluster_config(name, chosen, usual_leader_loss=usual_leader_loss, preset=preset)
 
 
 def named_here(ctx: click.Context) -> bool:

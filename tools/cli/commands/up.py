@@ -27,6 +27,7 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.launch_progress import launch_cluster, ready_lines, up_document
+from conclave.tools.cli.options.setting_sources import naming_sources, preset_options
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
 from conclave.tools.settings.cluster_options.config import (
     OPTION_SECTIONS,
@@ -47,7 +48,9 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     """
     session = ctx.ensure_object(Session)
     notify_socket = os.environ.pop(systemd.NOTIFY_SOCKET, "")  # services must not inherit it
-    config = cluster_config(created_name(session), options)
+    name = created_name(session)
+    with naming_sources(ctx, name):
+        config = cluster_config(name, options, preset=preset_options(ctx))
     services = []
     if session.services:
         from conclave.tools.cli.service_settings import configured, prepare
@@ -60,7 +63,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     displaced = location_warnings(config.name, Path(config.directory)) if config.directory else []
     timeout_s, retain = options["timeout"] and options["timeout"] / 1_000, options["retain"]
     start_timeout = systemd.StartTimeout(notify_socket)
-    with also_listening(start_timeout.extend):
+    with naming_sources(ctx, name), also_listening(start_timeout.extend):
         launched = launch_cluster(session, config, timeout_s=timeout_s, retain=retain, owner=owner)
     if ended:
         session.note(f" ! the previous supervisor exited: {ended}")
@@ -68,7 +71,8 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     if launched.already_up and options["attach"]:
         check_visible(config.name, status)
     if launched.already_up:
-        check_settings(config, status)
+        with naming_sources(ctx, name):
+            check_settings(config, status)
     if services or (status["services"] and not launched.already_up):
         from conclave.tools.cli.service_settings import start_services
 

@@ -21,12 +21,17 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 from shlex import quote
+from typing import TYPE_CHECKING
 
 from conclave.cluster.host.ownership import Untrusted, read_found
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.transport.text_file import BYTES_MAX, DEEP_KEY, BadText, decode_text
+
+if TYPE_CHECKING:
+    import click
 
 Settings = dict[str, object]
 OnMistake = Callable[[Failure], None]
@@ -74,6 +79,40 @@ def load_settings(
             both_tables = isinstance(value, dict) and isinstance(known, dict)
             merged[key] = {**known, **value} if both_tables else value  # type: ignore[dict-item]
     return merged
+
+
+def origin(ctx: click.Context, parameter: click.Parameter) -> str:
+    """Where the value of a parameter comes from, and how to change it there."""
+    from click.core import ParameterSource  # `tools.cli.quick` uses this module without click
+
+    name = str(parameter.name)
+    source = ctx.get_parameter_source(name)
+    if source is ParameterSource.ENVIRONMENT:
+        named = str(parameter.envvar)
+        variable = named if os.environ.get(named) else f"{ctx.auto_envvar_prefix}_{name.upper()}"
+        return f"the environment variable {variable}; change or unset it"
+    if source is ParameterSource.DEFAULT_MAP:
+        keys = [name, *(each.lstrip("-") for each in parameter.opts)]
+        table = (ctx.info_name or "") if ctx.parent else ""
+        place = f"table [{table}] of " if table else ""
+        return f"{place}{file_with(keys, table)}; change or remove it there"
+    return "the command line"
+
+
+def file_with(keys: Collection[str], table: str) -> str:
+    """The settings file that decides one of these keys of a table; "" = the top level."""
+    wanted = {key.replace("_", "-") for key in keys}
+
+    def has_key(found: Settings, name: str) -> bool:
+        if name == table and any(key.replace("_", "-") in wanted for key in found):
+            return True
+        return any(has_key(inner, key) for key, inner in found.items() if isinstance(inner, dict))
+
+    for path in reversed(settings_paths(os.environ, working_directory())):
+        with suppress(Untrusted, Failure):
+            if has_key(read_toml(path), ""):
+                return str(path)
+    return "conclave.toml or config.toml"
 
 
 def read_toml(path: Path) -> Settings:
@@ -164,11 +203,11 @@ def named_by_parameter(
         if name not in names.values():
             from conclave.spelling import meant
 
-            near = meant(key, names)
+            near, table = meant(key, names), place.partition("[")[2].removesuffix("]")
             mistake = Failure(
                 f"unknown key {key!r} in {place}" + (f"; did you mean {near}?" if near else ""),
                 code=Exit.USAGE,
-                cause="a key in conclave.toml or config.toml does not match any option",
+                cause=f"a key in {file_with([key], table)} does not match any option",
                 hint=f"use one of: {', '.join(sorted(names))}",
             )
             on_mistake(mistake)

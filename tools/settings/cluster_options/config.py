@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any, get_args
 
@@ -16,10 +16,12 @@ from conclave.cluster.settings.config import (
     ANY_PORTS,
     ClusterConfig,
     EngineName,
+    Identity,
     LeaderLoss,
     Transport,
     load,
     paths_of,
+    read_fallback,
 )
 from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
 from conclave.tools.settings.click_types import FILE, PathType, duration
@@ -31,6 +33,8 @@ from conclave.tools.settings.cluster_options.limits import (
 from conclave.tools.settings.cluster_options.tls import chosen_tls, tls_options
 
 DEFAULT_ENGINE = "conclave"
+SIZES = ("size", "nodes")
+OF_MEMBERS = (*SIZES, "first_leader")
 DIRECTORY = PathType(file_okay=False, resolve_path=True)
 OPTION_SECTIONS = {
     "Engine": ("engine", "etcd", "client-links", "transport", "metrics"),
@@ -170,17 +174,33 @@ def config_from(name: str, arguments: list[str]) -> ClusterConfig:
 
 
 def cluster_config(
-    name: str, options: Mapping[str, Any], *, usual_leader_loss: str = "fast"
+    name: str,
+    options: Mapping[str, Any],
+    *,
+    usual_leader_loss: str = "fast",
+    preset: Collection[str] = (),
 ) -> ClusterConfig:
     """The stored settings of a cluster, or the defaults, changed by the options that were typed.
 
     Args:
         usual_leader_loss: the default of `--leader-loss` for a new cluster. A real etcd ignores it.
+        preset: the options that come from the environment or a settings file. Those about the
+            members apply only until the members have changed.
 
     Raises:
         click.UsageError: a value is wrong.
         BadRequest: the options contradict each other.
     """
+    place: dict[str, Any] = {
+        "directory": options["data"] or "",
+        "ephemeral": bool(options["ephemeral"]),
+    }
+    config = with_absolute_directory(ClusterConfig(name=name, **place))
+    stored, identity = stored_cluster(config) or (None, None)
+    outdated = {*OF_MEMBERS} if identity is not None and identity.changed else set()
+    if any(options[key] is not None and key not in preset for key in SIZES):
+        outdated |= {*SIZES}
+    options = {**options, **dict.fromkeys(outdated.intersection(preset))}
     given = {
         "nodes": size_of(options),
         "directory": options["data"],
@@ -198,9 +218,6 @@ def cluster_config(
     }
     chosen = {key: value for key, value in given.items() if value is not None}
     chosen |= chosen_settings(options)
-    place = {key: chosen[key] for key in ("directory", "ephemeral") if key in chosen}
-    config = with_absolute_directory(ClusterConfig(name=name, **place))
-    stored = stored_config(config)
     engine = options["engine"] or (stored.engine if stored is not None else DEFAULT_ENGINE)
     if stored is None or stored.engine != engine:
         # The supervisor refuses another engine for stored data.
@@ -227,15 +244,14 @@ def size_of(options: Mapping[str, Any]) -> int | None:
     return None if chosen is None else int(chosen)
 
 
-def stored_config(config: ClusterConfig) -> ClusterConfig | None:
-    """The settings that this cluster runs with or ran with last; None = it is new."""
+def stored_cluster(config: ClusterConfig) -> tuple[ClusterConfig, Identity] | None:
+    """The last settings that worked, or those of a start in progress; None = a new cluster."""
     known = describe(config.name)
     if known.state == "running":
-        found = load(known.directory / "cluster.json")
-    else:
-        # Settings that an ephemeral cluster left behind when it was killed do not count.
-        found = None if config.ephemeral else load(paths_of(config).config)
-    return found[0] if found is not None else None
+        fallback = read_fallback(path := known.directory / "cluster.json")
+        return load(path, falls_back=fallback is not None and fallback.is_due)
+    # Settings that an ephemeral cluster left behind when it was killed do not count.
+    return None if config.ephemeral else load(paths_of(config).config)
 
 
 def port_base(text: str | None) -> int | None:
