@@ -10,7 +10,7 @@ from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.missing import missing_directory
 from conclave.cluster.directories.removal import remove_location_file
 from conclave.tools.cli.deletion import confirm, confirm_deletion, take_down
-from conclave.tools.cli.framework.chosen_cluster import checked_name, chosen_name
+from conclave.tools.cli.framework.chosen_cluster import checked_name, chosen_name, is_guess
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_cluster
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -40,7 +40,7 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
         session.done(document, [printable(f"{name} removed; nothing in {missing} was deleted")])
         return
     known = next((k for k in known_clusters() if k.name == name), None)
-    places = wiped.places(name)
+    places = {} if is_guess(session) else wiped.places(name)
     if known is not None:
         if known.state == "running" and not force:
             raise Failure(

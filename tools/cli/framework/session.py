@@ -15,6 +15,7 @@ from contextlib import suppress
 from typing import Concatenate, ParamSpec, TextIO
 
 from conclave.tools.cli.framework.exit import Failure
+from conclave.tools.cli.framework.settings import load_settings, settings_paths, working_directory
 from conclave.tools.terminal.view.colour import Choice, Paint
 from conclave.tools.terminal.view.table import printable
 
@@ -195,9 +196,11 @@ def has_rival(name: str) -> bool:
     """Whether a command without `-c` may reach another cluster than this one."""
     from conclave.cluster.directories.known_clusters import known_clusters
 
-    if os.environ.get("CONCLAVE_CLUSTER", "") not in ("", name):
-        return True
     with suppress(OSError):  # the failure may be that no file can be opened
+        paths = settings_paths(os.environ, working_directory())
+        usual = load_settings(paths, lambda _: None, lambda _: None).get("cluster", name)
+        if (os.environ.get("CONCLAVE_CLUSTER") or usual) != name:
+            return True
         return any(each.state == "running" and each.name != name for each in known_clusters())
     return True
 

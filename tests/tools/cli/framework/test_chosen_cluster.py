@@ -101,10 +101,14 @@ def test_hints_in_results_name_default_while_another_cluster_runs(
 
 
 @pytest.mark.usefixtures("stopped_default")
-def test_hint_names_default_if_the_environment_names_another_cluster(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize("in_file", [False, True])
+def test_hint_names_default_if_a_setting_names_another_cluster(
+    home: Path, monkeypatch: pytest.MonkeyPatch, in_file: bool
 ) -> None:
-    monkeypatch.setenv("CONCLAVE_CLUSTER", "shop")
+    if in_file:
+        (home / "conclave.toml").write_text('cluster = "shop"')
+    else:
+        monkeypatch.setenv("CONCLAVE_CLUSTER", "shop")
     session = Session(cluster="default")
     chosen_name(session)
 
