@@ -26,14 +26,16 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Container
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from ssl import SSLContext
 from typing import Final, Protocol
 
 import msgspec
 
 from conclave.cluster.engine import figures
 from conclave.cluster.model.errors import USER_NAME_EMPTY
+from conclave.node.api.handshake import file_stamp
 from conclave.node.client.async_connection import AsyncConnection, Endpoint
-from conclave.node.client.connection import Address, tls_context
+from conclave.node.client.connection import Address, ClientError, tls_context
 from conclave.node.client.http import http_context
 from conclave.node.faults.service_sockets import is_listening
 from conclave.node.metrics.status_page import NodeStatus as Page
@@ -100,8 +102,28 @@ class Tls:
     """A context for gRPC, and one for HTTP/1: etcd expects the protocol of the handshake."""
 
     def __init__(self, files: ClientFiles) -> None:
-        self.grpc = tls_context(files)
-        self.http = http_context(files)
+        self._files = files
+        self._stamps = self._file_stamps()
+        self._contexts = tls_context(files), http_context(files)
+
+    @property
+    def grpc(self) -> SSLContext:
+        return self._current()[0]
+
+    @property
+    def http(self) -> SSLContext:
+        return self._current()[1]
+
+    def _current(self) -> tuple[SSLContext, SSLContext]:
+        """Follow renewed files, but keep the contexts while the files are unusable."""
+        if (stamps := self._file_stamps()) != self._stamps:
+            self._stamps = stamps
+            with suppress(ClientError):
+                self._contexts = tls_context(self._files), http_context(self._files)
+        return self._contexts
+
+    def _file_stamps(self) -> list[tuple[int, int, int]]:
+        return [*map(file_stamp, (self._files.cacert, self._files.cert, self._files.key))]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

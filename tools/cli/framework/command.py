@@ -30,9 +30,11 @@ from conclave.tools.cli.framework.session import QUIET, Session
 from conclave.tools.cli.framework.settings import (
     OnMistake,
     Settings,
+    file_with,
     load_settings,
     named_by_parameter,
     settings_paths,
+    table_in,
     working_directory,
 )
 
@@ -504,10 +506,11 @@ def defaults_from(
     for option in params:
         value = defaults.get(option.name or "")
         if isinstance(value, dict) or (isinstance(value, list) and not option.multiple):
+            keys, table = [option_name(option), str(option.name)], table_in(place)
             mistake = Failure(
                 f"{option_name(option)!r} in {place} must be a single value, got {value}",
                 code=Exit.USAGE,
-                cause="the setting comes from conclave.toml or config.toml",
+                cause=f"the setting comes from {file_with(keys, table)}",
             )
             on_mistake(mistake)
             del defaults[option.name or ""]

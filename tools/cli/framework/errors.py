@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import traceback
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -17,16 +17,11 @@ from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import DEBUG, Session, discard, write, write_bytes
-from conclave.tools.cli.framework.settings import settings_paths, working_directory
+from conclave.tools.cli.framework.settings import origin, settings_paths, working_directory
 from conclave.tools.terminal.signals import Terminated
 
 PROGRAM = "conclave"
 LOG_LINES_SHOWN = 8
-ORIGINS: Mapping[ParameterSource | None, str] = {
-    ParameterSource.ENVIRONMENT: "the value comes from the environment (env | grep CONCLAVE_)",
-    ParameterSource.DEFAULT_MAP: "the value comes from conclave.toml or config.toml",
-}
-"""The `cause` of a usage error, by the source of a wrong value that the user has not typed."""
 
 
 def exit_code_after(error: BaseException, session: Session, arguments: Sequence[str] = ()) -> int:
@@ -168,5 +163,6 @@ def usage_failure(error: click.UsageError) -> Failure:
     cause = f"usage: {form}" if form else ""
     if isinstance(error, click.BadParameter) and error.ctx and error.param:
         source = error.ctx.get_parameter_source(str(error.param.name))
-        cause = ORIGINS.get(source, cause)
+        if source in (ParameterSource.ENVIRONMENT, ParameterSource.DEFAULT_MAP):
+            cause = f"the value comes from {origin(error.ctx, error.param)}"
     return Failure(message, code=Exit.USAGE, cause=cause, hint=f"{path} --help")

@@ -99,6 +99,11 @@ def origin(ctx: click.Context, parameter: click.Parameter) -> str:
     return "the command line"
 
 
+def table_in(place: str) -> str:
+    """The name in a place such as `table [up]`; "" = the top level."""
+    return place.partition("[")[2].removesuffix("]")
+
+
 def file_with(keys: Collection[str], table: str) -> str:
     """The settings file that decides one of these keys of a table; "" = the top level."""
     wanted = {key.replace("_", "-") for key in keys}
@@ -203,7 +208,7 @@ def named_by_parameter(
         if name not in names.values():
             from conclave.spelling import meant
 
-            near, table = meant(key, names), place.partition("[")[2].removesuffix("]")
+            near, table = meant(key, names), table_in(place)
             mistake = Failure(
                 f"unknown key {key!r} in {place}" + (f"; did you mean {near}?" if near else ""),
                 code=Exit.USAGE,

@@ -82,9 +82,9 @@ def test_wrong_value_has_its_origin(
         return run("up").stderr.splitlines()[1]
 
     write_settings(home / "conclave.toml", "[up]\ntimeout = 5")
-    assert cause() == "  cause: the value comes from conclave.toml or config.toml"
+    assert f"the value comes from table [up] of {home / 'conclave.toml'};" in cause()
     monkeypatch.setenv("CONCLAVE_UP_TIMEOUT", "5")
-    assert cause() == "  cause: the value comes from the environment (env | grep CONCLAVE_)"
+    assert "the value comes from the environment variable CONCLAVE_UP_TIMEOUT;" in cause()
 
 
 @pytest.mark.parametrize(
