@@ -17,6 +17,7 @@ The data directory:
     n1/db, n1/log …    the files of each node
     removed/           the files of removed nodes, and the stores before a recovery or restore
     saved/             saved states, and the records of unfinished operations
+    wiped-TIME-…/      a whole cluster that a guessed wipe has set aside
 
 If the data is elsewhere, a file in the default data directory has its path: `elsewhere.json` after
 `up --data`, and `ephemeral.json` while an ephemeral cluster runs.
