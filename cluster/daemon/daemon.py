@@ -326,7 +326,7 @@ class Daemon:
         try:
             await self._seeding.complete()
         except StartFailed as error:
-            if "--from-snapshot" in error.hint:  # the file is the cause, not the disk
+            if "snapshot" in error.data:  # the file is the cause, not the disk
                 self._trial.refuse_snapshot()
             raise
 

@@ -56,7 +56,7 @@ def _seed(site: Site, order: Order) -> None:
         prepare.prepare_first(site, snapshot, Path(order["folder"]))
     except ConfigError as error:
         hint = f"conclave up -c {unused_name()} --from-snapshot FILE, with another backup"
-        raise StartFailed(str(error), hint=hint) from error
+        raise StartFailed(str(error), hint=hint, data={"snapshot": path}) from error
 
 
 JOBS: Final[Mapping[str, Callable[[Order], object]]] = {
