@@ -1,21 +1,30 @@
-"""A cluster in the sandbox, the states that its user intends, and the invariants."""
+"""The cluster `default` in the sandbox, the states that its user intends, and the invariants."""
 
+import json
+import re
 import time
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 
-from tests.operations.model import NEW, WIPED, State, outcomes, rebuilt
-from tests.operations.observation import Observation, Unsettled, observe, user_files
-from tests.operations.shell import Result, Shell, Violation
+from tests.operations.checks.backups import Backups
+from tests.operations.checks.durability import Journal
+from tests.operations.checks.exits import Exits
+from tests.operations.checks.files import deleted_stores, public_stores, stores_in, user_files
+from tests.operations.model import BACKUP_KEYS, NEW, WIPED, State, outcomes, rebuilt
+from tests.operations.neighbours import Neighbours, is_running
+from tests.operations.observation import Observation, Unsettled, observe
+from tests.operations.shell import WORK, Result, Shell, Violation
 from tests.operations.user import User
 from tests.support.polling import pauses
 
+AS_CLIENT = '(eval "$(conclave env -c default)"; export ETCDCTL_{COMMAND,DIAL}_TIMEOUT=1m; %s)'
+ADD_BALLAST = "for n in {1..%d}; do head -c 1M /dev/urandom | etcdctl put ballast/$n || exit; done"
 ENABLE_AUTH = (
-    '(eval "$(conclave env)"; export ETCDCTL_{COMMAND,DIAL}_TIMEOUT=1m; '
-    "etcdctl user add root:secret && etcdctl user grant-role root root && etcdctl auth enable)"
+    "etcdctl user add root:secret && etcdctl user grant-role root root && etcdctl auth enable"
 )
 REBUILDS = ("conclave recover", "conclave snapshot restore")
+NAMES_CLUSTER = re.compile(r" (-c|--cluster) ")
 
 
 @dataclass(frozen=True)
@@ -25,6 +34,11 @@ class Setup:
     tls: str
     has_auth: bool
     has_volume: bool
+    mount_points: tuple[str, ...]
+    """The nodes whose directories are disks of their own. Needs the volume."""
+    ballast_mib: int
+    """Data beside the keys that the model knows."""
+    neighbours: tuple[str, ...]
 
     @property
     def login(self) -> str:
@@ -40,15 +54,30 @@ class Cluster:
     """The next check must find one of these states."""
 
     def __init__(self, shell: Shell, setup: Setup, etcd: str) -> None:
-        self.shell, self.setup, self.user = shell, setup, User(shell)
+        self.shell, self.setup, self.user = shell, setup, User(shell, self.run)
         self.data = "volume/data" if setup.has_volume else "disk/home/conclave/default"
+        self.has_fault = False
+        """Whether a node may fail before the next check."""
+        self.new_settings: dict[str, str] = {}
+        """The settings that must have changed at the next check."""
         self._etcd = etcd
         self._commands: list[str] = []
-        self._files = {}
+        self._files, self._stores = {}, {}
+        self._lives = count(1)
+        self._neighbours, self._backups = Neighbours(shell), Backups(shell, etcd)
+        self._journal, self._exits = Journal(), Exits(WORK / self.data)
 
-    def create(self) -> None:
-        """Start a new cluster with one key that is in the backup, and one that is not."""
-        setup, shell = self.setup, self.shell
+    def begin(self) -> None:
+        """Create the disks and all clusters."""
+        for node in self.setup.mount_points:
+            self.shell.require(f"mount_own_disk {self.data}/{node}")
+        self.create()
+        for name in self.setup.neighbours:
+            self._neighbours.start(name)
+
+    def first_up(self) -> str:
+        """Prepare an unused data directory, and return the command that creates the cluster."""
+        setup = self.setup
         options = [
             f"--engine {setup.engine} --election-timeout 1000 --bcrypt-cost 4",
             self._etcd and setup.engine == "etcd" and f"--etcd {self._etcd}",
@@ -57,37 +86,107 @@ class Cluster:
         ]
         if setup.engine == "etcd" and setup.has_auth and not self._etcd:
             # A member of etcd 3.5.1 that has joined through a snapshot rejects simple tokens.
-            shell.require("printf %032d 1 > jwt.key")
+            self.shell.require("printf %032d 1 > jwt.key")
             options.append("--auth-token jwt,sign-method=HS256,priv-key=$WORK/jwt.key")
         if self._files and setup.has_volume:
-            shell.require(f"rm {self.data}/notes")
-        shell.require(f"conclave up {setup.size} -q {' '.join(filter(None, options))}")
-        if setup.has_auth:
-            shell.require(ENABLE_AUTH)
-        self._numbers = count(1)
-        self.intended = {State((NEW,) * setup.size)}
+            self._check_files()
+            self.shell.require(f"rm {self.data}/notes")
+        return f"conclave up {setup.size} -q {' '.join(filter(None, options))}"
+
+    def create(self) -> None:
+        """Start a new cluster with one key that is in the backup, and one that is not."""
+        setup = self.setup
+        self.require(self.first_up())
+        # A real etcd gets the same IDs again, so nothing tells its backups from the previous ones.
+        life = next(self._lives) if setup.engine == "conclave" else 1
+        lines = [
+            f"etcdctl put owner/default-{life}/ default && etcdctl put k1 k1",
+            setup.ballast_mib and ADD_BALLAST % setup.ballast_mib,
+            setup.has_auth and ENABLE_AUTH,
+        ]
+        self.shell.require(AS_CLIENT % " && ".join(filter(None, lines)))
+        self._numbers = count(2)
+        self.require(f"conclave snapshot save backup.db{setup.login}")
+        self.adopt()
         self.write()
-        shell.require(f"conclave snapshot save backup.db{setup.login}")
-        notes = "volume/{,data/}notes" if setup.has_volume else "disk/home/notes"
-        shell.require(f"echo mine | tee {notes}")
-        self.write()
-        self._files = user_files()
+
+    def adopt(self) -> None:
+        """Check the cluster that `first_up` has created, and compare later checks with it."""
+        notes = "volume/{,data/}notes" if self.setup.has_volume else "disk/home/notes"
+        self.shell.require(f"echo mine | tee {notes}")
+        self._files, self._stores = user_files(), {}
+        self._commands.clear()
+        self.intended = {State((NEW,) * self.setup.size, (), BACKUP_KEYS)}
         self.seen = self._observe()
         self._check_state(self.seen.state)
+        self._check_disk()
+
+    def run(self, line: str, comment: str = "") -> Result:
+        """Run a line as the user, who omits the cluster's name.
+
+        If the command chooses another cluster, the user repeats it with the name.
+        """
+        is_guess = bool(self._neighbours) and not (
+            NAMES_CLUSTER.search(line) or is_running("default")
+        )
+        if is_guess and not (line.startswith("conclave ") and self._exists()):
+            line, is_guess = self.named(line), False
+        result = self.shell.run(line, comment)
+        saved = {backup.owner for backup in self._backups.check()}
+        if is_guess and self._neighbours.check_guess(result, saved):
+            return self.run(self.named(line), "again, for the right cluster")
+        return result
+
+    def named(self, line: str) -> str:
+        """The line with the cluster's name, if there are other clusters."""
+        needs_name = self._neighbours and re.search(r"(^| )conclave ", line)
+        return f"{line} -c default" if needs_name else line
+
+    def _exists(self) -> bool:
+        return (WORK / self.data / "cluster.json").exists()
+
+    def require(self, command: str) -> None:
+        """Run a command that must succeed at once, and that changes nothing in the model."""
+        if self.run(command).code:
+            raise Violation(f"a command fails without a fault: {command}")
+        self._journal.note_success()
+
+    def back_up(self) -> None:
+        """Save a backup directly after a check."""
+        self.require(f"conclave snapshot save copy.db{self.setup.login}")
+        if (found := self._backups.known["copy.db"].revision) != self.seen.revision:
+            self.shell.report(
+                f"clients saw revision {self.seen.revision}, but etcdutl reads {found}"
+            )
+
+    def forget_lost_stores(self) -> None:
+        self._stores = stores_in(WORK / self.data)
 
     def next_put(self) -> str:
         key = f"k{next(self._numbers)}"
         return f"conclave kv put {key} {key}" + " --user root" * self.setup.has_auth
 
     def write(self) -> None:
-        self.perform(self.next_put())
-        self._commands.clear()
+        """Write a key directly after a check. etcdctl needs far less CPU time than `kv put`."""
+        key = f"k{next(self._numbers)}"
+        put = f"{self.seen.etcdctl} put {key} {key} -w json"
+        for pause_s in pauses(self.shell.timeout_s):  # a write may meet an election
+            if (result := self.shell.run(put)).code == 0:
+                break
+            time.sleep(pause_s)
+        else:
+            raise Violation("the cluster is healthy, but refuses a write")
+        response = json.loads(result.output.splitlines()[-1])
+        self.seen = replace(self.seen, revision=response["header"]["revision"])
+        self._journal.note_success()
+        self.intended = {replace(state, keys=state.keys | {key}) for state in self.intended}
 
     def perform(self, command: str) -> None:
         """Run a command without a fault. It must succeed, at the latest after its hint."""
-        if not self.user.complete(command, self.shell.run(command)):
+        if not self.user.complete(command, self.run(command)):
             self.user.restore_health()
-            self.shell.require(command)
+            self.require(command)
+        self._journal.note_success()
         self._expect([(command, True)])
 
     def conclude(self, *attempts: tuple[str, Result]) -> None:
@@ -100,13 +199,16 @@ class Cluster:
 
     def check(self) -> None:
         """Follow hints until the cluster is healthy, and check the invariants."""
+        self._backups.check()
         if self.intended == {WIPED} and len(self._commands) == 1:
             self._check_files()
             self.create()
         else:
             self._check_survivor()
+        self._neighbours.require_unchanged()
         self._commands.clear()
-        self.user = User(self.shell)
+        self.user = User(self.shell, self.run)
+        self.has_fault, self.new_settings = False, {}
 
     def _observe(self) -> Observation:
         """A read may meet an election, or the late effect of a killed command."""
@@ -118,17 +220,17 @@ class Cluster:
 
     def _check_survivor(self) -> None:
         now = self._observe()
-        self.shell.script.append("conclave wait healthy")
+        self.shell.script.append(self.named("conclave wait healthy"))
         self._accept_hints()
         self._check_state(now.state)
         self._check_files()
         if not now.state.keys:  # the wipe has happened, and `up` has created a default cluster
-            self.shell.require("conclave down --wipe --yes")
+            self.require("conclave down --wipe --yes")
             self.create()
             return
-        if changed := dict(now.settings.items() - self.seen.settings.items()):
-            raise Violation(f"settings have changed: {changed}")
-        self._check_stores(now)
+        self._check_settings(now)
+        self._check_history(now)
+        self._check_disk()
         self.seen = now
 
     def _accept_hints(self) -> None:
@@ -154,10 +256,30 @@ class Cluster:
         for path, _ in self._files.items() - user_files().items():
             raise Violation(f"the user's file {path} was deleted or overwritten")
 
-    def _check_stores(self, now: Observation) -> None:
-        for inode in self.seen.stores.keys() - now.stores.keys():
-            raise Violation(f"the store {self.seen.stores[inode]} was deleted, and not set aside")
-        if not any(command.startswith(REBUILDS) for command in self._commands):
-            for name, _ in self.seen.member_ids.items() - now.member_ids.items():
-                if name not in " ".join(self._commands).split():
-                    raise Violation(f"{name} was replaced, but no command names it")
+    def _check_settings(self, now: Observation) -> None:
+        intended = self.seen.settings | self.new_settings
+        changed = {
+            key: value
+            for key, value in now.settings.items()
+            if str(value) != str(intended.get(key))
+        }
+        if changed:
+            raise Violation(f"the settings are not the last ones that worked: {changed}")
+
+    def _check_history(self, now: Observation) -> None:
+        rebuilds = [command for command in self._commands if command.startswith(REBUILDS)]
+        may_go_back = any("restore" in each and "--bump" not in each for each in rebuilds)
+        if now.revision < self.seen.revision and not may_go_back:
+            self.shell.report(f"the revision went back from {self.seen.revision} to {now.revision}")
+        for name, _ in self.seen.member_ids.items() - now.member_ids.items():
+            if not rebuilds and name not in " ".join(self._commands).split():
+                raise Violation(f"{name} was replaced, but no command names it")
+
+    def _check_disk(self) -> None:
+        """Check the stores, the events and the journal."""
+        before, self._stores = self._stores, stores_in(WORK / self.data)
+        violations = [*deleted_stores(before, self._stores), *public_stores(self._stores)]
+        if (failures := self._exits.new_failures()) and not self.has_fault:
+            violations.append(f"nodes fail without a fault: {', '.join(failures)}")
+        for violation in (*violations, *self._journal.violations()):
+            self.shell.report(violation)

@@ -1,10 +1,12 @@
-"""Reads the state, the settings and the files of a healthy cluster."""
+"""Reads the state and the settings of a healthy cluster."""
 
+import json
+from base64 import b64decode
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.operations.model import State
-from tests.operations.shell import WORK, Shell, Violation
+from tests.operations.shell import Shell, Violation
 
 
 class Unsettled(Violation):
@@ -16,8 +18,9 @@ class Observation:
     state: State
     settings: dict[str, object]
     member_ids: dict[str, str]
-    stores: dict[int, Path]
-    """The database directories by inode, which a store keeps when it is set aside."""
+    revision: int
+    etcdctl: str
+    """The beginning of a line that runs etcdctl on a voter."""
 
 
 def observe(shell: Shell, status: dict) -> Observation:
@@ -27,9 +30,11 @@ def observe(shell: Shell, status: dict) -> Observation:
     nodes = {node["name"]: node for node in status["nodes"]}
     options = " ".join(f"--{key}={tls[key]}" for key in ("cacert", "cert", "key") if tls.get(key))
 
+    def client_of(node: str) -> str:
+        return f"etcdctl --endpoints={nodes[node]['client']} {options} --user=root:secret"
+
     def etcdctl(node: str, words: str) -> str:
-        line = f"etcdctl --endpoints={nodes[node]['client']} {options} --user=root:secret {words}"
-        result = shell.query(f"{line} 2>tmp/error || ! tail -2 tmp/error")
+        result = shell.query(f"{client_of(node)} {words} 2>tmp/error || ! tail -2 tmp/error")
         if result.code:
             raise Unsettled(f"{node} is healthy, but does not serve\n{result.output}")
         return result.output
@@ -41,8 +46,8 @@ def observe(shell: Shell, status: dict) -> Observation:
     listed = etcdctl(voters[0], "member list")
     if (listed.count(", false"), listed.count(", true")) != (len(voters), len(learners)):
         raise Unsettled(f"etcdctl lists other members than {voters} and {learners}\n{listed}")
-    # Each value equals its key.
-    copies = {node: etcdctl(node, "get k --prefix --print-value-only") for node in voters}
+    reads = {node: json.loads(etcdctl(node, "get k --prefix -w json")) for node in voters}
+    copies = {node: values_of(read) for node, read in reads.items()}
     if len(set(copies.values())) > 1:
         raise Unsettled(f"the voters have different data: {copies}")
     settings = status["settings"] | {
@@ -53,19 +58,14 @@ def observe(shell: Shell, status: dict) -> Observation:
         "authentication": "Status: true" in etcdctl(voters[0], "auth status"),
     }
     return Observation(
-        State(voters, learners, frozenset(copies[voters[0]].split())),
+        State(voters, learners, copies[voters[0]]),
         settings,
         {name: node["id"] for name, node in nodes.items()},
-        stores_in(Path(status["directory"])),
+        reads[voters[-1]]["header"]["revision"],
+        client_of(voters[0]),
     )
 
 
-def stores_in(data: Path) -> dict[int, Path]:
-    found = [*data.glob("n*/db"), *data.glob("removed/**/db")]
-    return {path.stat().st_ino: path for path in found if path.is_dir() and any(path.iterdir())}
-
-
-def user_files() -> dict[Path, bytes]:
-    """The backup, and the notes that the user keeps in and beside the data directory."""
-    places = ("backup.db", "volume/notes", "volume/data/notes", "disk/home/notes")
-    return {WORK / each: (WORK / each).read_bytes() for each in places if (WORK / each).exists()}
+def values_of(read: dict) -> frozenset[str]:
+    """The values in etcdctl's output. Each value of a sequence equals its key."""
+    return frozenset(b64decode(pair["value"]).decode() for pair in read.get("kvs", ()))

@@ -16,10 +16,11 @@ mkdir -m 700 $WORK $WORK/{disk,volume,run,tmp}
 mount -t tmpfs -o mode=700,size=8g disk $WORK/disk
 mkdir -m 700 $WORK/disk/{home,volume}
 mount --bind $WORK/disk/volume $WORK/volume
-"$(dirname "$program")/python" -I "$here/sandbox_setup.py" "$program" $WORK/venv
+"$(dirname "$program")/python" -I "$here/sandbox/install.py" "$program" $WORK/venv
 
 export HOME=$WORK XDG_DATA_HOME=$WORK/disk/home XDG_RUNTIME_DIR=$WORK/run TMPDIR=$WORK/tmp
-export PATH=$WORK/venv/bin:$PATH BASH_ENV=$here/faults.sh NO_COLOR=1
+export PATH=$WORK/venv/bin:$PATH BASH_ENV=$here/sandbox/faults.sh NO_COLOR=1
 [ $# != 0 ] || cd $WORK
+umask 022
 # This shell stays, because process 1 has to collect orphans.
 env --default-signal "${@:-bash}" || exit

@@ -1,10 +1,12 @@
 """Runs command lines in the sandbox, and records them as a script."""
 
+import os
 import subprocess
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+from shlex import quote
 
 WORK = Path("/dev/shm/work")
 """The directory that `sandbox.sh` creates."""
@@ -28,6 +30,23 @@ class Shell:
         self.timeout_s = timeout_s
         self._exports = f"export CONCLAVE_{{{TIMED}}}_TIMEOUT={timeout_s}s CONCLAVE_PASSWORD=secret"
         self.script = [self._exports]
+        self.findings: list[str] = []
+        """The violations so far."""
+        self._environment = dict(os.environ)
+
+    def report(self, violation: str) -> None:
+        """Record a violation, once. The sequence goes on, and may find further ones."""
+        if violation not in self.findings:
+            self.findings.append(violation)
+            self.script += [f"# {line}" for line in f"FAILED: {violation}".splitlines()]
+
+    def export(self, name: str, value: str) -> None:
+        self.script.append(f"export {name}={quote(value)}")
+        self._environment[name] = value
+
+    def unset(self, name: str) -> None:
+        self.script.append(f"unset {name}")
+        del self._environment[name]
 
     def query(self, line: str) -> Result:
         """Run a line, and leave it out of the script."""
@@ -37,6 +56,7 @@ class Shell:
                 code = subprocess.call(
                     ["bash", "-c", f"{self._exports}; {line}"],
                     cwd=WORK,
+                    env=self._environment,
                     stdin=subprocess.DEVNULL,
                     stdout=output,
                     stderr=output,

@@ -14,6 +14,7 @@ from tests.operations.shell import Violation
         ("conclave up, conclave ls", ["conclave up"]),
         ("free space or repair the disk, then run the command again", ["conclave add"]),
         ("run the command again with --user root", ["conclave add --user root"]),
+        ("run the command again with -c default", ["conclave add -c default"]),
         ("conclave snapshot restore FILE", ["conclave snapshot restore backup.db --yes"]),
     ],
 )

@@ -4,10 +4,11 @@ import subprocess
 
 import pytest
 
+from tests.operations.plan import plan_of
 from tests.operations.sequence import ROOT, SANDBOX, run_sequence
 
 pytestmark = pytest.mark.e2e
-SEEDS = (7, 21, 32, 53, 54)
+SEEDS = (105, 1503, 2011, 2952)
 TIMEOUT_S = 180
 """Only ends a hang."""
 
@@ -25,6 +26,13 @@ def test_sequence_keeps_the_invariants(seed):
     outcome = run_sequence(seed, TIMEOUT_S)
 
     assert outcome.has_passed, outcome.script
+
+
+def test_seeds_lack_only_the_simplest_steps():
+    def steps_of(seeds):
+        return {step.name for seed in seeds for step in plan_of(seed).steps}
+
+    assert steps_of(range(200)) - steps_of(SEEDS) == {"operate", "boot without data"}
 
 
 def test_failpoint_kills_a_command_before_the_chosen_effect():

@@ -2,18 +2,21 @@
 
 import json
 import time
+from collections.abc import Callable
 
 from tests.operations.hints import READ_ONLY, commands_of, hint_in
 from tests.operations.shell import Result, Shell, Violation
 from tests.support.polling import pauses
 
 REPEATS_MAX = 3
+REPORT = "conclave health -c default; [ $? = 3 ] || conclave status -c default"
 REPAIRS = ("conclave replace", "conclave recover", "conclave snapshot restore")
 
 
 class User:
-    def __init__(self, shell: Shell) -> None:
-        self.shell = shell
+    def __init__(self, shell: Shell, run: Callable[[str, str], Result]) -> None:
+        """`run` takes a line and its comment, as `Shell.run` does."""
+        self.shell, self._run = shell, run
         self.followed: list[tuple[str, bool]] = []
         """The commands from this step's hints, each with whether it has succeeded."""
         self.interruption = ""
@@ -30,7 +33,7 @@ class User:
                 status = self._status()
                 if status and status["health"]["state"] == "healthy":
                     return status
-                report = self.shell.query("conclave health; [ $? = 3 ] || conclave status").output
+                report = self.shell.query(REPORT).output
                 hints = filter(None, map(hint_in, report.splitlines()))
                 if hint := next((each for each in hints if not READ_ONLY.match(each)), ""):
                     self._follow(hint, "conclave health")
@@ -40,7 +43,7 @@ class User:
                 raise Violation(f"the cluster stays unhealthy, and no hint repairs it\n{report}")
 
     def _status(self) -> dict | None:
-        output = self.shell.query("conclave status --json 2>/dev/null").output
+        output = self.shell.query("conclave status -c default --json 2>/dev/null").output
         return json.loads(output) if output else None
 
     def _follow(self, hint: str, failed: str) -> bool:
@@ -55,7 +58,7 @@ class User:
             prefix = ""
             if command.startswith(REPAIRS):
                 prefix, self.interruption = self.interruption, ""
-            result = self.shell.run(prefix + command, "hint")
+            result = self._run(prefix + command, "hint")
             self.followed.append((command, result.code == 0))
             if not self.complete(command, result):
                 break

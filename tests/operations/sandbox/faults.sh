@@ -17,7 +17,11 @@ overlap() {
 }
 
 # Each of these three takes the directories of nodes.
-lose_directory() { rm -r "$@"; }
+lose_directory() {
+  for node; do
+    find "$node" -mindepth 1 -delete && { mountpoint -q "$node" || rmdir "$node"; } || return
+  done
+}
 lose_database() { rm -r "${@/%//db}"; }
 corrupt_database() {
   find "${@/%//db}" -type f -size +0 | while read -r file; do
@@ -30,8 +34,32 @@ fill_disk() { resize_disk $(($(df -k --output=used "$WORK"/disk | tail -1) + $1)
 free_disk() { resize_disk 8g; }
 resize_disk() { mount --options-mode ignore -o "remount,size=$1" "$WORK"/disk; }
 
-unmount_volume() { umount --lazy "$WORK"/volume; }
-mount_volume() { mount --bind "$WORK"/disk/volume "$WORK"/volume; }
+# with_writer COMMAND...: a client writes while the command runs. See writer.py.
+with_writer() {
+  exec 3< <(eval "$(conclave env -c default)"; exec python "${BASH_ENV%/*}"/writer.py "$WORK"/disk)
+  local writer=$!
+  read -ru 3 && "$@" 3<&-
+  local code=$?
+  kill $writer
+  return $code
+}
+
+# Waits until the nodes have ended their background work.
+await_quiet_disk() {
+  local before now
+  while now=$(df --output=used "$WORK"/disk); [ "$now" != "$before" ]; do
+    before=$now
+    sleep 0.5
+  done
+}
+
+# Each of these three takes a directory. A second mount leaves open files of other clusters writable.
+mount_own_disk() { mkdir -p "$1" && mount -t tmpfs -o mode=755 node "$1"; }
+mount_read_only() { mount --rbind "$1" "$1" && mount --options-mode ignore -o remount,bind,ro "$1"; }
+mount_writable() { umount --lazy "$1"; }
+
+unmount_volume() { mkdir -p "$WORK"/away && mount -n --move "$WORK"/volume "$WORK"/away; }
+mount_volume() { mount -n --move "$WORK"/away "$WORK"/volume; }
 
 # The next version behaves the same, but its modules fail in a process of the previous version.
 install_next_version() {
