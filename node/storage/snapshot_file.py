@@ -226,6 +226,10 @@ class SnapshotFile:
                 return sorted({**dict(stored), b"scheduledCompactRev": revision}.items())
         return stored
 
+    def versions(self) -> Iterator[tuple[bytes, bytes]]:
+        """The stored versions of all keys: each revision, with its encoded `KeyValue`."""
+        return self._read("comparing the snapshots", b"key")
+
     def _read(self, activity: str, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
         total = self.database.used_bytes
         return self.database.items(bucket, lambda done: progress.report(activity, done, total))

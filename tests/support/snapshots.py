@@ -8,19 +8,25 @@ from conclave.node.storage.snapshot_file import write_snapshot
 
 
 def snapshot_bytes(values, *, members=(b"1",), removed=(), compacted=0, has_auth=False):
-    """A snapshot in which each value is written to its own key, from revision 2 on."""
+    """A snapshot of writes from revision 2 on. A write is a key and a value, or a value for a key
+    of its own."""
 
     def place(revision):
         return revision.to_bytes(8, "big") + b"_" + bytes(8)
 
-    def version(revision, value):
-        numbers = {"create_revision": revision, "mod_revision": revision, "version": 1}
-        return kv.KeyValue(key=b"k%d" % revision, value=value, **numbers).SerializeToString()
-
+    versions, newest = {}, {}
+    for revision, write in enumerate(values, 2):
+        key, value = write if isinstance(write, tuple) else (b"k%d" % revision, write)
+        before = newest.get(key, kv.KeyValue(create_revision=revision))
+        if revision <= compacted:
+            versions.pop(before.mod_revision, None)
+        numbers = {"create_revision": before.create_revision, "version": before.version + 1}
+        newest[key] = kv.KeyValue(key=key, value=value, mod_revision=revision, **numbers)
+        versions[revision] = newest[key].SerializeToString()
     auth = [(b"authEnabled", b"\1"), (b"authRevision", (4).to_bytes(8, "big"))]
     buckets = [
         (b"auth", auth if has_auth else []),
-        (b"key", [(place(n), version(n, v)) for n, v in enumerate(values, 2) if n >= compacted]),
+        (b"key", [(place(n), each) for n, each in versions.items()] or [(place(1), b"")]),
         (b"members", [(member, b"{}") for member in members]),
         (b"members_removed", [(member, b"removed") for member in removed]),
         (b"meta", [(b"finishedCompactRev", place(compacted))] if compacted else []),

@@ -2,50 +2,94 @@
 
 It does if it continues the same history. A snapshot has no cluster ID, but it lists the present and
 the removed members. Their IDs survive a plain restore, and a real etcd computes the same IDs after
-a wipe. So the old snapshot's last write must be in the new one too, unless it was compacted.
+a wipe. So the writes are compared too:
+
+- The old snapshot's last write must be in the new one.
+- If that write was compacted, the new snapshot must not contradict the old one. Its remaining
+  versions from that time, and the keys that were created by then, must be in the old one.
+
+Two histories look alike only if all keys from the time of their difference were deleted, and the
+deletions compacted.
 """
 
 from __future__ import annotations
 
+from collections import deque
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
 from conclave.node.machine.restore import compact_revision
+from conclave.node.proto import kv
 from conclave.node.storage.snapshot_file import SnapshotFile
 
-REVISION_BYTES = 8
-END = b"\xff"
+REVISION_BYTES: Final = 8
+END: Final = b"\xff"
+COMPARED_VERSIONS_MAX: Final = 10_000
+"""Two histories differ at their ends, so only the latest versions are compared."""
 
 
 def revision_of(snapshot: SnapshotFile) -> int:
     """The revision of a snapshot, from a few of its pages. Raises `ConfigError`."""
     with snapshot.decoding():
         last = snapshot.database.last_up_to(b"key", END)
-        return max(
-            1, _number(last[0]) if last else 0, compact_revision(snapshot.database.items) or 0
-        )
+        return max(1, _number(last[0]) if last else 0, _compacted(snapshot))
 
 
 def reason_to_keep(old: SnapshotFile, new: SnapshotFile) -> str:
     """Why `old` may have data that `new` lacks; "" = it has none. Raises `ConfigError`."""
+    revision = revision_of(old)
     with old.decoding():
-        last = old.database.last_up_to(b"key", END)
-        if last is None and _auth_revision(old) <= 1:
+        if revision == 1 and _auth_revision(old) <= 1:
             return ""
-        if (revision := revision_of(old)) > revision_of(new):
+        if revision > revision_of(new):
             return f"had the higher revision {revision}"
         if (members := _members(old)) and members.isdisjoint(_members(new)):
             return "is of another cluster, or from before a recovery or a restore"
-        lacks_write = (
-            last is not None
-            and _number(last[0]) > (compact_revision(new.database.items) or 0)
-            and new.database.last_up_to(b"key", last[0]) != last
-        )
-        if lacks_write or _auth_revision(old) > _auth_revision(new):
+        if _auth_revision(old) > _auth_revision(new) or _has_other_writes(old, new, revision):
             return "has writes that the cluster does not have"
         return ""
+
+
+def _has_other_writes(old: SnapshotFile, new: SnapshotFile, revision: int) -> bool:
+    last = old.database.last_up_to(b"key", END)
+    if last is None or revision == 1:
+        return False
+    if _number(last[0]) > _compacted(new):
+        return new.database.last_up_to(b"key", last[0]) != last
+    try:
+        return _contradicts(old, new, revision)
+    except DecodeError:  # the new snapshot was checked, so the old one is damaged
+        return False
+
+
+def _contradicts(old: SnapshotFile, new: SnapshotFile, revision: int) -> bool:
+    """Hashes stand for the versions and the keys, because they need less memory."""
+    decode = kv.KeyValue.FromString
+    latest, creations = deque[int](maxlen=COMPARED_VERSIONS_MAX), set[int]()
+    for item in new.versions():
+        version = decode(item[1])
+        if 0 < version.create_revision <= revision:  # a deletion has none
+            if version.mod_revision <= revision:
+                latest.append(hash(item))
+            else:
+                creations.add(hash((version.key, version.create_revision)))
+    versions = set(latest)
+    for item in old.versions() if versions or creations else ():
+        versions.discard(hash(item))
+        if creations:
+            version = decode(item[1])
+            creations.discard(hash((version.key, version.create_revision)))
+    return bool(versions or creations)
 
 
 def _members(snapshot: SnapshotFile) -> set[bytes]:
     buckets = (b"members", b"members_removed")
     return {member for bucket in buckets for member, _ in snapshot.database.items(bucket)}
+
+
+def _compacted(snapshot: SnapshotFile) -> int:
+    return compact_revision(snapshot.database.items) or 0
 
 
 def _auth_revision(snapshot: SnapshotFile) -> int:

@@ -60,6 +60,7 @@ def test_overlapping_saves_leave_one_whole_snapshot(tmp_path: Path) -> None:
         pytest.param({}, id="unchanged"),
         pytest.param({"values": [*WRITES, *WRITES]}, id="later writes"),
         pytest.param({"values": [*WRITES, b"x"], "compacted": 402}, id="compacted"),
+        pytest.param({"values": [*WRITES, (b"k401", b"x")], "compacted": 402}, id="overwritten"),
         pytest.param({"members": [b"2"], "removed": [b"1"]}, id="replaced members"),
     ],
 )
@@ -79,6 +80,8 @@ def test_snapshot_replaces_an_earlier_one_of_its_history(tmp_path, new):
         ({"values": []}, "had the higher revision 401"),
         ({"values": [*WRITES, b"x"], "members": [b"2"]}, "is of another cluster"),
         ({"values": [*WRITES[:200], *WRITES]}, "has writes that the cluster does not have"),
+        ({"values": [*WRITES[:-1], b"x", b"y"], "compacted": 402}, "has writes that"),
+        ({"values": [*WRITES[:-1], (b"k", b"x"), (b"k", b"y")], "compacted": 402}, "has writes"),
         ({"values": WRITES, "has_auth": False}, "has writes that the cluster does not have"),
     ],
 )
@@ -91,6 +94,11 @@ def test_backup_with_other_data_is_kept_beside_the_new_one(tmp_path, new, reason
 
     assert reason in warning
     assert (file.read_bytes(), (tmp_path / "saved.db.revision-401").read_bytes()) == (content, old)
+
+
+def test_backup_of_an_empty_cluster_is_replaced(tmp_path):
+    for values in ([], [b"v"]):
+        assert write([snapshot_bytes(values)], tmp_path / "saved.db")[1] == []
 
 
 def test_kept_backups_do_not_replace_each_other(tmp_path):
