@@ -91,10 +91,12 @@ def compact(
     Without `timeout_s`, it fails after `idle_s` without progress.
 
     Raises:
-        BadRequest: the revision does not exist yet.
+        BadRequest: the revision is invalid, or does not exist yet.
         DiskLow: the nodes could not record the deletions.
         ClusterError: as `as_owner`.
     """
+    if revision is not None and not (isinstance(revision, int) and revision > 0):
+        raise BadRequest(f"the revision must be a positive number, not {revision!r}")
     _check_room_to_compact(status)
     limit_s = idle_s if timeout_s is None else timeout_s
     with as_owner("compact the history", status, token, login, timeout_s=limit_s) as client:

@@ -25,6 +25,7 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from random import SystemRandom
+from shlex import quote
 from typing import TYPE_CHECKING, Any
 
 from conclave.cluster.daemon.directory import ClaimedDirectories, remove_recreated_logs
@@ -778,9 +779,13 @@ def _digest_of(path: str) -> str:
         BadRequest: the file is no snapshot.
     """
     from conclave.node.storage.restore import digest_of
+    from conclave.node.storage.snapshot_file import Compressed
 
     try:
         return digest_of(Path(path))
+    except Compressed as error:
+        hint = f"{error.program} -dk {quote(path)}, then use the file without its extension"
+        raise BadRequest(str(error), hint=hint) from error
     except ConfigError as error:
         raise BadRequest(str(error), hint="use another backup") from error
 

@@ -29,11 +29,14 @@ def running_reserve(directory: Path) -> int:
     return reserve_on(directory, [store for data in running for store in data.glob("n*/db")])
 
 
-def check_room(what: str, directory: Path, needed_bytes: int, reserve: int | None = None) -> None:
+def check_room(
+    what: str, directory: Path, needed_bytes: int, reserve: int | None = None, later_bytes: int = 0
+) -> None:
     """Check that some bytes fit in a directory. `what` names the work, such as "the snapshot".
 
     Args:
         reserve: by default that of the running nodes.
+        later_bytes: the most that the next steps need. Only the hint counts them.
 
     Raises:
         DiskLow: they do not.
@@ -43,22 +46,24 @@ def check_room(what: str, directory: Path, needed_bytes: int, reserve: int | Non
     free = free_bytes(directory)
     if free >= needed_bytes + reserve:
         return
-    needs = [f"{what} needs about {_mib(needed_bytes)}"] * bool(needed_bytes)
-    needs += [f"the running nodes need {_mib(reserve)}"] * bool(reserve)
-    lacking = _mib(needed_bytes + reserve - free) if needed_bytes else "some space"
+    needs = [f"about {_mib(needed_bytes)} for {what}"] * bool(needed_bytes)
+    needs += [f"{_mib(reserve)} for the running nodes"] * bool(reserve)
+    lacking = _mib(needed_bytes + later_bytes + reserve - free) if needed_bytes else "more space"
     raise DiskLow(
         f"there is not enough space for {what} in {directory}",
         hint=f"free {lacking} there (df -h {quote(str(directory))}), then run the command again",
-        data={"cause": f"{free >> 20} MiB are free, but {', and '.join(needs)}"},
+        data={"cause": f"{free >> 20} MiB are left, but conclave needs {', and '.join(needs)}"},
     )
 
 
 @contextmanager
-def keeping_reserve(what: str, directory: Path, needed_bytes: int = 0) -> Iterator[None]:
+def keeping_reserve(
+    what: str, directory: Path, needed_bytes: int, later_bytes: int = 0
+) -> Iterator[None]:
     """Check the room before a block, and again at each progress that it reports. An estimate may be
     too low, and other programs write too. Raises like `check_room`."""
     reserve = running_reserve(directory)
-    check_room(what, directory, needed_bytes, reserve)
+    check_room(what, directory, needed_bytes, reserve, later_bytes)
     with also_listening(lambda _: check_room(what, directory, 0, reserve)):
         yield
 

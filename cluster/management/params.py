@@ -272,6 +272,11 @@ class SaveSnapshot(OnSnapshot, frozen=True):
     """Save a snapshot of the most current node, as `conclave snapshot save` does. The save goes on
     if the client disconnects."""
 
+    def __post_init__(self) -> None:
+        OnSnapshot.__post_init__(self)
+        if self.path.endswith("/"):
+            raise ValueError(f"'path' must name a file, not the directory {self.path!r}")
+
 
 class CheckSnapshot(OnSnapshot, frozen=True):
     """Check the checksum and all pages of a snapshot, as `conclave snapshot status` does."""
@@ -281,7 +286,7 @@ class RestoreSnapshot(OnSnapshot, frozen=True):
     """Replace the data of all nodes, as `conclave snapshot restore --yes` does. `path` may be a
     directory that was set aside. The restore goes on if the client disconnects."""
 
-    bump_revision: bool | Annotated[int, msgspec.Meta(ge=0)] = False
+    bump_revision: bool | Annotated[int, msgspec.Meta(ge=0, le=2**61)] = False
     """Add this many revisions, and mark the history as compacted. `true` = pass every revision that
     clients may have seen."""
     dry_run: bool = False

@@ -40,9 +40,10 @@ def _save(order: Order) -> object:
 
 def _restore(site: Site, order: Order) -> object:
     """Without a directory for new stores, only check the source."""
-    source, found = restore.read_source(site, Path(order["path"]), order["bump"]), survey(site)
-    source = restore.with_consequences(source, site, found)
-    if "folder" not in order:
+    dry_run = "folder" not in order
+    source = restore.read_source(site, Path(order["path"]), order["bump"], dry_run=dry_run)
+    source = restore.with_consequences(source, site, found := survey(site))
+    if dry_run:
         return source.planned("restore")
     return prepare.prepare_restore(site, source, order["bump"], Path(order["folder"]), found)
 

@@ -331,9 +331,9 @@ class EtcdClient:
             response = rpc.SnapshotResponse.FromString(part)
             if blob := response.blob:
                 before, received = received, received + len(blob)
-                if before // _REPORT_BYTES != received // _REPORT_BYTES:
+                if not before or before // _REPORT_BYTES != received // _REPORT_BYTES:
                     total = received + response.remaining_bytes
-                    progress.report(progress.RECEIVING, received, total)
+                    progress.report(progress.RECEIVING, before, total)
                 yield blob
             else:
                 progress.report("the node prepares the snapshot", response.remaining_bytes)

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import lzma
 import shutil
 import socket
 from pathlib import Path
@@ -232,3 +233,7 @@ def test_socket_refuses_paths_that_it_cannot_use(fresh, file):
     for check in (client.snapshot_status, client.restore_snapshot):
         with pytest.raises(BadRequest, match="is not an etcd snapshot"):
             check(str(file))
+    file.write_bytes(lzma.compress(snapshot_bytes([])))
+    with pytest.raises(BadRequest, match="compressed with xz") as refused:
+        client.restore_snapshot(str(file), dry_run=True)
+    assert "snapshot restore - --dry-run -c" in refused.value.hint

@@ -42,7 +42,7 @@ from conclave.cluster.model.document import (
     TlsDocument,
     WrongAnswer,
 )
-from conclave.cluster.model.errors import NoSuchNode, NotRunning, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, NoSuchNode, NotRunning, WaitTimeout
 from conclave.cluster.model.link_selector import is_link
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.settings.engine_defaults import default_config
@@ -630,8 +630,12 @@ class Cluster(Nodes):
 
 
 def _absolute(path: str | os.PathLike[str]) -> str:
-    """The supervisor has another working directory."""
-    return str(Path(path).absolute())
+    """The supervisor has another working directory, and its socket takes only UTF-8."""
+    text = os.fspath(path)
+    text = text if os.path.isabs(text) else os.path.join(os.getcwd(), text)
+    if text != text.encode(errors="replace").decode():
+        raise BadRequest(f"the path {text!r} is not valid UTF-8", hint="use another path")
+    return text
 
 
 def _limit_ms(limit: Duration | None) -> float | None:

@@ -16,7 +16,7 @@ from itertools import chain, count
 from pathlib import Path
 from typing import IO, Final
 
-from conclave.cluster.directories.space import DiskLow, check_room, stopping_at_reserve
+from conclave.cluster.directories.space import DiskLow, stopping_at_reserve
 from conclave.cluster.model.backup import SavedSnapshot
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.operations.backups.lineage import reason_to_keep, revision_of
@@ -75,7 +75,6 @@ def _receive(
     pieces: Iterable[bytes], file: IO[bytes], directory: Path
 ) -> tuple[SnapshotFile, Summary]:
     try:
-        check_room("the snapshot", directory, 0)
         with stopping_at_reserve("the snapshot", directory, RECEIVING):
             snapshot = SnapshotFile.receive(pieces, file, "it")
         return snapshot, snapshot.summary()

@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.client.etcd_access import connect
-from conclave.cluster.directories.space import keeping_reserve
+from conclave.cluster.directories.space import check_room, keeping_reserve
 from conclave.cluster.host.log_file import size_of
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError
 from conclave.cluster.model.hints import FREE_SPACE, for_cluster
 from conclave.cluster.operations.backups.read import NO_CHECKSUM, Input, private_copy, reading
-from conclave.cluster.operations.stores.prepare import Bump, Source, check_room_for, source_in
+from conclave.cluster.operations.stores.prepare import Bump, Source, bytes_for, source_in
 from conclave.cluster.operations.stores.scratch import disk_refusal
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survivor import Survey, choose
@@ -35,7 +35,7 @@ AUTH_WARNINGS: Final = {
 """By whether the cluster and the snapshot have authentication; None = no store tells."""
 
 
-def read_source(site: Site, file: Input, bump: Bump) -> Source:
+def read_source(site: Site, file: Input, bump: Bump, *, dry_run: bool = False) -> Source:
     """Read and check a snapshot, or the stores in a directory.
 
     Raises:
@@ -44,8 +44,8 @@ def read_source(site: Site, file: Input, bump: Bump) -> Source:
     if isinstance(file, Path) and file.is_dir():
         with site.explaining():
             return source_in(site, file)
-    option = f" --bump-revision {bump}" if bump else ""
-    with reading(file, site.command(f"snapshot restore - --yes{option}")):
+    options = ("--dry-run" if dry_run else "--yes") + (f" --bump-revision {bump}" if bump else "")
+    with reading(file, site.command(f"snapshot restore - {options}")):
         snapshot = copy_for(site, file)
         summary = snapshot.summary()
     return Source(snapshot.name, snapshot, summary, [] if summary.has_checksum else [NO_CHECKSUM])
@@ -60,7 +60,8 @@ def copy_for(site: Site, file: Input) -> SnapshotFile:
     """
     data, size = site.paths.data, size_of(file) if isinstance(file, Path) else 0
     try:
-        with keeping_reserve("a copy of the snapshot", data, size):
+        later = bytes_for(site, 2 * size)  # a store may have each value twice
+        with keeping_reserve("a copy of the snapshot", data, size, later_bytes=later):
             return private_copy(file, data)
     except NoCopy as error:
         raise disk_refusal(error.error, site.paths) from error
@@ -73,7 +74,8 @@ def with_consequences(source: Source, site: Site, found: Survey) -> Source:
         ClusterError: the new stores do not fit on the disk.
     """
     with site.explaining():
-        check_room_for(site, source.summary)
+        needed = bytes_for(site, site.stores.size_for(source.summary))
+        check_room("the new stores", site.paths.data, needed)
         auth = AUTH_WARNINGS.get((_has_auth(site, found), source.snapshot.has_auth()), "")
         warnings = filter(None, (auth, _quota_warning(site, source)))
     return replace(source, warnings=[*source.warnings, *warnings])

@@ -102,7 +102,7 @@ def before_stop(site: Site) -> RecoveryPlan:
     if survivor := made["survivor"]:
         _check_site(site)
         size = size_of_tree(site.paths.database(survivor))
-        check_room("the recovery", site.paths.data, 2 * size)  # to export the survivor
+        check_room("the recovery", site.paths.data, 2 * size, later_bytes=bytes_for(site, size))
     return made
 
 
@@ -135,21 +135,16 @@ def prepare_restore(
 def prepare_first(site: Site, snapshot: SnapshotFile, folder: Path) -> None:
     """Build the first stores of a cluster."""
     _check_site(site)
-    old, needed = site.identity, len(site.identity.names) * site.stores.empty_bytes
-    with keeping_reserve("the new stores", site.paths.data, needed):
+    old = site.identity
+    with keeping_reserve("the new stores", site.paths.data, bytes_for(site, 0)):
         new = site.stores.create(snapshot, folder, old, learners=(), bump_to=0, may_keep_ids=True)
     _seal(site, folder, intent.Intent(old=old, new=new, seed_digest=snapshot.digest))
 
 
-def check_room_for(site: Site, summary: Summary) -> None:
-    """Check that new stores with this data fit beside the old ones. Raises `DiskLow`."""
-    check_room("the new stores", site.paths.data, _bytes_for(site, summary))
-
-
-def _bytes_for(site: Site, summary: Summary) -> int:
-    """One more store than there are nodes: LevelDB compacts, and etcdutl reads a copy."""
-    size, nodes = site.stores.size_for(summary), len(site.identity.names)
-    return nodes * (site.stores.empty_bytes + size) + size
+def bytes_for(site: Site, store_bytes: int) -> int:
+    """The space for building new stores of a size. It includes one more store than there are nodes:
+    LevelDB compacts, and etcdutl reads a copy."""
+    return len(site.identity.names) * (site.stores.empty_bytes + store_bytes) + store_bytes
 
 
 def _check_site(site: Site) -> None:
@@ -174,7 +169,8 @@ def _build(
     # Like etcdutl, a plain restore keeps the IDs, so that saved states and faults remain valid. New
     # IDs shut out members elsewhere, and tell clients that a bump is more than a compaction.
     all_here = all(each.condition == "intact" for each in stores) and not found.external_members
-    with keeping_reserve("the new stores", site.paths.data, _bytes_for(site, summary)):
+    needed = bytes_for(site, site.stores.size_for(summary))
+    with keeping_reserve("the new stores", site.paths.data, needed):
         identity = site.stores.create(
             source.snapshot,
             folder,

@@ -172,7 +172,8 @@ def restore_command(
             hint=f"conclave ls, or {create}" if Path(file).is_file() else "conclave ls",
         ) from error
     with working(session, driver, "reading the snapshot"):
-        source = with_consequences(read_source(site, input_of(file), bump), *driver.examine())
+        source = read_source(site, input_of(file), bump, dry_run=dry_run)
+        source = with_consequences(source, *driver.examine())
     if is_old := has_old_supervisor(site):
         source = replace(source, warnings=[*source.warnings, OLD_SUPERVISOR])
     session.warn(source.warnings)
