@@ -32,7 +32,7 @@ def test_seeds_lack_only_the_simplest_steps():
     def steps_of(seeds):
         return {step.name for seed in seeds for step in plan_of(seed).steps}
 
-    assert steps_of(range(200)) - steps_of(SEEDS) == {"operate", "boot without data"}
+    assert steps_of(range(200)) - steps_of(SEEDS) == {"operate", "restart", "boot without data"}
 
 
 def test_failpoint_kills_a_command_before_the_chosen_effect():
