@@ -26,10 +26,11 @@ from conclave.failpoint import armed, failpoint
 from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Engine, Operation
-from conclave.store.errors import NoRoom, QueueFull, check
+from conclave.store.errors import QueueFull, check
 from conclave.store.log import Batch, Install, LogImage, StoredEntry
 from conclave.store.mark import Mark, MarkFigures
 from conclave.store.record import HardState, Head, Meta, Position
+from conclave.store.room import NoRoom
 from conclave.store.sweep import Sweep
 
 _MARKER = record.encode_marker()

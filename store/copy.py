@@ -90,6 +90,22 @@ def link_member(settled: Path, target: Path, *, sync: bool = True) -> None:
         sync_path(path)
 
 
+def place_member(copy: Path, target: Path) -> None:
+    """Move a copy to the place of a member that does not run. If this is interrupted, repeat it.
+
+    Only a running supervisor of version 0.7.0 calls this. It imports the installed file.
+
+    Raises:
+        OSError: a file cannot be deleted or moved.
+    """
+    if copy.exists():
+        shutil.rmtree(target, ignore_errors=True)
+        os.rename(copy, target)
+    mark = DataDirectory(copy).mark_path
+    if mark.exists():
+        os.replace(mark, DataDirectory(target).mark_path)
+
+
 def clone_founder(source: Path, target: Path, cluster_id: int, member_id: int) -> None:
     """Copy a closed store that has never run, for another founding member, and sync it.
 

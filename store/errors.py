@@ -1,7 +1,7 @@
 """The errors of the store.
 
 - `StoreError` at start: this member does not serve.
-- `NoRoom`: a compaction was not begun or not completed, and the member continues.
+- `store.room.NoRoom`: a compaction was not begun or not completed, and the member continues.
 - `QueueFull`: the writer is behind, the caller tries again later.
 - `InvariantViolated`: a bug. The state of the process cannot be trusted, so only the `__main__`
   module catches it.
@@ -84,18 +84,6 @@ class DirectoryHeld(StoreError):
         super().__init__(f"{path} is in use by process {holder}")
         self.path = path
         self.holder = holder
-
-
-class NoRoom(StoreError):
-    """The disk has too little space for a compaction. The database is intact."""
-
-    def __init__(self, free_bytes: int, needed_bytes: int) -> None:
-        super().__init__(
-            f"no space left on device: {free_bytes >> 20} MiB are free, "
-            f"but {-(-needed_bytes >> 20)} MiB are needed"
-        )
-        self.free_bytes = free_bytes
-        self.needed_bytes = needed_bytes
 
 
 class QueueFull(StoreError):

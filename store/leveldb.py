@@ -45,8 +45,7 @@ from conclave.failpoint import armed, failpoint
 from conclave.store.background import Background, final_time
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation, Reader
-from conclave.store.errors import NoRoom
-from conclave.store.room import Room
+from conclave.store.room import NoRoom, Room
 from conclave.store.space import reserve_for
 from conclave.store.tables import Table, parse_tables, parts_of, step_bytes
 

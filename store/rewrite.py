@@ -14,7 +14,8 @@ from collections.abc import Callable
 from typing import Protocol
 
 from conclave.store.engine import Engine, Ranges
-from conclave.store.errors import NoRoom, check
+from conclave.store.errors import check
+from conclave.store.room import NoRoom
 
 EVERYTHING = (b"\x00", b"\xff")
 """A range that contains all keys of a member's database. They begin with letters."""

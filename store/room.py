@@ -7,7 +7,20 @@ hold the same data. So a member assumes that each of the others needs as much as
 from collections.abc import Callable
 from pathlib import Path
 
+from conclave.store.errors import StoreError
 from conclave.store.space import free_bytes, reserve_for, size_of_tree
+
+
+class NoRoom(StoreError):
+    """The disk has too little space for a compaction. The database is intact."""
+
+    def __init__(self, free_bytes: int, needed_bytes: int) -> None:
+        super().__init__(
+            f"no space left on device: {free_bytes >> 20} MiB are free, "
+            f"but {-(-needed_bytes >> 20)} MiB are needed"
+        )
+        self.free_bytes = free_bytes
+        self.needed_bytes = needed_bytes
 
 
 class Room:

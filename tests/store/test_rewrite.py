@@ -11,12 +11,13 @@ from conclave.store.boot import Store, open_store
 from conclave.store.config import StoreConfig
 from conclave.store.directory import DataDirectory
 from conclave.store.engine import Engine
-from conclave.store.errors import InvariantViolated, NoRoom
+from conclave.store.errors import InvariantViolated
 from conclave.store.leveldb import LevelDBEngine
 from conclave.store.log import Batch
 from conclave.store.memory import MemoryEngine, MemoryEngineFailed
 from conclave.store.record import HardState
 from conclave.store.rewrite import ImmediateRewriter, ThreadRewriter
+from conclave.store.room import NoRoom
 from conclave.store.space import free_bytes
 from tests.support.small_disk import leave_free, run_on_small_disk
 

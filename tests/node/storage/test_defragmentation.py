@@ -5,8 +5,8 @@ from __future__ import annotations
 from conclave.node.api.errors import error_of
 from conclave.node.machine.errors import Refusal, TooManyRequests
 from conclave.node.storage.defragmentation import WAITING_MAX
-from conclave.store.errors import NoRoom
 from conclave.store.rewrite import Shortage
+from conclave.store.room import NoRoom
 from tests.support.member_cluster import Call, MemberCluster, Node
 
 Done = Call[Refusal | None]
