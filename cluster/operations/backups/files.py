@@ -9,7 +9,6 @@ import fcntl
 import glob
 import os
 import tempfile
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import chain, count
@@ -29,7 +28,8 @@ from conclave.store.directory import sync_path
 
 UNFINISHED: Final = ".conclave-part"
 WRITE_BACK_BYTES: Final = 4 << 20
-LOCK_S: Final = 10.0
+COMPARISONS_MAX: Final = 10
+"""Another save may replace the previous file while it is compared."""
 
 
 def save(member: Newest, path: Path) -> SavedSnapshot:
@@ -54,9 +54,13 @@ def write(pieces: Iterable[bytes], path: Path) -> tuple[Summary, list[str]]:
         with _unfinished(path) as (file, unfinished):
             snapshot, summary = _receive(_written_back(pieces, file.fileno()), file, path.parent)
             os.fsync(file.fileno())
-            with _alone_in(path.parent):
-                warnings = list(_keep_previous(path, snapshot))
-                os.replace(unfinished, path)
+            warnings: list[str] = []
+            for _ in range(COMPARISONS_MAX):
+                compared = _stamp(path)
+                warnings += _keep_previous(path, snapshot)
+                if _stamp(path) in (compared, None):
+                    break
+            os.replace(unfinished, path)
     _sync_names(path.parent)
     return summary, warnings
 
@@ -124,23 +128,11 @@ def _unfinished(path: Path) -> Iterator[tuple[IO[bytes], str]]:
             os.unlink(name)
 
 
-@contextmanager
-def _alone_in(directory: Path) -> Iterator[None]:
-    """Let no other save replace a file between its comparison and its replacement. Another program
-    may hold this lock for good, so the wait is limited."""
-    descriptor, deadline = -1, time.monotonic() + LOCK_S
-    with suppress(OSError):  # the directory is not readable, or has no locks
-        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        while time.monotonic() < deadline:
-            with suppress(BlockingIOError):
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-            time.sleep(0.02)
-    try:
-        yield
-    finally:
-        if descriptor >= 0:
-            os.close(descriptor)
+def _stamp(path: Path) -> tuple[int, int] | None:
+    with suppress(FileNotFoundError):
+        found = path.stat()
+        return found.st_ino, found.st_mtime_ns
+    return None
 
 
 @contextmanager

@@ -9,7 +9,8 @@ import pytest
 
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.operations.backups.files import write
-from conclave.node.storage.snapshot_file import write_snapshot
+from conclave.node.storage.snapshot_file import COPYING, write_snapshot
+from conclave.progress import listening
 from tests.support.snapshots import snapshot_bytes
 
 WRITES = [b"value %d" % number for number in range(400)]
@@ -94,6 +95,21 @@ def test_backup_with_other_data_is_kept_beside_the_new_one(tmp_path, new, reason
 
     assert reason in warning
     assert (file.read_bytes(), (tmp_path / "saved.db.revision-401").read_bytes()) == (content, old)
+
+
+def test_backup_that_arrives_during_the_comparison_is_kept(tmp_path):
+    file, late = tmp_path / "saved.db", tmp_path / "late.db"
+    file.write_bytes(gzip.compress(snapshot_bytes([b"v"])))
+    late.write_bytes(other := snapshot_bytes([b"other"], members=[b"2"]))
+
+    def replace_once(step):
+        if step.activity == COPYING and late.exists():
+            os.replace(late, file)
+
+    with listening(replace_once):
+        write([snapshot_bytes([b"v", b"w"])], file)
+
+    assert (tmp_path / "saved.db.revision-2").read_bytes() == other
 
 
 def test_backup_of_an_empty_cluster_is_replaced(tmp_path):
