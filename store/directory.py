@@ -60,7 +60,7 @@ class DataDirectory:
         """Take all rights from other users. A copy, or an earlier release, may have given some."""
         files: list[Path] = []
         with suppress(OSError):
-            files += self.path.iterdir()
+            files += self.path.rglob("*")
         for path in (self.path, self.mark_path, *files):
             with suppress(OSError):  # it is missing, or belongs to another user
                 if (mode := stat.S_IMODE(path.stat().st_mode)) & 0o077:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import stat
 import time
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
@@ -164,7 +163,7 @@ def move_stores(paths: ClusterPaths, intent: Intent) -> None:
         inner_folder(folder)
         if is_new:
             sync_path(folder.parent)
-        _make_private(new)
+        DataDirectory(new / "db").make_private()  # a command builds with its caller's umask
         files = [file for file in ("db.mark", "db") if (new / file).exists()]
         with _without_process(folder):
             for file in dict.fromkeys((*OLD_FILES, *files) if "db" in files else files):
@@ -240,14 +239,6 @@ def _clear(path: Path, place: Path | None) -> None:
         shutil.rmtree(path)
     else:
         path.unlink(missing_ok=True)
-
-
-def _make_private(root: Path) -> None:
-    """A command builds stores with its caller's umask."""
-    for path in (root, *root.rglob("*")):
-        if (mode := stat.S_IMODE(path.lstat().st_mode)) & 0o077 and not path.is_symlink():
-            with suppress(PermissionError):  # the file system has no modes
-                path.chmod(mode & 0o700)
 
 
 def _convert_earlier(paths: ClusterPaths) -> None:
