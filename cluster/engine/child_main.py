@@ -13,13 +13,14 @@ from __future__ import annotations
 import os
 import signal
 import traceback
+from contextlib import suppress
 from typing import NoReturn, TypeAlias
 
 import msgspec
 
 from conclave import syscalls
 from conclave.cluster.host.kept_code import KEPT
-from conclave.cluster.process.child_main import CRASHED, Descriptor, leave_parents
+from conclave.cluster.process.child_main import CRASHED, Descriptor, exit_code_after, leave_parents
 
 QUARANTINED = 71
 """As for conclave's own nodes."""
@@ -70,8 +71,10 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
                 leave_parents("conclave-relay", order.log_path, lifeline, report)
                 os.chdir(order.directory)
                 run(order.routes_path, order.faults_path, lifeline.fileno(), report.fileno())
-    except BaseException:
-        os.write(2, traceback.format_exc().encode(errors="replace"))
+    except BaseException as error:
+        with suppress(OSError):
+            os.write(2, traceback.format_exc().encode(errors="replace"))
+        os._exit(exit_code_after(error))
     os._exit(CRASHED)
 
 

@@ -7,11 +7,13 @@ signal handlers and the same random state as its siblings.
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import random
 import signal
 import traceback
+from contextlib import suppress
 from typing import NoReturn, Protocol
 
 import msgspec
@@ -21,6 +23,9 @@ from conclave.node.config import NodeConfig
 from conclave.node.kernel import name_process
 
 CRASHED = 1
+STORAGE_FAILED = 70
+"""As `store.fatal.EXIT_STORAGE`. That module loads LevelDB."""
+OF_THE_DISK = (errno.EROFS, errno.ENOSPC, errno.EDQUOT, errno.EIO)
 
 
 class Descriptor(Protocol):
@@ -49,11 +54,18 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
     except BaseException as error:
         # Written directly: buffers and handlers belong to the forkserver and must not run in a
         # child.
-        os.write(2, traceback.format_exc().encode(errors="replace"))
+        with suppress(OSError):
+            os.write(2, traceback.format_exc().encode(errors="replace"))
         # The log may be what could not be opened.
         refusal = {"event": "refused", "reason": f"{type(error).__name__}: {error}"}
         os.write(report.fileno(), json.dumps(refusal).encode() + b"\n")
+        os._exit(exit_code_after(error))
     os._exit(CRASHED)
+
+
+def exit_code_after(error: BaseException) -> int:
+    """A node that cannot open its log has not crashed. It needs its disk repaired, and a start."""
+    return STORAGE_FAILED if isinstance(error, OSError) and error.errno in OF_THE_DISK else CRASHED
 
 
 def leave_parents(name: str, log_path: str, *keep: Descriptor) -> None:
