@@ -35,7 +35,7 @@ from conclave.tools.settings.cluster_options.config import (
     up_options,
 )
 
-SETTLED = ("directory", "ephemeral", "first_leader", "nodes", "unsafe_no_fsync")
+SETTLED = ("directory", "ephemeral", "first_leader", "nodes", "seed_digest", "unsafe_no_fsync")
 """Settings that apply only when a cluster is created. `check_settings` does not compare them."""
 
 
