@@ -61,7 +61,7 @@ def write(pieces: Iterable[bytes], path: Path) -> tuple[Summary, list[str]]:
                 if _stamp(path) in (compared, None):
                     break
             os.replace(unfinished, path)
-    _sync_names(path.parent)
+            _sync_names(path.parent)
     return summary, warnings
 
 

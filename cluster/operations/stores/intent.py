@@ -119,6 +119,8 @@ def resume(paths: ClusterPaths) -> None:
     _convert_earlier(paths)
     if (intent := pending(paths)) is not None:
         move_stores(paths, intent)
+        for folder in filter(Path.is_dir, map(paths.folder, intent.new.names)):
+            sync_path(folder)  # the last process may have ended between a rename and its sync
         record_ids(paths, intent)
         if intent.result is None:
             finish(paths)
