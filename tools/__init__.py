@@ -1,4 +1,4 @@
-"""What users run or import besides the Python API: command line, drills, checks, benchmarks.
+"""Everything that users run or import: command line, Python API, drills, searches, benchmarks.
 
 `cluster` and `node` import nothing from here.
 """
