@@ -82,13 +82,11 @@ def is_read_only(request: rpc.TxnRequest) -> bool:
     return all(map(_is_range, _operations(request)))
 
 
-def is_serializable(request: rpc.TxnRequest) -> bool:
-    """Whether a read-only txn may be answered from local state. An empty one may."""
-    return all(operation.request_range.serializable for operation in _operations(request))
-
-
 def classify(request: rpc.TxnRequest) -> Steps[tuple[bool, bool]]:
-    """Compute `is_read_only` and `is_serializable` in steps."""
+    """Compute in steps whether the txn `is_read_only`, and whether it is also serializable.
+
+    A serializable txn may be answered from local state. An empty one is serializable.
+    """
     serializable = True
     for count, operation in enumerate(_operations(request), 1):
         if not _is_range(operation):

@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from google.protobuf.message import Message
 from google.protobuf.text_format import MessageToString
 
-from conclave.node.machine.validate import is_read_only, is_serializable
+from conclave.node.machine.steps import finish
+from conclave.node.machine.validate import classify, is_read_only
 from conclave.node.proto import rpc
 
 CHOSEN = 1001
@@ -48,7 +49,8 @@ class Ask:
             case rpc.RangeRequest() as asked:
                 return asked.serializable
             case rpc.TxnRequest() as txn:
-                return is_read_only(txn) and is_serializable(txn)
+                _, serializable = finish(classify(txn))
+                return serializable
             case (
                 rpc.LeaseTimeToLiveRequest()
                 | rpc.LeaseLeasesRequest()

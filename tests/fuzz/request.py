@@ -24,15 +24,25 @@ from conclave.node.auth.passwords import COST_MIN, Passwords
 from conclave.node.errors import InvariantViolated
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import RequestKind, pack, unpack
-from conclave.node.machine.errors import Refusal
+from conclave.node.machine.errors import (
+    DuplicateKey,
+    EmptyKey,
+    InvalidSortOption,
+    KeyNotFound,
+    LeaseProvided,
+    Refusal,
+    TooManyOperations,
+    ValueProvided,
+)
 from conclave.node.machine.machine import Machine
+from conclave.node.machine.steps import finish
 from conclave.node.machine.validate import (
     check_delete_range,
     check_put,
     check_range,
     check_txn,
+    classify,
     is_read_only,
-    is_serializable,
 )
 from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
@@ -221,6 +231,8 @@ def fuzz_machine(data: bytes) -> None:
             assert kind not in list(RequestKind) or kind > RequestKind.MEMBER_PUBLISH
             return
         assert isinstance(applied.outcome, Answer | Refusal)
+        if isinstance(applied.outcome, Refusal):
+            assert machine.revision == before
         assert before <= machine.revision <= before + 1
         assert bool(applied.events) <= (machine.revision == before + 1)
         view.stage(applied.effects)
@@ -286,26 +298,75 @@ def machine_seeds() -> Iterator[bytes]:
 
 
 def fuzz_validate(data: bytes) -> None:
-    """Any bytes as each message with a shape check: refused or not, nothing else."""
+    """Any bytes as each message with a shape check: refused for the first rule that they break."""
     with suppress(DecodeError):
-        assert isinstance(check_range(rpc.RangeRequest.FromString(data)), Refusal | None)
+        get = rpc.RangeRequest.FromString(data)
+        assert check_range(get) == next(_violations(get), None)
     with suppress(DecodeError):
-        assert isinstance(check_put(rpc.PutRequest.FromString(data)), Refusal | None)
+        put = rpc.PutRequest.FromString(data)
+        assert check_put(put) == next(_violations(put), None)
     with suppress(DecodeError):
-        request = rpc.DeleteRangeRequest.FromString(data)
-        assert isinstance(check_delete_range(request), Refusal | None)
+        delete = rpc.DeleteRangeRequest.FromString(data)
+        assert check_delete_range(delete) == next(_violations(delete), None)
     try:
         txn = rpc.TxnRequest.FromString(data)
     except DecodeError:
         return
-    if check_txn(txn, OPERATIONS_MAX) is None and is_read_only(txn):
-        assert is_serializable(txn) in (True, False)
+    operations = [*txn.success, *txn.failure]
+    gets = [each.request_range for each in operations if each.HasField("request_range")]
+    read_only = len(gets) == len(operations)
+    serializable = read_only and all(each.serializable for each in gets)
+    assert finish(classify(txn)) == (read_only, serializable)
+    assert is_read_only(txn) == read_only
+    refusal, violation = check_txn(txn, OPERATIONS_MAX), next(_violations(txn), None)
+    if violation is not None or read_only:
+        assert refusal == violation
+    else:
+        assert refusal in (None, DuplicateKey())
+
+
+def _violations(request: Message, operations_max: int = OPERATIONS_MAX) -> Iterator[Refusal]:
+    """The rules of etcd's v3rpc/key.go that a request breaks, in order, except duplicate keys."""
+    match request:
+        case rpc.RangeRequest(key=b"") | rpc.PutRequest(key=b"") | rpc.DeleteRangeRequest(key=b""):
+            yield EmptyKey()
+        case rpc.RangeRequest():
+            if request.sort_order not in range(3) or request.sort_target not in range(5):
+                yield InvalidSortOption()
+        case rpc.PutRequest():
+            if request.ignore_value and request.value:
+                yield ValueProvided()
+            if request.ignore_lease and request.lease:
+                yield LeaseProvided()
+        case rpc.TxnRequest():
+            left = operations_max - max(
+                map(len, (request.compare, request.success, request.failure))
+            )
+            if left < 0:
+                yield TooManyOperations()
+            yield from (EmptyKey() for compare in request.compare if not compare.key)
+            for operation in (*request.success, *request.failure):
+                kind = operation.WhichOneof("request")
+                yield from _violations(getattr(operation, kind), left) if kind else [KeyNotFound()]
 
 
 def validate_seeds() -> Iterator[bytes]:
-    """Every request, and a txn as deep as protobuf reads it."""
+    """Every request, txns of each class and refusal, and one as deep as protobuf reads it."""
     for _, message in requests():
         yield message.SerializeToString()
+    local = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"k", serializable=True))
+    others = (
+        local,
+        rpc.RequestOp(),
+        rpc.RequestOp(request_range=rpc.RangeRequest(key=b"k")),
+        rpc.RequestOp(request_range=rpc.RangeRequest.FromString(b"\x0a\x01k\x28\x03")),  # order 3
+        rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"v", ignore_value=True)),
+        rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", lease=7, ignore_lease=True)),
+        rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest()),
+        rpc.RequestOp(request_txn=rpc.TxnRequest(success=[local] * OPERATIONS_MAX)),
+    )
+    for other in others:
+        yield rpc.TxnRequest(success=[other], failure=[local]).SerializeToString()
     deep = rpc.TxnRequest()
     for _ in range(40):
         deep = rpc.TxnRequest(success=[rpc.RequestOp(request_txn=deep)])

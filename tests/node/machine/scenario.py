@@ -27,6 +27,7 @@ from conclave.node.machine import validate
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import Refusal
+from conclave.node.machine.steps import finish
 from conclave.node.proto import kv, rpc
 from tests.support.datadriven import Step
 from tests.support.machine import Replica, read_whole
@@ -75,7 +76,7 @@ class Scenario:
     def _txn(self, words: list[str]) -> str:
         request = txn_request(words)
         outcome: Answer | Refusal | None = validate.check_txn(request, OPERATIONS_MAX)
-        if outcome is None and validate.is_read_only(request):
+        if outcome is None and finish(validate.classify(request))[0]:
             outcome = read_whole(self.replica.machine.begin_txn(request, self.by))
         return describe(outcome or self._apply(RequestKind.TXN, request), rpc.TxnResponse)
 

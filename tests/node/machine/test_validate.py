@@ -13,7 +13,8 @@ from conclave.node.machine.errors import (
     Refusal,
     TooManyOperations,
 )
-from conclave.node.machine.validate import check_range, check_txn, is_read_only, is_serializable
+from conclave.node.machine.steps import STEP_KEYS, finish
+from conclave.node.machine.validate import check_range, check_txn, classify, is_read_only
 from conclave.node.proto import rpc
 
 GET = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"a"))
@@ -62,6 +63,7 @@ def test_range_with_unknown_sort_option_is_refused(field: str) -> None:
         ([GET], True, False),
         ([LOCAL_GET], True, True),
         ([GET, LOCAL_GET], True, False),
+        ([*[LOCAL_GET] * STEP_KEYS, GET], True, False),
         ([nested(LOCAL_GET)], False, False),
         ([rpc.RequestOp(request_put=rpc.PutRequest(key=b"a"))], False, False),
     ],
@@ -71,7 +73,7 @@ def test_txn_of_reads_needs_no_log_entry(
 ) -> None:
     for request in (rpc.TxnRequest(success=operations), rpc.TxnRequest(failure=operations)):
         assert is_read_only(request) == read_only
-        assert is_serializable(request) == serializable
+        assert finish(classify(request)) == (read_only, serializable)
 
 
 @given(st.lists(st.tuples(KEYS, KEYS), max_size=8), KEYS)
