@@ -207,6 +207,7 @@ def test_table_scripts_are_found() -> None:
 def test_state_table_every_live_state_can_die(state: State) -> None:
     """A process can die in any state. A missing transition would end the supervisor."""
     if state in LIVE:
-        assert after(state, Trigger.DEATH) in (State.EXITED, State.STOPPED)
+        expected = State.STOPPED if state is State.STOPPING else State.EXITED
+        assert after(state, Trigger.DEATH) is expected
     else:
         assert after(state, Trigger.START) is State.STARTING

@@ -10,7 +10,10 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+import re
+from bisect import bisect_left
 from collections.abc import Callable, Coroutine, Iterator, Mapping
+from datetime import UTC, datetime
 from functools import cache
 from random import Random
 from typing import Any
@@ -107,8 +110,11 @@ def fuzz_started_json(data: bytes) -> None:
         service = ServedNodes(path, _events())
     except Conflict:
         return
-    assert all(isinstance(name, str) for name in service._served)
-    assert service.has_served("n1") in (True, False)
+    served = json.loads(data)["served"]
+    assert isinstance(served, list)
+    assert all(isinstance(name, str) for name in served)
+    for name in (*NAMES, *served):
+        assert service.has_served(name) == (name in served)
 
 
 def fuzz_events_jsonl(data: bytes) -> None:
@@ -204,21 +210,34 @@ def _way(text: str) -> None:
     assert all(way.sender != way.to for way in ways)
 
 
+def _holds_while_down(text: str) -> bool:
+    """Whether a valid condition holds for `_status`: all nodes are stopped, all numbers are 0."""
+    words = "".join(text.split())
+    if number := re.fullmatch(r"(?:term|commit|elections)([<>]?=?)(\d+)", words):
+        return ("<" if int(number[2]) else "=") in number[1]
+    return bool(re.fullmatch(r"down|no-leader|(node|service)n[123]=(stopped|down)", words))
+
+
 def _condition(text: str) -> None:
     try:
         parsed = condition.parse(text)
     except BadRequest:
         return
     if isinstance(parsed, condition.StatusCondition):
-        assert parsed.holds(_status()) in (True, False)
+        assert parsed.holds(_status()) == _holds_while_down(text)
     else:
-        assert parsed.matches({"type": "leader.elected"}) in (True, False)
+        pattern = ".*".join(map(re.escape, re.split(r"\*+", text.split()[1])))
+        expected = bool(re.fullmatch(pattern, "leader.elected"))
+        assert parsed.matches({"type": "leader.elected"}) == expected
 
 
 def _log_lines(text: str) -> None:
-    lines = list(dated("n1", text.encode("utf-8", "surrogateescape").splitlines(keepends=True)))
-    passes = line_filter(None, moment_before(1000.0))
-    assert len([line for line in sorted(lines) if passes(line)]) <= len(lines)
+    written = text.encode("utf-8", "surrogateescape").splitlines(keepends=True)
+    lines = sorted(dated("n1", written))
+    assert len(lines) == len(written)
+    moments = [line.moment for line in lines]
+    for since in (*moments[-1:], datetime(2026, 1, 1, tzinfo=UTC)):
+        assert list(filter(line_filter(None, since), lines)) == lines[bisect_left(moments, since) :]
 
 
 LANGUAGES: tuple[Callable[[str], None], ...] = (
@@ -237,7 +256,10 @@ def language_seeds() -> Iterator[bytes]:
         ("1m30s", "250ms", "0", "1.5h", "3d"),
         ("64KiB", "1.5MB", "0", "12 GiB"),
         ("leader", "!leader", "2 of followers", "n[1-3]", "n1,n3", "minority", "!n[!1]", "any"),
-        ("ready", "node n2=paused", "term>=7", "event leader.*", "converged"),
+        (
+            *("ready", "converged", "down", "node n2=paused", "node n2=down", "node n3=no-leader"),
+            *("term>=7", "commit<1", "event leader.*", "event node.*"),
+        ),
         (
             "2026-01-31T09:21:07.123Z started\n  more\n0001-01-01T00:00:00+14:00 old\n",
             '{"ts":"2026-01-31 09:21:07,5+0100"}\n',

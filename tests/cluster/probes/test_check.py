@@ -21,10 +21,11 @@ URL = "http://127.0.0.1:{port}/lock?id=1"
 
 def outcome(check: Check, answer: bytes | None = None, tls: ssl.SSLContext | None = None) -> str:
     """What a check says of a server that sends `answer`; None = it accepts and is silent."""
+    heads: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        head = await reader.readuntil(b"\r\n\r\n") if check.url.startswith("http") else b""
-        assert not head or head.startswith(b"GET /lock?id=1 HTTP/1.1")
+        if check.url.startswith("http"):
+            heads.append(await reader.readuntil(b"\r\n\r\n"))
         if answer is None:
             await asyncio.sleep(60)
         writer.write(answer or b"")
@@ -39,7 +40,9 @@ def outcome(check: Check, answer: bytes | None = None, tls: ssl.SSLContext | Non
             return str(failure)
         return "ok"
 
-    return asyncio.run(run())
+    said = asyncio.run(run())
+    assert all(head.startswith(b"GET /lock?id=1 HTTP/1.1") for head in heads)
+    return said
 
 
 @pytest.mark.parametrize(

@@ -135,7 +135,9 @@ def test_txn_may_have_as_many_operations_as_can_be_allowed() -> None:
 def test_many_names_are_compared_in_one_pass() -> None:
     names = ", ".join(f'"{number}": 0' for number in range(200_000))
 
-    read(rpc.PutRequest(), f'{{"x": 0, "x": 0, {names}}}')
+    request = read(rpc.PutRequest(), f'{{"x": 0, "x": 0, {names}, "key": "{KEY}"}}')
+
+    assert request == rpc.PutRequest(key=b"key")
 
 
 def post(served: ServedMember, path: str, body: str, method: str = "POST") -> Any:

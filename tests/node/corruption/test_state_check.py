@@ -279,8 +279,9 @@ def test_changed_record_is_found_at_the_start_before_clients_are_served(table: b
     assert node.parts.state_checker.may_serve(), "it can say now that it is corrupt"
     cluster.until(quarantined(cluster, node.id), seconds=0.1)
     assert node.machine.range(rpc.RangeRequest(key=b"k0001")) == Corrupt()
-    assert [cluster.elect().put(b"after", b"1")]
+    put = cluster.elect().put(b"after", b"1")
     cluster.converge()
+    assert put.revision == cluster.elect().machine.revision
     assert all(each.value(b"after") == b"1" for each in cluster if each is not node)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -36,12 +37,17 @@ def test_endpoint_that_does_not_answer_is_an_error() -> None:
         run_one_client(["127.0.0.1:1"], "put", 0.1, b"")
 
 
-def test_processor_time_of_all_threads_is_counted() -> None:
-    before = processor_seconds([os.getpid()])
-    deadline = time.monotonic() + 20.0
+def test_processor_time_of_all_threads_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    def spin(seconds: float) -> None:
+        while time.thread_time() < seconds:
+            pass
 
-    while processor_seconds([os.getpid()]) == before:
-        assert time.monotonic() < deadline
+    before, began = processor_seconds([os.getpid()]), time.monotonic()
+    with ThreadPoolExecutor(1) as pool, monkeypatch.context() as patch:
+        patch.setattr(time, "sleep", lambda seconds: pool.submit(spin, seconds).result())
 
-    [used] = idle_percent([[os.getpid()]], 0.01)
-    assert used >= 0
+        used, unused = idle_percent([[os.getpid()], []], 0.05)
+
+        assert processor_seconds([os.getpid()]) - before > 0.03
+    assert used / 100 * (time.monotonic() - began) > 0.03
+    assert unused == 0

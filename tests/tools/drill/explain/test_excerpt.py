@@ -232,7 +232,11 @@ def test_copy_of_a_trace_keeps_the_origins_of_its_leases_and_watches() -> None:
 def test_each_found_row_of_a_recorded_drill_has_a_finding(program: str) -> None:
     runs = msgspec.json.decode(gzip.decompress(path_of(program).read_bytes()), type=list[Run])
 
-    for run in runs:
-        report = replace(measure_run(run, History()), exit_code=Outcome.PASSED)
-        if verdict(run.trial, report).found:
-            assert explained(report, run, []).services[0].findings, run.name
+    reports = [
+        (run, replace(measure_run(run, History()), exit_code=Outcome.PASSED)) for run in runs
+    ]
+    found = [(run, report) for run, report in reports if verdict(run.trial, report).found]
+
+    assert found
+    for run, report in found:
+        assert explained(report, run, []).services[0].findings, run.name

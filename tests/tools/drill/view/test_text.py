@@ -112,7 +112,7 @@ def test_report_lines_split_no_outage_of_zero() -> None:
     text = "\n".join(report_lines(msgspec.structs.replace(report, failovers=tuple(served))))
 
     assert re.search("unavailable +0 ms", text)
-    assert "detect 2" not in text
+    assert not re.search(r"^ +detect +\d", text, re.MULTILINE)
 
 
 def test_views_of_a_slow_cluster_say_what_counts_as_an_outage() -> None:

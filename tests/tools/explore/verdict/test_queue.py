@@ -150,6 +150,7 @@ def test_time_limit_covers_each_property_and_the_crashes_of_the_first_step(jobs,
     search = Timed(OPERATOR, jobs, 215)
 
     crashes = [it for it in search.tasks if (it.planned.fault, it.step) == ("crash", 1)]
+    assert crashes
     assert all(it.is_swept or it.verdict for it in crashes)
     assert all(map(search.decided, PROPERTIES))
     assert search.decided("updates") >= fields
