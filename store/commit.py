@@ -262,7 +262,7 @@ class Committer:
     def _encode(self, admitted: QueuedBatch, operations: list[Operation]) -> None:
         batch = admitted.batch
         if batch.entries:
-            operations += _encode_entries(batch.entries)
+            operations += encode_entries(batch.entries)
         if admitted.replaced_last > admitted.head.last.index:
             operations += _deleted(admitted.head.last.index + 1, admitted.replaced_last + 1)
         operations += batch.effects
@@ -313,9 +313,9 @@ def _effects_size(batch: Batch) -> int:
     return size
 
 
-def _encode_entries(entries: Sequence[StoredEntry]) -> list[Operation]:
-    """`record.encode_entry` inlined, because the writer thread spends most of its Python time
-    here."""
+def encode_entries(entries: Sequence[StoredEntry]) -> list[Operation]:
+    """The records that `record.decode_entry` reads. The loop calls no Python function, because the
+    writer thread spends most of its Python time here."""
     key, body_of, crc_of = record.ENTRY_KEY.pack, record.ENTRY_HEADER.pack, record.CRC.pack
     prefix = record.ENTRY
     operations: list[Operation] = []

@@ -130,14 +130,11 @@ def after_prefix(prefix: bytes) -> bytes:
     return stem[:-1] + bytes((stem[-1] + 1,))
 
 
-def encode_entry(term: int, index: int, kind: int, data: bytes) -> bytes:
-    """Value of an entry: crc u32, term u64, kind u8, data."""
-    body = ENTRY_HEADER.pack(term, kind) + data
-    return CRC.pack(crc32(body, index & 0xFFFFFFFF)) + body
-
-
 def decode_entry(index: int, value: bytes) -> LogEntry:
-    """The entry stored at `index`. Raises `Damaged`."""
+    """The entry stored at `index`: crc u32, term u64, kind u8, data. Raises `Damaged`.
+
+    `store.commit.encode_entries` writes it.
+    """
     if len(value) < _ENTRY_VALUE.size:
         raise Damaged(f"entry {index} is too short")
     crc, term, kind = _ENTRY_VALUE.unpack_from(value)

@@ -23,6 +23,7 @@ from conclave.store.mark import Mark
 from conclave.store.memory import MemoryEngine
 from conclave.store.record import Floor, Head
 from tests.fuzz.target import Tape, Target, block
+from tests.support.store_parts import entry_value
 
 GUARD = 1
 INDEX = 7
@@ -32,7 +33,7 @@ TAIL_BYTES_MAX = 100
 def _entry(value: bytes) -> bytes:
     entry = record.decode_entry(INDEX, value)
     assert entry.index == INDEX
-    return record.encode_entry(entry.term, entry.index, entry.kind, entry.data)
+    return entry_value(entry.term, entry.index, entry.kind, entry.data)
 
 
 ROUND_TRIPS: tuple[Callable[[bytes], bytes], ...] = (
@@ -78,7 +79,7 @@ def records() -> dict[bytes, bytes]:
         record.state_prefix(1) + b"key": b"value",
     }
     entries = {
-        record.entry_key(index): record.encode_entry(3 if index > 7 else 2, index, 0, b"e" * index)
+        record.entry_key(index): entry_value(3 if index > 7 else 2, index, 0, b"e" * index)
         for index in range(5, 11)
     }
     return singles | entries

@@ -26,6 +26,7 @@ from tests.support.store_parts import (
     MEMBER,
     SMALL,
     appended,
+    entry_value,
     open_at,
     put_state,
     write_and_wait,
@@ -319,7 +320,7 @@ DAMAGES: dict[str, tuple[Callable[[Path], None], str]] = {
     "CURRENT with a flipped bit": (flip("CURRENT", 0.5), REFUSED),
     "an entry deleted": (edit(record.entry_key(77), None), "entry 77 is missing"),
     "an entry replaced": (
-        edit(record.entry_key(77), record.encode_entry(1, 78, 0, b"")),
+        edit(record.entry_key(77), entry_value(1, 78, 0, b"")),
         "checksum mismatch in entry 77",
     ),
     "head deleted": (edit(record.HEAD, None), "missing"),

@@ -12,7 +12,7 @@ from conclave.store.errors import Damaged
 from conclave.store.log import Batch, DurableLog, HardState, Position
 from conclave.store.memory import MemoryEngine
 from conclave.store.record import Floor, Head
-from tests.support.store_parts import appended, entries
+from tests.support.store_parts import appended, entries, entry_value
 
 SIZE = len(entries(1, 2)[0].data)
 
@@ -109,10 +109,10 @@ DAMAGES: dict[str, tuple[Callable[[MemoryEngine], list[Operation]], str]] = {
     "an entry in the middle is gone": (put(record.entry_key(6), None), "entry 6 is missing"),
     "the first entry is gone": (put(record.entry_key(3), None), "entry 3 is missing"),
     "the last entry is gone": (put(record.entry_key(9), None), "ends at"),
-    "an entry too many": (put(record.entry_key(10), record.encode_entry(2, 10, 0, b"")), "ends at"),
+    "an entry too many": (put(record.entry_key(10), entry_value(2, 10, 0, b"")), "ends at"),
     "an entry was changed": (flip(7), "checksum mismatch in entry 7"),
     "a term goes back": (
-        put(record.entry_key(8), record.encode_entry(1, 8, 0, b"")),
+        put(record.entry_key(8), entry_value(1, 8, 0, b"")),
         "entry 8 has term 1 after 2",
     ),
     "no head": (put(record.HEAD, None), "missing"),

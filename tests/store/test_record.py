@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from conclave.store import record
 from conclave.store.errors import Damaged, FormatTooNew
 from conclave.store.record import Floor, HardState, Head, LogEntry, Meta, Position
+from tests.support.store_parts import entry_value
 
 u64 = st.integers(0, 2**64 - 1)
 
@@ -14,7 +15,7 @@ u64 = st.integers(0, 2**64 - 1)
 @settings(deadline=None, max_examples=50)
 @given(u64, u64, st.integers(0, 255), st.binary(max_size=64))
 def test_entry_round_trip(term: int, index: int, kind: int, data: bytes) -> None:
-    value = record.encode_entry(term, index, kind, data)
+    value = entry_value(term, index, kind, data)
 
     assert record.decode_entry(index, value) == LogEntry(term, index, kind, data)
 
@@ -22,7 +23,7 @@ def test_entry_round_trip(term: int, index: int, kind: int, data: bytes) -> None
 @settings(deadline=None, max_examples=100)
 @given(st.binary(max_size=32), st.data())
 def test_entry_any_flipped_bit_is_noticed(data: bytes, draw: st.DataObject) -> None:
-    value = bytearray(record.encode_entry(3, 7, 0, data))
+    value = bytearray(entry_value(3, 7, 0, data))
     bit = draw.draw(st.integers(0, 8 * len(value) - 1))
     value[bit // 8] ^= 1 << bit % 8
 
@@ -31,7 +32,7 @@ def test_entry_any_flipped_bit_is_noticed(data: bytes, draw: st.DataObject) -> N
 
 
 def test_entry_under_a_wrong_key_is_noticed() -> None:
-    value = record.encode_entry(3, 7, 0, b"data")
+    value = entry_value(3, 7, 0, b"data")
 
     with pytest.raises(Damaged):
         record.decode_entry(8, value)
@@ -40,7 +41,7 @@ def test_entry_under_a_wrong_key_is_noticed() -> None:
 @pytest.mark.parametrize("length", range(13))
 def test_entry_too_short_is_noticed(length: int) -> None:
     with pytest.raises(Damaged):
-        record.decode_entry(7, record.encode_entry(3, 7, 0, b"")[:length])
+        record.decode_entry(7, entry_value(3, 7, 0, b"")[:length])
 
 
 @settings(deadline=None, max_examples=50)

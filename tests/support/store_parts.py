@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from conclave.store.boot import Store, open_store
+from conclave.store.commit import encode_entries
 from conclave.store.config import KIB, StoreConfig
 from conclave.store.directory import DataDirectory
 from conclave.store.engine import Operation
@@ -94,3 +95,10 @@ def put_state(store: Store, lo: int, hi: int, value_bytes: int = 100) -> dict[by
 
 def state_value(index: int, size: int = 100) -> bytes:
     return (b"%d." % index) * (size // 3 + 1)
+
+
+def entry_value(term: int, index: int, kind: int, data: bytes) -> bytes:
+    """The value that the writer stores for an entry."""
+    ((_, value),) = encode_entries([LogEntry(term, index, kind, data)])
+    assert value is not None
+    return value
