@@ -366,10 +366,6 @@ class Machine:
         check = partial(self.access.read_lease, by) if self.auth.check_admin(by) else None
         return Reading(moment, self.revision, lease.read_ids(moment, check))
 
-    def lease_keys(self, lease_id: int) -> list[bytes]:
-        """The keys attached to a lease, sorted."""
-        return list(lease.keys(self._keyspace.view, lease_id))
-
     def begin_lease_keys(self, lease_id: int, first: bytes) -> Reading:
         """Begin to read these keys into a LeaseTimeToLiveResponse, after its `first` fields."""
         moment = self._moment()

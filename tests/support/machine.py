@@ -68,3 +68,10 @@ def read_whole(begun: Reading | Refusal) -> Answer | Refusal:
         pass
     outcome = begun.outcome()
     return outcome if isinstance(outcome, Refusal) else Answer(outcome.revision, outcome.whole())
+
+
+def lease_keys(machine: Machine, lease_id: int) -> list[bytes]:
+    """The keys of a lease, read as for LeaseTimeToLive."""
+    answer = read_whole(machine.begin_lease_keys(lease_id, b""))
+    assert isinstance(answer, Answer)
+    return list(rpc.LeaseTimeToLiveResponse.FromString(answer.body).keys)

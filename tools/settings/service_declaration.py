@@ -333,6 +333,8 @@ def check_keys(text: str) -> dict[str, str]:
 def read_check(text: str, *, every_ms: float = 100.0, timeout_ms: float = 1_000.0) -> Check:
     """A check as it is typed: a URL or a command.
 
+    Only programs for earlier releases call this, by its old name in `conclave.moved`.
+
     Raises:
         BadRequest: it is neither.
     """

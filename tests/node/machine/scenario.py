@@ -30,7 +30,7 @@ from conclave.node.machine.errors import Refusal
 from conclave.node.machine.steps import finish
 from conclave.node.proto import kv, rpc
 from tests.support.datadriven import Step
-from tests.support.machine import Replica, read_whole
+from tests.support.machine import Replica, lease_keys, read_whole
 
 OPERATIONS_MAX = 128
 COMPARE = re.compile(r"(\w+)\(([^,)]+)(?:,([^)]+))?\)(!=|=|<|>)(.*)")
@@ -133,7 +133,7 @@ class Scenario:
         )
 
     def _keys(self, words: list[str]) -> str:
-        return " ".join(key.decode() for key in self.replica.machine.lease_keys(int(words[0])))
+        return " ".join(key.decode() for key in lease_keys(self.replica.machine, int(words[0])))
 
     def _members(self, words: list[str]) -> str:
         members = self.replica.machine.members()

@@ -14,6 +14,7 @@ from conclave.node.watch.watcher import Watcher
 from tests.simulator.invariants.state import readable
 from tests.simulator.invariants.tap import Check, Subject
 from tests.simulator.observer import fail
+from tests.support.machine import lease_keys
 
 
 class Watching(Check):
@@ -87,7 +88,7 @@ class Leases(Check):
                 if found.lease:
                     attached[found.lease].append(found.key)
             for lease, keys in attached.items():
-                if machine.lease_keys(lease) != sorted(keys):
+                if lease_keys(machine, lease) != sorted(keys):
                     fail("a lease does not know its keys", member=subject.id, lease=lease)
 
 

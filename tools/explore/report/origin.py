@@ -147,11 +147,6 @@ def origin_from(reports: Iterable[SearchReport], scenario: str, program: str) ->
     return Origin(scenario, program, [row for row, _ in newest], findings, EarlierPlan(reports))
 
 
-def earlier_rows(paths: Iterable[Path], digest: str, engine: str) -> list[RunRow]:
-    """Return only the rows of these files. Raises as `read_reports` does."""
-    return list(origin_from(read_reports(paths, digest, engine), digest, "").rows)
-
-
 def _finding_of(row: RunRow, report: SearchReport) -> Finding | None:
     """A row of `other_runs` may still have its number from an earlier report."""
     numbered = (each for each in report.findings if each.number == row.finding)

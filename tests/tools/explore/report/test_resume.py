@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.tools.explore.report.origin import (
-    earlier_rows,
     origin_from,
     program_digest,
+    read_reports,
     scenario_digest,
 )
 from conclave.tools.explore.report.unfinished import with_earlier_results
@@ -145,7 +145,7 @@ def test_newest_result_of_all_files_counts(scripted, tmp_path, encoding):
     for path, report in files.items():
         path.write_text(json.dumps(msgspec.to_builtins(report)), encoding=encoding)
 
-    rows = earlier_rows(files, "scenario", "conclave")
+    rows = origin_from(read_reports(files, "scenario", "conclave"), "scenario", "").rows
 
     assert {row.name: row.outcome for row in rows} == {LOST_A: "passed", LOST_B: "failed"}
 
@@ -165,7 +165,7 @@ def test_other_report_is_rejected(tmp_path, more, reason):
     path.write_text(json.dumps({"name": "a", "engine": "conclave", "began": "", **more}))
 
     with pytest.raises(BadRequest, match=reason):
-        earlier_rows([path], "scenario", "conclave")
+        list(read_reports([path], "scenario", "conclave"))
 
 
 @pytest.mark.parametrize(
