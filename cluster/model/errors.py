@@ -150,16 +150,6 @@ class InvariantViolated(Exception):
     """A state that cannot occur has occurred; the process must end."""
 
 
-def check(condition: bool, message: str) -> None:
-    """Check an invariant. Unlike `assert`, this also works with `python -O`.
-
-    Raises:
-        InvariantViolated: the condition does not hold.
-    """
-    if not condition:
-        raise InvariantViolated(message)
-
-
 def _classes_by_code(root: type[ClusterError]) -> dict[str, type[ClusterError]]:
     """Only a class that defines a code stands for it, not the subclasses that inherit it."""
     found = {root.code: root} if "code" in vars(root) else {}

@@ -53,7 +53,6 @@ class Trigger(Enum):
 LIVE = frozenset({State.STARTING, State.RUNNING, State.PAUSED, State.STOPPING})
 """States with a process."""
 DOWN = frozenset(State) - LIVE
-SERVING = frozenset({State.RUNNING})
 
 TRANSITIONS: dict[tuple[State, Trigger], State] = {
     **{(state, Trigger.START): State.STARTING for state in DOWN},

@@ -178,8 +178,6 @@ class Process:
 
 P = TypeVar("P", bound=Process)
 T = TypeVar("T")
-Waves = list[list[P]]
-"""Groups of processes. A command acts on one group at a time, in this order."""
 
 
 class Processes(ABC, Generic[P]):

@@ -177,11 +177,6 @@ class StateChecker:
         return self._machine().corrupt
 
     @property
-    def unchecked(self) -> bool:
-        """Whether this member wants a state check."""
-        return self._wants_check
-
-    @property
     def computing(self) -> bool:
         """Whether `continue_check` should be called at every tick."""
         return self._state_hash is not None or (self._core.leads and self._is_urgent())

@@ -68,12 +68,12 @@ from conclave.transport.mesh.frame import (
     FrameRejected,
     Identity,
     decode,
-    encode,
 )
 from conclave.transport.mesh.mesh import STRANGERS_MAX, Mesh, MeshConfig, Received
 from conclave.transport.shared_memory.ring import SLOTS, Descriptors, RingReader, RingWriter
 from tests.fuzz.disk import scratch
 from tests.fuzz.target import Tape, Target, block
+from tests.support.mesh_frame import encode
 from tests.support.store_parts import appended
 
 CLUSTER, ME, PEER = 7, 1, 2

@@ -139,8 +139,8 @@ class Harness:
         assert self.said.startswith(self.above.heard), "it received what was not sent"
         assert self.scheduler.over <= 1
         assert self.above.ended <= 1
-        assert not self.above.heard or connection.established
-        if connection.established and not socket.closed:
+        assert not self.above.heard or connection._established
+        if connection._established and not socket.closed:
             assert connection._incoming.pending <= RECORD_BYTES_MAX
         assert connection._outgoing.pending == 0
         overhead = 64 * (self.answered // 16_384 + STEPS_MAX)

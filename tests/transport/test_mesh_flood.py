@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from conclave.transport.mesh.frame import Frame, Identity, encode
+from conclave.transport.mesh.frame import Frame, Identity
 from conclave.transport.mesh.mesh import DROPS_MAX, MEMBER_LIST_QUERY, Channel, Mesh, MeshConfig
 from conclave.transport.mesh.zeromq import Sockets
+from tests.support.mesh_frame import encode
 from tests.support.mesh_member import DEADLINE_S
 
 CLUSTER, ME, PEER = 7, 1, 2

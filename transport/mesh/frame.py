@@ -136,19 +136,6 @@ class Stamp:
         return b"".join((self._prefix, tail, _CRC.pack(crc), payload))
 
 
-def encode(frame: Frame) -> bytes:
-    """Return the bytes of one frame. Use `Stamp` to encode many."""
-    stamp = Stamp(
-        frame.channel,
-        frame.cluster,
-        frame.sender,
-        frame.to,
-        frame.incarnation,
-        frame.to_incarnation,
-    )
-    return stamp.encode(frame.payload, frame.sequence)
-
-
 def decode(data: bytes) -> Frame:
     """Return the frame in `data`.
 

@@ -104,11 +104,6 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         """The protocol has paused reading."""
         self._reading = True
 
-    @property
-    def established(self) -> bool:
-        """Whether the handshake is over."""
-        return self._established
-
     # The protocol for the socket's transport.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

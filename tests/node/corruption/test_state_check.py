@@ -106,7 +106,7 @@ def hand_over(cluster: MemberCluster, old: Node, new: Node) -> None:
 
 
 def checked(cluster: MemberCluster) -> bool:
-    return all(not node.parts.state_checker.unchecked for node in cluster if node.up)
+    return all(not node.parts.state_checker._wants_check for node in cluster if node.up)
 
 
 # A log that is applied differently.
@@ -229,7 +229,7 @@ def test_restart_with_a_large_state_takes_one_check(
     cluster.network.fate = seen
     cluster.tick(100)
     cluster.network.fate = None
-    cluster.until(lambda: not node.parts.state_checker.unchecked)
+    cluster.until(lambda: not node.parts.state_checker._wants_check)
     cluster.tick(100)
 
     assert leader.parts.state_checker.figures.checks == 1
@@ -252,7 +252,7 @@ def test_lagging_member_is_checked_after_it_has_caught_up() -> None:
     checks = leader.parts.state_checker.figures.checks
     cluster.tick(1_000)
     cluster.network.fate = None
-    cluster.until(lambda: not behind.parts.state_checker.unchecked)
+    cluster.until(lambda: not behind.parts.state_checker._wants_check)
 
     assert leader.parts.state_checker.figures.checks - checks <= 2
 
@@ -483,7 +483,7 @@ def test_new_cluster_and_single_member_never_wait() -> None:
     cluster.until(cluster[1].parts.state_checker.may_serve, seconds=2)
 
     cluster.tick(500)
-    assert not cluster[1].parts.state_checker.unchecked
+    assert not cluster[1].parts.state_checker._wants_check
     assert not cluster[1].parts.state_checker.figures.checks
 
 
@@ -533,7 +533,7 @@ def test_big_state_is_read_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     node.kill()
     node.start()
     slices = 0
-    while node.parts.state_checker.unchecked:
+    while node.parts.state_checker._wants_check:
         cluster.tick()
         slices += node.parts.state_checker._state_hash is not None
         assert slices < 1_000

@@ -17,8 +17,8 @@ from conclave.transport.mesh.frame import (
     Rejection,
     Stamp,
     decode,
-    encode,
 )
+from tests.support.mesh_frame import encode
 
 u64 = st.integers(0, 2**64 - 1)
 frames = st.builds(

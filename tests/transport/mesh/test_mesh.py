@@ -18,11 +18,12 @@ import psutil
 import pytest
 
 from conclave.transport.claim import Claimed
-from conclave.transport.mesh.frame import Frame, Identity, Rejection, encode
+from conclave.transport.mesh.frame import Frame, Identity, Rejection
 from conclave.transport.mesh.mesh import Channel, Mesh, MeshConfig, Received, Unsent
 from conclave.transport.mesh.rings import WRITERS_MAX, OutgoingRing
 from conclave.transport.mesh.traffic import Via
 from conclave.transport.mesh.zeromq import Dialer, PathTooLong, Sockets
+from tests.support.mesh_frame import encode
 from tests.support.mesh_member import (
     DEADLINE_S,
     ECHO_BYTES,

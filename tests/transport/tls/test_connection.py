@@ -131,7 +131,7 @@ def test_handshake_succeeds(certificates: ServerCertificates, version: str, stri
     assert scene.client.handshake()
     assert scene.client.tls.version() == version
     assert scene.client.tls.selected_alpn_protocol() == "h2"
-    assert (scene.connection.established, scene.scheduler.done, scene.scheduler.causes) == (
+    assert (scene.connection._established, scene.scheduler.done, scene.scheduler.causes) == (
         True,
         1,
         [],
