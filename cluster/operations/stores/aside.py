@@ -22,12 +22,12 @@ from shlex import quote
 from typing import NamedTuple
 
 from conclave.cluster.directories.removal import node_files
-from conclave.cluster.host.log_file import size_of
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.store.directory import sync_path
+from conclave.store.space import size_of_tree
 
 
 def new_place(paths: ClusterPaths, operation: str) -> Path:
@@ -94,10 +94,7 @@ def node_folders(place: Path) -> list[Path]:
 def sizes(paths: ClusterPaths) -> dict[Path, int]:
     """Each directory that was set aside, with its size in bytes."""
     places = sorted(paths.aside.glob("*/")) if os.path.exists(paths.config) else []
-    return {
-        place: sum(size_of(Path(at, name)) for at, _, names in os.walk(place) for name in names)
-        for place in places
-    }
+    return {place: size_of_tree(place) for place in places}
 
 
 def retire(folder: Path, place: Path) -> None:
