@@ -216,7 +216,7 @@ def test_claim_about_writes_names_whose_writes_were_checked(name: str) -> None:
 
     for text in (views.markdown, views.github, views.page):
         assert set(re.findall("No acknowledged write of (.*?) was lost", text)) == claimed
-        assert not re.search("no data was lost|all promises", text, re.I)
+        assert not re.search("no (data|write) was lost|all (promises|guarantees)", text, re.I)
 
 
 @each_report
