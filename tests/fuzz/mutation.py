@@ -1,8 +1,7 @@
 """Edits of bytes: what the short run, and the long one without a guide, does to seeds.
 
-An edit is a value, so that hypothesis can leave edits out one by one when it looks for the smallest
-input that fails. The numbers that edits write are those at which decoders err: bounds of the fixed
-sizes in both byte orders, lengths of zero and one, text that JSON, paths and HPACK treat specially.
+The numbers that edits write are those at which decoders err: bounds of the fixed sizes in both byte
+orders, lengths of zero and one, text that JSON, paths and HPACK treat specially.
 """
 
 from __future__ import annotations

@@ -8,26 +8,17 @@ from __future__ import annotations
 import inspect
 import sys
 from pathlib import Path
+from random import Random
 
 import pytest
-from hypothesis import HealthCheck, given, settings
-from hypothesis import strategies as st
 
 from tests.fuzz import corpus
 from tests.fuzz.catalogue import TARGETS
-from tests.fuzz.mutation import KINDS, Edit, mutate
+from tests.fuzz.mutation import mutate, random_edits
 from tests.fuzz.target import PRODUCT, Target
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = {"cluster", "node", "store", "tools", "transport"}
-
-EDITS = st.lists(
-    st.builds(
-        Edit, st.integers(0, KINDS - 1), st.integers(0, 1 << 16), st.integers(0, (1 << 12) - 1)
-    ),
-    min_size=1,
-    max_size=8,
-)
 
 
 @pytest.mark.parametrize("target", TARGETS.values(), ids=TARGETS.keys())
@@ -41,23 +32,18 @@ def test_target_survives_seeds_and_regressions(target: Target) -> None:
 
 @pytest.mark.parametrize("target", TARGETS.values(), ids=TARGETS.keys())
 def test_target_survives_mutations(target: Target) -> None:
-    inputs = corpus.seeds(target)
-    mutated = st.builds(
-        lambda seed, edits: mutate(seed, edits, inputs), st.sampled_from(inputs), EDITS
-    )
-
-    @settings(
-        max_examples=target.examples,
-        deadline=None,
-        derandomize=True,
-        database=None,
-        suppress_health_check=list(HealthCheck),
-    )
-    @given(mutated | st.binary(max_size=300))
-    def holds(data: bytes) -> None:
-        target.fuzz(data)
-
-    holds()
+    """Hypothesis would take three times as long to make the inputs as the targets to read them."""
+    inputs, random = corpus.seeds(target), Random(target.name)
+    for number in range(target.examples):
+        if number % 4:
+            data = mutate(random.choice(inputs), random_edits(random), inputs)
+        else:
+            data = random.randbytes(random.randrange(300))
+        try:
+            target.fuzz(data)
+        except Exception as error:
+            error.add_note(f"input: {data!r}")
+            raise
 
 
 def test_guided_run_instruments_what_the_targets_call() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import inspect
 from collections.abc import Iterable, Sequence
+from functools import cache
 from textwrap import dedent
 
 
@@ -43,6 +44,7 @@ def field_texts(kind: type) -> dict[str, str]:
     return found
 
 
+@cache
 def _own_field_texts(kind: type) -> dict[str, str]:
     (body,) = ast.parse(dedent(inspect.getsource(kind))).body
     assert isinstance(body, ast.ClassDef)
