@@ -29,6 +29,8 @@ def move():
 
 
 class Bank(BaseHTTPRequestHandler):
+    wbufsize = -1  # one write for each response, because a probe may close after the header
+
     def do_GET(self):
         page = {"/move": move, "/total": lambda: sum(balances())}.get(self.path, lambda: "bank")
         try:
