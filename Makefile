@@ -40,12 +40,12 @@ clean:
 	touch $@
 
 ##@ Check a change
-.PHONY: format check test-fast test test-rest test-all install-check
+.PHONY: format check test-fast test test-rest test-long test-all install-check
 
 # Files run in the order of their names: tests of whole clusters first, and short ones at the end.
 PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder \
 	$(SKIPS:%=--allowed-skips=%) $(TIMES:%=--times=%)
-# Each test is in `test`, in one of these groups, or in `test-languages`. See docs/test-suites.md.
+# Each test is in `test`, one of these groups, `test-long` or `test-languages`. See docs/test-suites.md.
 TEST_GROUPS := clusters drills searches pages kubernetes kubernetes-searches containers simulations
 # The quiet tests run last. Exit code 5 means that a group has none.
 SLOW_TESTS = $(PYTEST) -n $(JOBS) $(SPREAD) $(1:%=--group=%) -m "not quiet"; parallel=$$?; \
@@ -65,19 +65,23 @@ check: .venv/installed
 
 ## test-fast: Run the quick tests that start no cluster
 test-fast: compile
-	$(PYTEST) -n 2 -m "not (e2e or slow)"
+	$(PYTEST) -n 2 -m "not (e2e or slow or long)"
 
 ## test: Run check, test-fast, and a few tests on real clusters
 test: check compile
 	$(PYTEST) -n 3 --group=quick
 
 # One run for all groups keeps the CPUs busier than one run for each.
-## test-rest: Run all groups of slow tests except test-languages [JOBS TIMES]
+## test-rest: Run the groups of slow tests that CI has [JOBS TIMES]
 test-rest: compile
 	$(call SLOW_TESTS,$(TEST_GROUPS))
 
-## test-all: Run test and test-rest
-test-all: test test-rest
+## test-long: Run searches for known bugs, and further variants (not in CI) [JOBS KUBE_BIN]
+test-long: compile
+	$(call SLOW_TESTS,long)
+
+## test-all: Run test, test-rest and test-long
+test-all: test test-rest test-long
 
 ## install-check: Install the wheel on several Pythons, and use it
 install-check: .venv/installed

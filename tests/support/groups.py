@@ -1,8 +1,8 @@
 """A pytest plug-in that puts each test into one group. `--group NAME` selects a group.
 
-`make test` runs the group `quick`, and `make test-NAME` each of the others. What a test needs
-decides before where it is, so no other group needs containers or Kubernetes than those that
-are named after them.
+`make test` runs the group `quick`, and `make test-NAME` each of the others. CI runs all except
+`long`. What a test needs decides before where it is, so a group of CI needs containers or
+Kubernetes only if it is named after them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Container
 
 import pytest
 
-QUICK = "quick"
+QUICK, LONG = "quick", "long"
 SLOW_GROUPS = {
     "containers": ("needs_containers", ""),
     "kubernetes-searches": ("needs_kubernetes", "explore|stand_in"),
@@ -28,6 +28,8 @@ SLOW_GROUPS = {
 
 def group_of(path: str, marks: Container[str]) -> str:
     """Return the first group that fits a test with these marks, in the file `path`."""
+    if LONG in marks:
+        return LONG
     if "smoke" in marks or not ("e2e" in marks or "slow" in marks):
         return QUICK
     return next(
@@ -41,7 +43,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--group",
         action="append",
-        choices=(QUICK, *SLOW_GROUPS),
+        choices=(QUICK, *SLOW_GROUPS, LONG),
         help="run only the tests of this group; may be repeated",
     )
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.groups import QUICK, SLOW_GROUPS, group_of
-from tests.support.times import summary
+from tests.support.groups import LONG, QUICK, SLOW_GROUPS, group_of
+from tests.support.times import BUDGETS_S, summary
 
 ROOT = Path(__file__).parents[2]
 SUITE = """
@@ -38,6 +38,12 @@ def test_clusters(clusters):
 
 @pytest.mark.slow
 def test_simulations():
+    pass
+
+
+@pytest.mark.long
+@pytest.mark.smoke
+def test_long(clusters):
     pass
 
 
@@ -110,12 +116,13 @@ def test_needs_decide_before_the_path(path: str, group: str) -> None:
     assert group_of(path, {"e2e"}) == group
     assert group_of(path, {"e2e", "slow", "needs_kubernetes"}).startswith("kubernetes")
     assert group_of(path, {"e2e", "slow", "needs_containers"}) == "containers"
+    assert group_of(path, {"e2e", "long", "needs_containers"}) == group_of(path, {"long"}) == LONG
 
 
 def test_each_group_has_a_target_and_test_all_runs_each() -> None:
-    quick, parallel, quiet = groups_of_target("test-all")
+    quick, parallel, quiet, *long = groups_of_target("test-all")
 
-    assert quick == [QUICK]
+    assert (quick, long) == ([QUICK], [[LONG], [LONG]])
     assert sorted(parallel) == sorted(quiet) == sorted(SLOW_GROUPS)
     for group in SLOW_GROUPS:
         assert groups_of_target(f"test-{group}") == [[group], [group]]
@@ -146,8 +153,8 @@ def test_times_of_several_runs_are_in_one_file(tmp_path: Path) -> None:
     run(tmp_path, f"--times={file}", "--group=quick")
     run(tmp_path, f"--times={file}", "--group=simulations", "-pxdist.plugin", "-n1")
 
-    sums = {tuple(line.split()[1:]) for line in list(summary(file.read_text().splitlines()))[-2:]}
-    assert sums == {("quick", "tests:", "2"), ("simulations", "tests:", "1")}
+    counts = {tuple(line.split()[2:]) for line in list(summary(file.read_text().splitlines()))[-2:]}
+    assert counts == {("2", "quick"), ("1", "simulations")}
 
 
 def test_slowest_tests_include_the_time_of_their_fixtures() -> None:
@@ -159,4 +166,22 @@ def test_slowest_tests_include_the_time_of_their_fixtures() -> None:
     assert lines[0] == "== the 50 slowest tests, in seconds"
     assert lines[2] == "7.5 7.0 0.5 0.0 pages b.py::b"
     assert lines[53:55] == ["60.0 a.py", "7.5 b.py"]
-    assert lines[56:] == ["60.0 quick tests: 60", "7.5 pages tests: 1"]
+    assert lines[57:] == [
+        f"60.0 {BUDGETS_S['quick']} 60 quick",
+        f"7.5 {BUDGETS_S['pages']} 1 pages",
+    ]
+
+
+def test_each_group_of_ci_has_a_budget_that_fails_nothing(tmp_path: Path) -> None:
+    file, budget = tmp_path / "times", BUDGETS_S["drills"]
+    file.write_text(f'["a", "drills", "call", {budget + 5}]\n["b", "long", "call", 1]\n')
+
+    printed = subprocess.check_output(
+        [sys.executable, "-m", "tests.support.times", file], cwd=ROOT, text=True
+    )
+
+    assert BUDGETS_S.keys() == {QUICK, *SLOW_GROUPS}
+    assert [" ".join(line.split()) for line in printed.splitlines()[-2:]] == [
+        f"{budget + 5}.0 {budget} 1 drills: 5 s over its budget",
+        "1.0 - 1 long",
+    ]

@@ -3,6 +3,7 @@
     pytest --times FILE                 appends a line for each phase of each test
     python -m tests.support.times FILE  prints the slowest tests and files, and each group's sum
 
+A group above its budget is named, but fails nothing: the seconds depend on the machine.
 A fixture that several tests share counts for the first of them (setup) and the last (teardown).
 """
 
@@ -12,12 +13,25 @@ import json
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
+from math import inf
 from pathlib import Path
 
 import pytest
 
 TESTS_SHOWN, FILES_SHOWN = 50, 15
 PHASES = ("setup", "call", "teardown")
+BUDGETS_S = {
+    "quick": 600,
+    "clusters": 2_400,
+    "drills": 600,
+    "searches": 600,
+    "pages": 600,
+    "kubernetes": 700,
+    "kubernetes-searches": 700,
+    "containers": 300,
+    "simulations": 150,
+}
+"""The sum of each group's tests in CI, on two cores."""
 
 
 class Recorder:
@@ -66,9 +80,12 @@ def summary(recorded: Iterable[str]) -> Iterator[str]:
     for file, seconds in files.most_common(FILES_SHOWN):
         yield f"{seconds:8.1f}  {file}"
     yield "== the sum of each group, in seconds; several tests run at a time"
+    yield f"{'total':>8} {'budget':>8} {'tests':>8}  group"
     counts = Counter(group_of.values())
     for group, seconds in groups.most_common():
-        yield f"{seconds:8.1f}  {group:<19} tests: {counts[group]}"
+        budget = BUDGETS_S.get(group)
+        excess = f": {seconds - budget:.0f} s over its budget" if seconds > (budget or inf) else ""
+        yield f"{seconds:8.1f} {budget or '-':>8} {counts[group]:8}  {group}{excess}"
 
 
 if __name__ == "__main__":
