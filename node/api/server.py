@@ -178,11 +178,6 @@ class ClientPort:
         """gRPC calls that have not ended, including streams."""
         return sum(connection.grpc.open_calls for connection in self._grpc_connections)
 
-    @property
-    def closing(self) -> bool:
-        """Whether `close` was called."""
-        return self._closing
-
     async def start(
         self, host: str, port: int, listening_sockets: Sequence[ListeningSocket] = ()
     ) -> int:

@@ -34,11 +34,6 @@ class Spool:
             with suppress(OSError):
                 self._file = TemporaryFile(buffering=0, dir=room.path.parent)  # noqa: SIM115
 
-    @property
-    def discarded(self) -> bool:
-        """Whether the bytes are gone."""
-        return self._file is None
-
     def append(self, data: bytes | bytearray) -> None:
         """Add bytes at the end."""
         if self._file is not None and self._spare_bytes() >= self._size + 2 * len(data):

@@ -149,11 +149,6 @@ class WatchHub:
         return sum(len(stream.behind) for stream in self._streams.values())
 
     @property
-    def watchers_behind(self) -> int:
-        """Number of watchers that wait for a step of catching up."""
-        return len(self._behind)
-
-    @property
     def replaying(self) -> bool:
         """Whether watchers are reading history that a compaction must not take from them."""
         return self._replay is not None or self._unsent is not None

@@ -101,10 +101,6 @@ class ParsedFlags:
         """Return the value of an integer flag."""
         return int(self.values[name])  # type: ignore[arg-type]  # of a count or a number
 
-    def span(self, name: str) -> float:
-        """Return the value of a duration flag, in seconds."""
-        return float(self.values[name])  # type: ignore[arg-type]  # of a span
-
     def switch(self, name: str) -> bool:
         """Return the value of a switch."""
         return bool(self.values[name])

@@ -169,11 +169,6 @@ class GrpcClient:
         return self._connection
 
     @property
-    def open_calls(self) -> int:
-        """Number of calls that have not ended."""
-        return len(self._answers)
-
-    @property
     def streams_max(self) -> int | None:
         """Number of concurrent calls that the server allows; None = it has set no limit."""
         return self._connection.peer_streams_max

@@ -107,7 +107,7 @@ def test_deferred_reads_are_answered_before_the_connection_closes() -> None:
         served.wait(lambda: served.open_calls == 100)
         client.read()  # acknowledges the settings, which would reset a closed connection
         closing = served.begin_close(10.0)
-        served.wait(lambda: served.client_port.closing)
+        served.wait(lambda: served.client_port._closing)
         member.hold = False
         events = client.read_to_end()
         closing.result(10)

@@ -413,7 +413,7 @@ def test_close_lets_open_calls_end(served: ServedMember) -> None:
         client.unary(PUT, put(b"k"))
         served.wait(lambda: served.open_calls == 1)
         closing = served.begin_close(10.0)
-        served.wait(lambda: served.client_port.closing)
+        served.wait(lambda: served.client_port._closing)
         served.member.hold = False
         events = client.read_to_end()
         closing.result(10)
@@ -429,7 +429,7 @@ def test_close_lets_plain_requests_end(served: ServedMember) -> None:
     asking.request("POST", "/v3/kv/put", '{"key": "aw=="}')
     served.wait(lambda: served.member.status().proposals_pending == 1)
     closing = served.begin_close(10.0)
-    served.wait(lambda: served.client_port.closing)
+    served.wait(lambda: served.client_port._closing)
     served.member.hold = False
     response = asking.getresponse()
 

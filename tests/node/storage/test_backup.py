@@ -67,7 +67,7 @@ def test_backup_uses_its_spool_if_the_disk_has_room(tmp_path: Path) -> None:
 
     read_until(backup, 0)
 
-    assert not spool.discarded
+    assert spool._file is not None
     assert_completes(backup)
 
 
@@ -120,8 +120,8 @@ def leave_the_reserve(disk: Path) -> None:
     leave_free(disk, 100 * MIB)
     backup = converted(spool := Spool(room))
     backup.check_room()
-    assert not spool.discarded
+    assert spool._file is not None
     leave_free(disk, reserve - MIB)
     backup.check_room()
-    assert spool.discarded
+    assert spool._file is None
     assert_completes(backup)

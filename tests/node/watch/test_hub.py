@@ -474,7 +474,7 @@ def test_output_of_a_closed_stream_is_dropped() -> None:
     hub.close_stream(stream)
 
     assert [to for to, _ in hub.take_output()] == [other]
-    assert (hub.watchers, hub.watchers_behind) == (1, 0)
+    assert (hub.watchers, hub.watchers_unsynced) == (1, 0)
 
 
 def test_closed_stream_loses_its_many_watchers_in_steps_and_gets_no_events() -> None:

@@ -53,7 +53,7 @@ def test_file_stands_for_flags() -> None:
 def test_file_is_read_as_flags_are() -> None:
     parsed = read(words_of(SAMPLE), {}, FLAGS, lenient=True)
 
-    assert parsed.span("grpc-keepalive-min-time") == 2.5
+    assert parsed.values["grpc-keepalive-min-time"] == 2.5
     assert ("unknown setting", {"flag": "something-new", "value": "7"}) in parsed.warnings
 
 
@@ -66,7 +66,7 @@ FORMER_SPANS = {former: name for former, name in FORMER_NAMES.items() if name in
 def test_durations_are_nanoseconds_under_old_names_too(names: dict[str, str], number: str) -> None:
     parsed = read(words_of("\n".join(f"{name}: {number}" for name in names)), {}, FLAGS)
 
-    assert {parsed.span(name) for name in names.values()} == {5.0}
+    assert {parsed.values[name] for name in names.values()} == {5.0}
 
 
 @pytest.mark.parametrize("content", ["", "just text", "- a\n- b", "a: [1", b"a: \xff"])

@@ -55,7 +55,7 @@ def test_unset_flags_have_etcds_defaults() -> None:
     assert parsed.set_by_user == set()
     assert texts(parsed.urls("listen-peer-urls")) == ("http://localhost:2380",)
     assert parsed.number("snapshot-count") == 10_000
-    assert parsed.span("watch-progress-notify-interval") == 600.0
+    assert parsed.values["watch-progress-notify-interval"] == 600.0
 
 
 def test_environment_counts_where_the_command_line_is_silent() -> None:
@@ -143,7 +143,7 @@ def test_flag_that_was_experimental_until_etcd_3_6_means_the_same() -> None:
     by_word = parse(f"--experimental-{interval}=5s")
     by_variable = parse(ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL="5s")
 
-    assert by_word.span(interval) == by_variable.span(interval) == 5.0
+    assert by_word.values[interval] == by_variable.values[interval] == 5.0
     assert by_word.warnings == by_variable.warnings
     assert [facts["use"] for _, facts in by_word.warnings] == [f"--{interval}"]
 

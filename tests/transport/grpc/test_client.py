@@ -109,7 +109,7 @@ def test_unary_echo(caller: Caller, size: int) -> None:
         event.message for event in events if isinstance(event, (MessageReceived, UnaryReply))
     ]
     assert answers == [bytes(size)]
-    assert caller.client.open_calls == 0
+    assert not caller.client._answers
 
 
 def test_many_calls_on_one_connection(caller: Caller) -> None:
@@ -183,4 +183,4 @@ def test_cancelled_call_gives_no_more_events(caller: Caller) -> None:
     events = caller.until_end(other)
 
     assert all(getattr(event, "call_id", other) == other for event in events)
-    assert caller.client.open_calls == 0
+    assert not caller.client._answers
