@@ -475,6 +475,20 @@ def test_output_of_a_closed_stream_is_dropped() -> None:
 
     assert [to for to, _ in hub.take_output()] == [other]
     assert (hub.watchers, hub.watchers_unsynced) == (1, 0)
+    assert not hub._behind
+
+
+def test_watcher_of_a_closed_stream_does_not_catch_up() -> None:
+    replica = Replica()
+    replica.put(b"k")
+    hub = new_hub(replica)
+    stream = hub.open_stream()
+    hub.handle(stream, create(b"k", 2))
+    assert len(hub._behind) == 1
+
+    hub.close_stream(stream)
+
+    assert not hub._behind
 
 
 def test_closed_stream_loses_its_many_watchers_in_steps_and_gets_no_events() -> None:
