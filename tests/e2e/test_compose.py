@@ -126,6 +126,7 @@ def test_password_is_in_force_from_the_first_answer_and_the_data_is_in_the_volum
     assert podman("exec", project.container(), "stat", "-c%u", "/proc/1").strip() == "1000"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("project", ["scripts"], indirect=True)
 def test_command_may_call_the_scripts_of_bitnami(project: Project) -> None:
     project.wait_healthy()

@@ -53,6 +53,7 @@ def test_ten_thousand_watchers_are_told_of_every_put(cluster: LiveCluster) -> No
     assert asyncio.run(watch()) < WATCHERS * IDLE_BYTES_MAX
 
 
+@pytest.mark.long
 def test_watchers_that_do_not_read_lose_nothing(cluster: LiveCluster) -> None:
     """The backlog is limited. When the clients read again, they get all events in order."""
     node, other = cluster.followers

@@ -154,6 +154,7 @@ def test_address_lets_in_one_browser(browser: Browser, cluster: LiveCluster) -> 
         first.page.get_by_text("is the leader in term").first.wait_for()
 
 
+@pytest.mark.long
 def test_seven_nodes_fit_a_phone_screen(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:

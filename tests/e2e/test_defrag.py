@@ -16,6 +16,7 @@ from tests.support.target_drill import STEADY, WORKLOAD
 pytestmark = pytest.mark.e2e
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", ["conclave", "etcd"])
 def test_defrag_frees_space_and_is_a_fault_of_drills(tmp_path: Path, engine: str) -> None:
     drill = {"steady": STEADY, "workload": WORKLOAD, "steps": [{"defrag": "leader"}]}

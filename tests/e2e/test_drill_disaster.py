@@ -136,6 +136,7 @@ def test_drill_measures_each_disaster(fresh, engine, tmp_path):
     assert all(Path(place).is_dir() for each in found for place in each["set_aside"])
 
 
+@pytest.mark.long
 def test_leaders_are_watched_until_the_restored_leases_can_expire(fresh, tmp_path):
     cluster = fresh(1)
     with client_of(cluster) as client:
@@ -146,6 +147,7 @@ def test_leaders_are_watched_until_the_restored_leases_can_expire(fresh, tmp_pat
     assert report["duration_ms"] > report["injections"][-1]["ended_ms"] + 15_000
 
 
+@pytest.mark.long
 def test_service_may_use_the_budget_of_the_downtime(fresh, tmp_path):
     text = SLOW.replace("FLAG", str(tmp_path / "down"))
 

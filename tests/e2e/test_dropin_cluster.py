@@ -198,6 +198,7 @@ def test_joiner_that_was_not_added_is_refused(unchanged: Trio) -> None:
     assert "error validating peerURLs" in started.line("failed to start etcd")["error"]
 
 
+@pytest.mark.long
 def test_joiner_without_a_reachable_member_is_refused(fixture: Fixture) -> None:
     seat, other = Seat("m1"), Seat("m2")
 
@@ -247,6 +248,7 @@ def test_member_that_moves_is_found_at_its_new_address(trio: Trio) -> None:
     assert found == "1"
 
 
+@pytest.mark.long
 def test_member_that_was_away_while_the_others_moved_is_found_by_them(trio: Trio) -> None:
     """It knows only the old addresses of the others."""
     trio.started[0].kill()

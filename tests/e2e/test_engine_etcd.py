@@ -145,6 +145,7 @@ def test_killed_supervisor_takes_paused_etcds_along(cluster: LiveCluster) -> Non
     cluster.up()  # of the same engine, without being told
 
 
+@pytest.mark.long
 def test_members_come_and_go_while_clients_are_cut_off(fresh: Callable[..., LiveCluster]) -> None:
     """Neither the members nor the supervisor connect as clients do."""
     cluster = fresh(3, *FAST, "--client-links")

@@ -299,6 +299,7 @@ def test_final_check_follows_the_expiry_of_a_lease_that_is_no_longer_renewed(per
     assert "mine is missing" in run.symptom.detail[0]
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize(
     ("on_error", "more"), [("retry", []), ("grant", []), ("", [{"stop": "app"}])]
 )
@@ -337,6 +338,7 @@ def test_program_that_exits_has_to_succeed_in_its_second_run(home):
     assert re.search(r"bugs: 1 finding in 1 run\ncovered: 2 of \d+ runs, 1 passed", out)
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("is_step", [False, True])
 def test_failed_run_shows_an_exception_that_much_output_follows(home, is_step):
     fails = f"{shlex.quote(sys.executable)} -c 1/0; seq 5000; exit 1"

@@ -107,6 +107,7 @@ def test_finding_is_accepted_fixed_and_kept_as_a_regression_test(checkout, searc
     bank.run(one_run, 12)
 
 
+@pytest.mark.long
 def test_whole_search_fits_one_screen(checkout):
     """A pipe has more columns than this terminal, and so no more lines."""
     command = "exec conclave explore bank.yaml"
@@ -153,6 +154,7 @@ def command_of(job, shard=0):
     return command.replace("${{ matrix.shard }}", str(shard)) + " --faults crash,lost"
 
 
+@pytest.mark.long
 def test_workflow_annotates_a_pull_request_whose_regression_test_fails(checkout, searched):
     bank = checkout()
     _, regression = commands_in(searched.read("whole.txt"))

@@ -89,6 +89,7 @@ def assert_passed(report):
     assert (report["exit_code"], outcomes) == (0, ["passed"]), summary_of(report)
 
 
+@pytest.mark.long
 @needs_etcd3("etcd3-1.1.1")
 def test_etcd3_1_1_1_has_two_leaders_after_a_waiting_candidate_crashes(explore):
     finding = only_finding(explore(ELECTION, CANDIDATE_CRASHES, ETCD3="etcd3-1.1.1"))
@@ -98,11 +99,13 @@ def test_etcd3_1_1_1_has_two_leaders_after_a_waiting_candidate_crashes(explore):
     assert "app-1 and app-3 were leaders at the same time" in "\n".join(finding["detail"])
 
 
+@pytest.mark.long
 @needs_etcd3("etcd3")
 def test_etcd3_1_1_2_keeps_one_leader_after_a_waiting_candidate_crashes(explore):
     assert_passed(explore(ELECTION, CANDIDATE_CRASHES, ETCD3="etcd3"))
 
 
+@pytest.mark.long
 @needs_etcd3("etcd3")
 def test_etcd3_1_1_2_has_no_leader_after_the_response_to_a_campaign_is_lost(explore):
     finding = only_finding(explore(ELECTION, CAMPAIGN_IS_LOST, ETCD3="etcd3", LIMIT=SHORT))
@@ -111,6 +114,7 @@ def test_etcd3_1_1_2_has_no_leader_after_the_response_to_a_campaign_is_lost(expl
     assert "app-1 loses the response" in finding["title"]
 
 
+@pytest.mark.long
 def test_mutex_of_clientv3_stays_locked_after_its_response_is_lost(explore, built):
     report = explore(MUTEX, LOCK_IS_LOST, BUILT=built, SESSION="process", LIMIT=SHORT)
 
@@ -121,6 +125,7 @@ def test_mutex_of_clientv3_stays_locked_after_its_response_is_lost(explore, buil
     assert ("app-1", "delete") not in requests
 
 
+@pytest.mark.long
 def test_mutex_with_a_session_for_each_request_is_released(explore, built):
     assert_passed(explore(MUTEX, LOCK_IS_LOST, BUILT=built, SESSION="request"))
 
@@ -158,6 +163,7 @@ def test_late_put_overwrites_the_next_one(explore):
     assert "a transaction on the revision" in finding["cause"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("first", "only"),
     [
@@ -180,6 +186,7 @@ def test_late_write_waits_for_a_change_of_any_of_its_keys(explore, tmp_path, fir
     assert only_finding(explore(tmp_path / "keys.yaml", only))["title"].startswith("step 2 fails")
 
 
+@pytest.mark.long
 def test_second_run_of_a_program_does_not_hide_a_late_write(explore, tmp_path):
     script = tmp_path / "once.sh"
     script.write_text("#!/bin/sh\nuntil etcdctl put a busy; do :; done; etcdctl put a ok\n")
@@ -191,10 +198,12 @@ def test_second_run_of_a_program_does_not_hide_a_late_write(explore, tmp_path):
     assert finding["title"].startswith("the expectation fails")
 
 
+@pytest.mark.long
 def test_late_transaction_on_the_revision_changes_nothing(explore):
     assert_passed(explore(EXPLORED / "writer.yaml", "late at app txn state", MODE="txn"))
 
 
+@pytest.mark.long
 def test_watch_that_resumes_after_its_header_skips_its_backlog(explore):
     file = EXPLORED / "follower.yaml"
 

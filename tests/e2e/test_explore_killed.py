@@ -45,6 +45,7 @@ def abandoned(tmp_path, monkeypatch):
     return root
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("keys", [{}, pytest.param({"kubernetes": True}, marks=NEEDS_ALL)])
 def test_killed_search_leaves_no_process_and_no_directory(home, tmp_path, keys):

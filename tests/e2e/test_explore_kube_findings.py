@@ -90,6 +90,7 @@ def test_helm_cannot_be_run_again_after_a_crash(kube):
     assert "another operation (install/upgrade/rollback) is in progress" in summary_of(report)
 
 
+@pytest.mark.long
 @NEEDS_OLD_KOPF
 def test_kopf_1_37_1_stops_watching_after_a_rejected_list(explore):
     variables = {"KOPF": "1.37.1", "HANDLERS": "fixed_name.py"}
@@ -104,6 +105,7 @@ def test_kopf_1_37_1_stops_watching_after_a_rejected_list(explore):
     )
 
 
+@pytest.mark.long
 @NEEDS_KOPF
 def test_handler_with_a_generated_name_creates_two_children_after_a_crash(explore):
     report = explore(
@@ -129,6 +131,7 @@ def test_kopf_1_42_2_with_a_fixed_name_survives_the_rejected_list_and_the_crash(
     assert_passed(report, names)
 
 
+@pytest.mark.long
 @NEEDS_KOPF
 def test_controller_that_reacts_to_changes_only_misses_one(explore):
     report = explore("changes.yaml", steps=2, only=CHANGE_IS_MISSED, recovery=SHORT)
@@ -161,6 +164,7 @@ CONFLICT = "conflict at app patch databases/default/mine"
 AT_DELETION = f"{CONFLICT} in step 2"
 
 
+@pytest.mark.long
 @NEEDS_NEW_KOPF
 def test_kopf_1_45_2_writes_the_status_of_a_deleted_object_to_its_successor(explore):
     report = explore(
@@ -185,6 +189,7 @@ def test_update_with_a_version_survives_a_race_and_a_late_arrival(explore):
     assert_passed(report, names)
 
 
+@pytest.mark.long
 @NEEDS_OLD_KOPF
 def test_kopf_1_37_1_overwrites_another_finalizer(explore):
     variables = {"KOPF": "1.37.1", "HANDLERS": "with_finalizer.py"}
@@ -193,6 +198,7 @@ def test_kopf_1_37_1_overwrites_another_finalizer(explore):
     assert only_finding(report).title.startswith("app removes another client's finalizer from")
 
 
+@pytest.mark.long
 @NEEDS_NEW_KOPF
 def test_controller_with_a_stale_list_deletes_the_child_of_the_new_parent(explore):
     variables = {"DELETES": "by-name"}
@@ -204,6 +210,7 @@ def test_controller_with_a_stale_list_deletes_the_child_of_the_new_parent(explor
     )
 
 
+@pytest.mark.long
 @NEEDS_NEW_KOPF
 @pytest.mark.parametrize("bug", ["all-finalizers", "first-finalizer"])
 def test_controller_that_removes_another_finalizer_at_a_deletion_is_found(explore, bug):
@@ -241,6 +248,7 @@ def test_exit_after_a_fault_is_listed_with_its_last_lines(kube):
     assert "PANIC  app exits" in summary_of(report)
 
 
+@pytest.mark.long
 @NEEDS_NEW_KOPF
 def test_watch_that_survives_only_a_regular_end_is_found(kube):
     watch = "watch.Watch().stream(client.CoreV1Api().list_namespaced_secret, 'default')"
@@ -266,6 +274,7 @@ def test_watch_that_survives_only_a_regular_end_is_found(kube):
     )
 
 
+@pytest.mark.long
 @NEEDS_KOPF
 def test_sweep_leads_to_the_crash_that_loses_a_write(kube, monkeypatch):
     monkeypatch.setattr(search, "SWEEPS_FROM_S", 0.0)

@@ -113,6 +113,7 @@ def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(
     assert config_maps() == before
 
 
+@pytest.mark.long
 def test_change_that_a_resync_brings_too_is_a_mask_and_not_a_finding(kube):
     report = kube.explore(controller("phase"), CREATE, only=CRASH, recovery="5s")
 
@@ -143,6 +144,7 @@ def test_pause_is_rejected(kube):
         kube.explore(controller(), CREATE, faults="crash,pause")
 
 
+@pytest.mark.long
 def test_value_that_differs_between_jobs_is_neither_a_finding_nor_a_mask(
     kube, tmp_path_factory, monkeypatch
 ):

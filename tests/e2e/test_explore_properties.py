@@ -41,6 +41,7 @@ def search(kube, bugs, **options):
     )
 
 
+@pytest.mark.long
 def test_correct_controller_has_all_properties(kube):
     report = search(kube, "", faults="none")
 
@@ -59,6 +60,7 @@ def test_correct_controller_has_all_properties(kube):
     ) in summary_of(report)
 
 
+@pytest.mark.long
 def test_exit_after_a_change_is_found_with_its_log(kube):
     only = "updates of Queue default/mine spec.comment"
 

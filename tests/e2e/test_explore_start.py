@@ -34,6 +34,7 @@ POINTS = {
 }
 
 
+@pytest.mark.long
 def test_sleep_changes_no_point(clusters):
     text = json.dumps({"services": {"app": {"run": f"{WORKER} 0 2.5 0.7"}}, "steps": STEPS})
     scenario = from_drill(read_drill(text, "a.json", {}), {})

@@ -76,6 +76,7 @@ def test_search_without_images_says_where_the_operator_is_stuck(conclave, tmp_pa
     assert "NO FINDING, STUCK" in (tmp_path / "r.html").read_text()
 
 
+@pytest.mark.long
 def test_written_scenario_gets_the_watched_namespace_and_the_storage_class(conclave, tmp_path):
     parts = "--install=install.yaml", f"--run={OPERATOR}", "--sample=queue.yaml"
 

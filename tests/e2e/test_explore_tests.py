@@ -52,6 +52,7 @@ def test_retry_that_writes_twice_is_found(explore):
     assert shlex.split(finding["command"])[2:] == again
 
 
+@pytest.mark.long
 def test_twin_that_returns_the_error_has_no_finding(explore):
     code, report = explore("--test", SELL, ATTEMPTS="1")
 
@@ -66,6 +67,7 @@ def test_test_as_a_program_passes_but_its_failure_is_shown(explore):
     assert "--test" in report["notes"][1]
 
 
+@pytest.mark.long
 @NEEDS_ALL
 def test_generated_namespace_is_recognised_on_a_bare_api_server(explore, tmp_path):
     (tmp_path / "bare.yaml").write_text("kubernetes: {controllers: false}")

@@ -46,6 +46,7 @@ def start(fixture: Fixture, seat: Seat, settings: dict[str, str], directory: str
     )
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("size", [1, 3])
 def test_member_from_outside_joins_leaves_and_comes_back(
     fresh: Callable[..., LiveCluster], fixture: Fixture, size: int
@@ -80,6 +81,7 @@ def test_member_from_outside_joins_leaves_and_comes_back(
     assert seat.etcdctl.done("get", "a", "--print-value-only") == "2\n"
 
 
+@pytest.mark.long
 def test_cluster_grows_and_restarts_around_a_member_from_outside(
     fresh: Callable[..., LiveCluster], fixture: Fixture
 ) -> None:
@@ -97,6 +99,7 @@ def test_cluster_grows_and_restarts_around_a_member_from_outside(
     assert seat.etcdctl.done("get", "a", "--print-value-only") == "1\n"
 
 
+@pytest.mark.long
 def test_member_from_outside_may_lead(fresh: Callable[..., LiveCluster], fixture: Fixture) -> None:
     cluster, seat = fresh(1), Seat("outside")
     start(fixture, seat, add(cluster, seat), "data").ready()

@@ -98,6 +98,7 @@ def conditions(thing):
     return {each["type"]: each["status"] for each in thing["status"].get("conditions", ())}
 
 
+@pytest.mark.long
 def test_same_command_again_changes_nothing(plane):
     again = plane.run("up", *OPTIONS)
 
@@ -212,6 +213,7 @@ def test_pods_follow_their_spec(space):
     space.until(lambda: host["podIP"] in space.client.text(slices)[1])
 
 
+@pytest.mark.long
 def test_job_fails_by_its_exit_code_and_replaces_a_deleted_pod(space):
     jobs = f"{space.batch}/jobs"
     bad = template({"exit-after": "0", "exit-code": "3"}, restartPolicy="Never")
@@ -231,6 +233,7 @@ def test_job_fails_by_its_exit_code_and_replaces_a_deleted_pod(space):
     assert (status["failed"], status.get("succeeded", 0)) == (1, 0)
 
 
+@pytest.mark.long
 def test_status_that_is_set_by_hand_stays_and_ends_no_node(space, cluster):
     client, crashing = space.client, {"waiting": {"reason": "CrashLoopBackOff"}}
     for name in ("crashes", "unready"):

@@ -126,6 +126,7 @@ def test_every_interface_shows_a_dead_node(
     healthy.await_true(lambda: route() == (200, "healthy"), "route")
 
 
+@pytest.mark.first_in_ci
 @on_every_engine
 def test_rolling_restart_refuses_right_after_a_cut(healthy: LiveCluster) -> None:
     """The member still looks healthy when the command arrives."""
@@ -287,6 +288,7 @@ def test_learner_that_is_cut_off_degrades_the_cluster(healthy: LiveCluster) -> N
         healthy.client.remove([learner])
 
 
+@pytest.mark.long
 def test_member_that_etcdctl_adds_to_a_real_etcd_counts(fresh: Callable[..., LiveCluster]) -> None:
     """It never starts, so the three nodes are just a quorum."""
     cluster = fresh(3, *ENGINES["etcd"])
@@ -413,6 +415,7 @@ def test_each_alert_has_its_series_or_says_that_it_cannot_fire(healthy: LiveClus
     assert blind == {"ConclaveCertificateExpiring", *(limited if is_etcd else ())}  # TLS is off
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", ENGINES)
 def test_expired_authority_fails_health_until_the_hint_is_followed(
     fresh: Callable[..., LiveCluster], engine: str

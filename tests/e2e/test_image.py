@@ -186,6 +186,7 @@ def test_variables_of_etcd_neither_stop_nor_hide_a_cluster(
         assert warning in podman.run("logs", name).stderr
 
 
+@pytest.mark.long
 def test_command_may_be_a_drill(podman: Podman, image: str, tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text(DRILL)
     tmp_path.chmod(0o755)

@@ -40,6 +40,7 @@ def only_api_server(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     return ["--bin", str(folder)]
 
 
+@pytest.mark.long
 def test_objects_and_control_plane_return_with_a_real_etcd_over_tls(
     fresh: Callable[..., LiveCluster], only_api_server: list[str]
 ) -> None:
@@ -129,6 +130,7 @@ def test_event_expires_by_a_lease(plane: ControlPlane) -> None:
     until(lambda: "brief" not in plane.client.names(events), "the event's end")
 
 
+@pytest.mark.long
 def test_pages_are_of_one_revision_until_it_is_compacted(plane: ControlPlane) -> None:
     client = plane.client
     client.create("/api/v1/namespaces", "pages")
@@ -161,6 +163,7 @@ def restart_all(cluster: LiveCluster) -> None:
         cluster.client.wait("ready")
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("deed", [kill, pause, restart_all])
 def test_work_goes_on(
     plane: ControlPlane, cluster: LiveCluster, deed: Callable[[LiveCluster], None]

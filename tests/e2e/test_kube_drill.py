@@ -48,6 +48,7 @@ def test_rollout_ends_and_no_watch_misses_an_event(home):
     assert {each.name for each in report.services} == set(drill["services"])
 
 
+@pytest.mark.long
 def test_option_starts_a_control_plane_before_setup_and_removes_it(home):
     drill = {
         "setup": {"exec": {"command": "kubectl get node fake-1", "timeout": "2m"}},

@@ -34,6 +34,7 @@ def test_shape(server: JudgedServer, resource: bytes, shape: Shape) -> None:
         shape(store, resource)
 
 
+@pytest.mark.long
 @each_shape
 def test_shape_right_after_the_leader_was_killed(
     server: JudgedServer, resource: bytes, shape: Shape

@@ -106,6 +106,7 @@ class Writer:
             store.update(key, found[0].mod_revision, value)
 
 
+@pytest.mark.first_in_ci
 def test_cache_is_the_store_across_the_death_of_a_leader(server: JudgedServer) -> None:
     with ExitStack() as stack:
         stack.callback(server.heal)

@@ -185,6 +185,7 @@ def test_destination_equals_the_source_under_writes(
     assert len(wanted) > 300
 
 
+@pytest.mark.first_in_ci
 def test_killed_mirror_goes_on_where_it_was(ground: Ground, ends: tuple[Seat, Seat]) -> None:
     source, dest = (ground.client(seat) for seat in ends)
     put(source, "a", "1")
@@ -203,6 +204,7 @@ def test_killed_mirror_goes_on_where_it_was(ground: Ground, ends: tuple[Seat, Se
     assert torn_pairs(dest) == []
 
 
+@pytest.mark.first_in_ci
 def test_copy_that_was_killed_goes_on_behind_its_last_page(
     ground: Ground, ends: tuple[Seat, Seat]
 ) -> None:
@@ -224,6 +226,7 @@ def test_copy_that_was_killed_goes_on_behind_its_last_page(
     assert second.steps()[0]["revision"] == first.steps()[0]["revision"]
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 def test_leader_of_the_destination_may_die(ground: Ground) -> None:
     seat = ground.single(ETCD)
@@ -248,6 +251,7 @@ def test_leader_of_the_destination_may_die(ground: Ground) -> None:
     assert mirror.started.process.poll() is None
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 def test_mirror_leaves_nodes_that_are_cut_off_at_both_ends(
     ground: Ground, cluster: LiveCluster
@@ -313,6 +317,7 @@ def test_prefix_takes_another_place_and_extras_stay_unless_told(
     assert state(dest)[b"1"] == b"source"
 
 
+@pytest.mark.first_in_ci
 def test_history_that_is_gone_ends_the_mirror_or_begins_the_copy_anew(
     ground: Ground, ends: tuple[Seat, Seat]
 ) -> None:
@@ -412,6 +417,7 @@ def test_checkpoint_without_a_fingerprint_is_resumed(ground: Ground) -> None:
     until(lambda: state(client, b"z/") == {b"after": b"1"})
 
 
+@pytest.mark.first_in_ci
 def test_second_mirror_to_the_same_place_ends_one_of_them(
     ground: Ground, ends: tuple[Seat, Seat]
 ) -> None:
@@ -460,6 +466,7 @@ def test_keys_that_go_with_a_lease_go_and_the_lease_stays_where_it_is(
     until(lambda: state(dest) == {})
 
 
+@pytest.mark.first_in_ci
 def test_each_end_may_require_a_user(ground: Ground, ends: tuple[Seat, Seat]) -> None:
     source, dest = (ground.client(seat) for seat in ends)
     put(source, "a", "1")

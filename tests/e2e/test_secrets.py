@@ -142,7 +142,7 @@ def trace(home):
 @pytest.mark.parametrize(
     "produce",
     [
-        pytest.param(search_on_kubernetes, marks=NEEDS_ALL),
+        pytest.param(search_on_kubernetes, marks=[NEEDS_ALL, pytest.mark.long]),
         search_on_etcd,
         pytest.param(drill, marks=NEEDS_ALL),
         trace,

@@ -176,6 +176,7 @@ def test_scenario_is_never_overwritten(home, scenario):
     assert "scenario.yaml already exists" in result.stderr
 
 
+@pytest.mark.long
 def test_search_finds_the_permission_that_only_a_recovery_needs(home, scenario):
     (home.directory / "shop" / "broken.yaml").write_text(BROKEN_WEBHOOK)
     plane = {"install": ["config/default", "broken.yaml"]}
@@ -192,6 +193,7 @@ def test_search_finds_the_permission_that_only_a_recovery_needs(home, scenario):
     assert "the webhook broken.example.com fails without a fault" in result.stdout
 
 
+@pytest.mark.long
 def test_search_passes_with_that_permission_in_two_jobs(home, scenario):
     fixed = {"install": ["config/default", "permission.yaml"]}
     file = scenario | {"kubernetes": fixed, "steps": scenario["steps"][:2], "jobs": 2}
@@ -274,6 +276,7 @@ def test_second_replica_takes_the_webhooks_over_in_a_drill(home, plane):
     assert home.done("kube", "kubectl", "get", "validatingwebhookconfigurations") == ""
 
 
+@pytest.mark.long
 def test_webhooks_and_aggregated_apis_work_without_user_namespaces(home):
     (home.directory / "shop" / "api.yaml").write_text(AGGREGATED_API)
     service = {"run": "bin/manager --only-webhooks"}

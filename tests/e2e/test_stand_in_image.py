@@ -247,6 +247,7 @@ def test_probes_decide_readiness_and_restarts(run):
     ]
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize(("word", "code"), [("graceful", "5"), ("stubborn", "137")])
 def test_deletion_sends_sigterm_and_then_sigkill(run, word, code):
     held = pod(word, word, ports=[WEB])
@@ -265,6 +266,7 @@ def test_deletion_sends_sigterm_and_then_sigkill(run, word, code):
     assert run(script, held) == [code, "SIGTERM"]
 
 
+@pytest.mark.long
 def test_members_of_conclave_etcd_form_a_cluster(run):
     members = ",".join(f"etcd-{each}=http://etcd-{each}.etcd:2380" for each in range(2))
     words = [

@@ -304,6 +304,7 @@ def with_init_container():
     return workload({"/packages": EMPTY}, pod=pod, readinessProbe={"tcpSocket": {"port": 81}})
 
 
+@pytest.mark.long
 def test_error_names_the_init_container_and_its_volume(project, with_init_container):
     project.write("m.yaml", with_init_container)
     project.write("sample.yaml", SETTINGS)

@@ -44,6 +44,7 @@ def explore(shared, monkeypatch):
     return explore
 
 
+@pytest.mark.long
 def test_search_with_images_finds_the_bug_behind_the_call(explore):
     report = explore(QUEUES, queue_scenario({"*/broker:*": BROKER}, recovery="1s"), CRASH)
 
@@ -61,6 +62,7 @@ def test_fixed_operator_passes_with_images(explore):
     assert (report.stuck, report.masks) == ((), ())
 
 
+@pytest.mark.long
 def test_failed_expectation_names_the_program_that_exits(explore):
     crashes = {"command": "kubectl get pods -n mail | grep CrashLoopBackOff", "timeout": "5m"}
     ready = {"command": "kubectl get secret mine -n mail", "timeout": "1s"}
@@ -73,6 +75,7 @@ def test_failed_expectation_names_the_program_that_exits(explore):
     assert "the program in Pod mail/mine-0 exits with code 1: no licence" in summary_of(report)
 
 
+@pytest.mark.long
 def test_operator_that_lacks_a_permission_without_a_fault_does_not_pass(explore):
     scenario = {
         "kubernetes": {"install": ["config/default", "sed /secrets/d config/default/rbac.yaml"]},

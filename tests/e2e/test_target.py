@@ -82,6 +82,7 @@ def test_drill_pauses_stops_and_cuts_members_off(operator: Operator) -> None:
     assert ended.faults == ["pause", "stop", "partition"]
 
 
+@pytest.mark.long
 def test_member_that_restarts_at_once_has_ended(operator: Operator, staging: Staging) -> None:
     """Its check never fails, and prints no process ID."""
     name = next(name for name in staging.names if name != staging.leader())
@@ -102,6 +103,7 @@ def test_member_that_restarts_at_once_has_ended(operator: Operator, staging: Sta
     assert (exits, staging.pid(name) != pid) == (["killed", "stopped"], True)
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 def test_killed_command_leaves_no_fault(operator: Operator, staging: Staging, fault: str) -> None:
     before = keys_of(staging)
@@ -115,6 +117,7 @@ def test_killed_command_leaves_no_fault(operator: Operator, staging: Staging, fa
     wait(lambda: keys_of(staging) == before, "keys of the drill are left")
 
 
+@pytest.mark.long
 def test_remedies_act_with_each_login_shell(operator: Operator, staging: Staging) -> None:
     """The operator's machine goes away, with conclave and its ssh."""
     path = operator.drill({"pause": "b,c"}, {"kill": "a"}, {"sleep": "10m"})

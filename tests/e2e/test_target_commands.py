@@ -44,6 +44,7 @@ def test_failed_command_is_named_with_its_output(operator: Operator) -> None:
     assert ended.report["reasons"][0].endswith("no permission")
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize(
     ("start", "reason"),
     [
@@ -85,6 +86,7 @@ def test_command_without_effect_aborts_the_drill(operator: Operator) -> None:
     assert ended.reasons.startswith("b still responds after its 'pause' command")
 
 
+@pytest.mark.long
 def test_hanging_command_is_named_and_undone(operator: Operator, staging: Staging) -> None:
     target = operator.every_member("kill", "{service} kill; sleep 1000")
 
@@ -94,6 +96,7 @@ def test_hanging_command_is_named_and_undone(operator: Operator, staging: Stagin
     assert "timed out after" in ended.reasons
 
 
+@pytest.mark.long
 def test_leader_that_moves_before_it_is_killed_is_noticed(
     operator: Operator, staging: Staging
 ) -> None:

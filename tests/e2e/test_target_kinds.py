@@ -39,6 +39,7 @@ def test_members_with_certificates_are_broken_like_others(tmp_path: Path) -> Non
         assert ended.faults == ["transfer", "kill", "defrag"]
 
 
+@pytest.mark.long
 def test_user_without_root_drills_a_cluster_with_a_learner(tmp_path: Path) -> None:
     """A restarted member has forgotten all tokens. Only root gets hashes."""
     with Staging(tmp_path / "etcd", 4, learner=True) as staging:
@@ -89,6 +90,7 @@ def test_load_without_room_is_refused(operator: Operator) -> None:
     assert (ended.code, "below its quota" in ended.reasons) == (Exit.DEGRADED, True)
 
 
+@pytest.mark.long
 def test_drill_ends_when_half_of_the_room_is_used(operator: Operator) -> None:
     body = """
 import time

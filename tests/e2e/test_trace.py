@@ -54,6 +54,7 @@ def await_finished(cluster: LiveCluster, name: str) -> str:
     return log.read_text()
 
 
+@pytest.mark.first_in_ci
 @needs_curl
 @on_every_engine
 def test_trace_has_the_requests_of_grpc_and_json(cluster: LiveCluster) -> None:
@@ -68,6 +69,7 @@ def test_trace_has_the_requests_of_grpc_and_json(cluster: LiveCluster) -> None:
     assert f'/a  "one" → rev {put["revision"]}' in cluster.home.done("trace", "app")
 
 
+@pytest.mark.first_in_ci
 @on_every_engine
 def test_lost_response_is_applied_and_the_trace_says_so(cluster: LiveCluster) -> None:
     with waiting_service(cluster, "payer", f"{ETCDCTL} put /paid 1; {ETCDCTL} put /next 1") as go:
@@ -83,6 +85,7 @@ def test_lost_response_is_applied_and_the_trace_says_so(cluster: LiveCluster) ->
     assert text.index("── fault: answer lost") < text.index("the lost response was: rev ")
 
 
+@pytest.mark.first_in_ci
 @on_every_engine
 def test_blocked_link_holds_up_only_its_service(cluster: LiveCluster) -> None:
     direct = Etcdctl(cluster.endpoints)

@@ -781,6 +781,7 @@ def test_watch_after_a_stale_list_replays_its_backlog_at_the_release(app):
     assert time.monotonic() - began > REPLAY_PAUSE_S
 
 
+@pytest.mark.long
 def test_watch_that_begins_after_the_release_is_paced_up_to_a_limit(app):
     names = [f"m{number}" for number in range(2 * PACED_MAX)]
     version = list_stale(app, *names)
@@ -850,6 +851,7 @@ def test_scheduler_reads_the_error_in_protobuf_and_lists_again(app, tmp_path):
 # The last test, because it replaces the API server.
 
 
+@pytest.mark.long
 def test_tap_follows_the_api_server_to_another_port(app, plane, only_api_server):
     def is_refused():
         try:

@@ -153,6 +153,7 @@ def test_kill_resets_a_connection_with_an_unread_request(fresh: Callable[..., Li
 # Faults.
 
 
+@pytest.mark.first_in_ci
 @each_protocol
 @pytest.mark.parametrize("way", ["", "client:n1", "n1:client"], ids=["paused", "there", "back"])
 def test_silent_member_causes_a_timeout(cluster: LiveCluster, client: Client, way: str) -> None:
@@ -176,6 +177,7 @@ def test_bad_link_fails_no_request(
     assert outcome(ports_of(cluster), client, MEDIUM) == OK
 
 
+@pytest.mark.first_in_ci
 @each_protocol
 @pytest.mark.parametrize("large", LARGE)
 def test_large_message_arrives_under_delay(
@@ -186,6 +188,7 @@ def test_large_message_arrives_under_delay(
     assert outcome(ports_of(cluster), client, LARGE[large]) == OK
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("window", WINDOWS)
 def test_small_window_limits_the_bytes_per_round_trip(cluster: LiveCluster, window: str) -> None:
     """Noise only adds time, so the lower bound is exact."""
@@ -279,6 +282,7 @@ def test_certificates_have_the_same_effect(fresh: Callable[..., LiveCluster], en
     assert outcome(distrustful, by_json, PUT) == "SSLCertVerificationError"
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize(
     "options",
     [("--client-cert-auth",), OPTIONS["etcd"]],  # etcd does not read its clients' CA again
@@ -301,6 +305,7 @@ def test_renewed_certificates_take_effect(
     assert outcome(outdated, by_json, PUT) == "SSLCertVerificationError"
 
 
+@pytest.mark.first_in_ci
 @ONLY_ROOT
 @pytest.mark.parametrize("listen", ["", "::", "::1", "containers", "{gateway} --open-to-network"])
 def test_ports_are_open_at_the_same_addresses(clusters: None, tmp_path: Path, listen: str) -> None:

@@ -96,6 +96,7 @@ def decoded(line: str) -> list[tuple[int, bytes]]:
     return [(event["kv"]["mod_revision"], b64decode(event["kv"]["key"])) for event in events]
 
 
+@pytest.mark.first_in_ci
 @on_every_engine
 @pytest.mark.parametrize("fault", ["partition", "pause"])
 def test_watch_leaves_a_node_that_cannot_deliver_events(cluster: LiveCluster, fault: str) -> None:

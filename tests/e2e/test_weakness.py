@@ -57,6 +57,7 @@ def test_python_client_with_one_endpoint_is_found(cluster: LiveCluster) -> None:
     assert_found(cluster, CASES["endpoint"])
 
 
+@pytest.mark.long
 def test_node_client_with_one_endpoint_is_found(cluster: LiveCluster) -> None:
     find = ["node", "-e", "require('etcd3')"]
     if not shutil.which("node") or subprocess.run(find, cwd=FOLDER, capture_output=True).returncode:
@@ -65,6 +66,7 @@ def test_node_client_with_one_endpoint_is_found(cluster: LiveCluster) -> None:
     assert_found(cluster, Case("kill", True, f"node {FOLDER / 'weak_service.js'} {{port}}"))
 
 
+@pytest.mark.long
 def test_go_client_without_a_time_limit_is_found(cluster: LiveCluster, tmp_path: Path) -> None:
     case = Case("pause", True, f"{build_go(tmp_path)} {{port}}", IMPATIENT)
 
@@ -82,6 +84,7 @@ def test_watch_that_starts_again_from_now_is_found(cluster: LiveCluster) -> None
     assert done.report.reasons[0].startswith("web has a weakness: it served stale data")
 
 
+@pytest.mark.long
 def test_replica_that_does_not_campaign_again_is_found(cluster: LiveCluster) -> None:
     done = drill(cluster, Case("lease", True, f"{WORKER} gives-up", LEADS), allowed_s=1)
 
@@ -103,6 +106,7 @@ def test_what_no_key_can_show_is_not_tested(cluster: LiveCluster) -> None:
     assert summary == "gate: 0 found, 0 not found, 2 not tested (add leads, fresh)"
 
 
+@pytest.mark.long
 def test_replay_looks_for_the_same_weakness(cluster: LiveCluster) -> None:
     @contextmanager
     def service(command: str, *checks: str) -> Iterator[None]:
@@ -150,6 +154,7 @@ def test_replay_of_a_failed_python_drill_has_its_assertion(
     assert "but not its assertions" in edited.stderr
 
 
+@pytest.mark.long
 def test_probe_that_does_not_use_etcd_clears_no_client(cluster: LiveCluster) -> None:
     done = drill(cluster, Case("quorum", None, f"{WORKER} watches"), allowed_s=2.5)
 

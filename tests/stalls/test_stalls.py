@@ -13,7 +13,10 @@ SEEDS = {104: 1, 1: 10, 2: 1, 3: 1, 4: 1, 5: 1, 54: 10, 7: 10}
 
 
 @pytest.mark.usefixtures("clusters")
-@pytest.mark.parametrize(("seed", "scale"), SEEDS.items())
+@pytest.mark.parametrize(
+    ("seed", "scale"),
+    [pytest.param(*row, marks=[pytest.mark.long] if row[1] > 1 else []) for row in SEEDS.items()],
+)
 def test_load_does_not_stall_the_loop(seed: int, scale: float, tmp_path: Path) -> None:
     result = run_seed(seed, scale, tmp_path)
 

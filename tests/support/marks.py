@@ -6,6 +6,8 @@ e2e      The test starts a cluster, a server or a container. A fixture that does
 smoke    One of the few tests with the mark `e2e` that `make test` runs.
 quiet    The test needs a CPU of its own. Its own file sets the mark, so that `-m quiet` can skip
          the import of all other files.
+first_in_ci
+         Only the first set of the test's parameters runs in CI. The others get the mark `long`.
 
 An `e2e` test also fails if it runs a container without the mark `needs_containers`, or a program
 of Kubernetes without the mark `needs_kubernetes`.
@@ -76,6 +78,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if "clusters" in getattr(item, "fixturenames", ()):
             item.add_marker("e2e")
+        if item.get_closest_marker("first_in_ci") and any(item.callspec.indices.values()):
+            item.add_marker("long")
         if item.get_closest_marker("quiet") and not _sets_quiet(item.path):
             raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.quiet` in its own file")
         for mark in list(item.iter_markers("needs_kubernetes")):

@@ -1,8 +1,9 @@
-"""The rules of the suite itself: the mark `e2e`, and skips in CI."""
+"""The rules of the suite itself: its marks, and skips in CI."""
 
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -32,6 +33,17 @@ def test_cluster_without_mark():
     start()
 
 
+@pytest.fixture(params=["own", "etcd"])
+def engine():
+    pass
+
+
+@pytest.mark.first_in_ci
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_variant(engine, fault):
+    pass
+
+
 def test_skipped():
     pytest.skip("needs a tape drive")
 
@@ -58,6 +70,12 @@ def test_cluster_needs_the_mark_which_its_fixture_gives(tmp_path: Path) -> None:
 
     assert "test_cluster_of_fixture PASSED" in output
     assert "test_cluster_without_mark FAILED" in output
+
+
+def test_variants_after_the_first_are_long(tmp_path: Path) -> None:
+    output = run(tmp_path, "-k", "test_variant", "-m", "not long").stdout
+
+    assert re.findall(r"test_variant\[(\S+)\]", output) == ["own-kill"]
 
 
 def test_run_of_the_quiet_tests_imports_only_their_files(tmp_path: Path) -> None:

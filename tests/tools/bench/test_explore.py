@@ -20,6 +20,7 @@ def test_result_marks_a_median_above_the_target():
     assert " ".join(line.split()) == "clean run 5 700 ms 700 ms 600 ms MISSED: at most 500 ms"
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 @NEEDS_ALL
 def test_each_kind_of_run_is_measured(tmp_path):

@@ -170,6 +170,7 @@ def test_connection_lost_early_reconnects() -> None:
         assert asyncio.run(begin()) == 0
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 def test_comparison_of_etcd_with_itself() -> None:
     loads = [Load(workload=each, clients=2) for each in ("put", "mixed", "watch")]

@@ -123,6 +123,7 @@ def test_run_that_is_killed_leaves_no_cluster(home: ConclaveHome) -> None:
     process.communicate()
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize(("own", "expected"), [(5, 5), (0, Exit.VOID)])
 def test_run_ends_as_its_command_or_else_as_its_drill(
     home: ConclaveHome, own: int, expected: int
@@ -156,6 +157,7 @@ def test_command_that_exits_before_the_first_fault_is_not_tested(home: ConclaveH
     assert NOTHING_TESTED in load_report(Path(printed["folder"])).reasons
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("service", [False, True])
 def test_trace_beside_a_drill_has_only_the_command(home: ConclaveHome, service: bool) -> None:
     drill = home.directory / "short.yaml"
