@@ -45,7 +45,7 @@ clean:
 # Files run in the order of their names: tests of whole clusters first, and short ones at the end.
 PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder \
 	$(SKIPS:%=--allowed-skips=%) $(TIMES:%=--times=%)
-# Each test is in `test`, one of these groups, `test-long` or `test-languages`. See docs/test-suites.md.
+# Each test is in `test`, in one of these groups, in `test-long` or in `test-languages`.
 TEST_GROUPS := clusters drills searches pages kubernetes kubernetes-searches containers simulations
 # The quiet tests run last. Exit code 5 means that a group has none.
 SLOW_TESTS = $(PYTEST) -n $(JOBS) $(SPREAD) $(1:%=--group=%) -m "not quiet"; parallel=$$?; \
@@ -76,7 +76,7 @@ test: check compile
 test-rest: compile
 	$(call SLOW_TESTS,$(TEST_GROUPS))
 
-## test-long: Run searches for known bugs, and further variants (not in CI) [JOBS KUBE_BIN]
+## test-long: Find known bugs, and run further variants (not in CI) [KUBE_BIN]
 test-long: compile
 	$(call SLOW_TESTS,long)
 
