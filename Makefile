@@ -97,7 +97,7 @@ install-check: .venv/installed
 ## test-kubernetes: The control plane, and drills and pages that need it [KUBE_BIN]
 ## test-kubernetes-searches: Searches of Kubernetes controllers, and stand-ins [KUBE_BIN]
 ## test-containers: All tests that run a container
-## test-simulations: Fixed seeds of the simulator, and some of its planted bugs
+## test-simulations: The simulator, property tests, and other long runs without a cluster
 $(TEST_GROUPS:%=test-%): test-%: compile
 	$(call SLOW_TESTS,$*)
 

@@ -99,6 +99,7 @@ def test_recording_is_small_and_of_the_etcd_that_conclave_claims_to_be(member: S
     assert FILE.stat().st_size < 2_000_000
 
 
+@pytest.mark.slow
 def test_member_answers_as_the_recorded_etcd(member: Side) -> None:
     assert set(replay(member, SEEDS).outcomes) >= MUST_HAPPEN
 

@@ -198,6 +198,7 @@ def test_service_is_down_during_one_step(perform):
 # Symptoms.
 
 
+@pytest.mark.long
 def test_stop_does_not_hide_a_paused_leader_that_never_steps_down(perform):
     second_leads = "! curl -fsS --noproxy '*' 127.0.0.1:{port}/get:mine-1"
     leads = {
@@ -351,6 +352,7 @@ def test_failed_run_shows_an_exception_that_much_output_follows(home, is_step):
     assert "  4999\n  5000\n" in out
 
 
+@pytest.mark.long
 def test_server_that_reports_its_errors_passes_its_scenario(home):
     scenario = ask("put:a,get:a").replace("APP_PORT", "PORT")
 

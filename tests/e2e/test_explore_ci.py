@@ -154,7 +154,6 @@ def command_of(job, shard=0):
     return command.replace("${{ matrix.shard }}", str(shard)) + " --faults crash,lost"
 
 
-@pytest.mark.long
 def test_workflow_annotates_a_pull_request_whose_regression_test_fails(checkout, searched):
     bank = checkout()
     _, regression = commands_in(searched.read("whole.txt"))

@@ -142,6 +142,7 @@ def test_patroni_4_0_7_reads_again_after_a_compaction(explore):
     assert_passed(explore(PATRONI, WATCH_IS_COMPACTED, PATRONI="4.0.7"))
 
 
+@pytest.mark.long
 def test_whole_search_finds_a_migration_that_is_marked_as_done_too_early(explore):
     report = explore(MIGRATION)
 
@@ -152,6 +153,7 @@ def test_whole_search_finds_a_migration_that_is_marked_as_done_too_early(explore
     }
 
 
+@pytest.mark.long
 def test_late_put_overwrites_the_next_one(explore):
     report = explore(EXPLORED / "writer.yaml", "late at app put state", MODE="put", LIMIT=SHORT)
 
@@ -198,7 +200,6 @@ def test_second_run_of_a_program_does_not_hide_a_late_write(explore, tmp_path):
     assert finding["title"].startswith("the expectation fails")
 
 
-@pytest.mark.long
 def test_late_transaction_on_the_revision_changes_nothing(explore):
     assert_passed(explore(EXPLORED / "writer.yaml", "late at app txn state", MODE="txn"))
 

@@ -230,6 +230,7 @@ def test_controller_with_preconditions_survives_a_stale_list_and_a_conflict(expl
     assert_passed(report, names)
 
 
+@pytest.mark.long
 @needs("kubectl")
 def test_exit_after_a_fault_is_listed_with_its_last_lines(kube):
     words = "leader election lost"  # the trace shows no Lease, so they excuse nothing

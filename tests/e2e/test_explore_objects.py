@@ -86,6 +86,7 @@ def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(ku
     assert 'data.starts is "3", but "2" in the clean runs' in str(caught.value)
 
 
+@pytest.mark.long
 def test_harmless_differences_are_masks_and_notes_and_a_dead_leader_is_replaced(kube):
     before = config_maps()
     pod = "kubectl run web --image a && kubectl wait pod/web --for condition=Ready"

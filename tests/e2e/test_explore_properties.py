@@ -60,7 +60,6 @@ def test_correct_controller_has_all_properties(kube):
     ) in summary_of(report)
 
 
-@pytest.mark.long
 def test_exit_after_a_change_is_found_with_its_log(kube):
     only = "updates of Queue default/mine spec.comment"
 
@@ -70,6 +69,7 @@ def test_exit_after_a_change_is_found_with_its_log(kube):
     assert "invalid literal for int()" in "\n".join(finding.log)
 
 
+@pytest.mark.long
 def test_ignored_change_is_found(kube):
     only = "updates of Queue default/mine spec.owner"
 

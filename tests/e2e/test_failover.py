@@ -61,8 +61,9 @@ def test_leader_of_a_real_etcd_is_replaced(cluster: LiveCluster, deed: Deed) -> 
     assert writers.acknowledged.keys() <= kept
 
 
-@pytest.mark.smoke
-@pytest.mark.parametrize("deed", [kill, kill_unasked, stop, pause, transfer])
+@pytest.mark.parametrize(
+    "deed", [pytest.param(kill, marks=pytest.mark.smoke), kill_unasked, stop, pause, transfer]
+)
 def test_leader_is_replaced_and_nothing_is_lost(cluster: LiveCluster, deed: Deed) -> None:
     """Clients of the other nodes only wait longer. Clients of all nodes continue elsewhere."""
     leader, term = cluster.leader, cluster.status()["term"]

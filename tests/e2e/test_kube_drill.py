@@ -23,6 +23,7 @@ def home(tmp_path):
     home.close()
 
 
+@pytest.mark.long
 def test_rollout_ends_and_no_watch_misses_an_event(home):
     drill = yaml.safe_load(write_drill(built_in("kube-leader-kill")))
     for each in (drill, *drill["services"].values()):

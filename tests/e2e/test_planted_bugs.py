@@ -80,14 +80,7 @@ steps:
         # Several nodes with this bug may never converge, and the drill would wait for minutes.
         pytest.param(ANSWERS_BEFORE_ITS_SYNC, 1, POWER_LOSS, "lost", id="answers before its sync"),
         pytest.param(RESTORES_AN_OLDER_SNAPSHOT, 1, RESTORE, "lost", id="older snapshot"),
-        pytest.param(
-            READS_WITHOUT_ASKING,
-            3,
-            PAUSE,
-            "stale",
-            id="reads without asking",
-            marks=pytest.mark.smoke,
-        ),
+        pytest.param(READS_WITHOUT_ASKING, 3, PAUSE, "stale", id="reads without asking"),
     ],
 )
 def test_planted_bug_is_detected(tmp_path, bug, nodes, drill, count):

@@ -132,6 +132,7 @@ def health(endpoint: str) -> tuple[int, dict[str, str]]:
         return refused.code, json.load(refused)
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", ENGINES)
 def test_commands_name_the_alarm_and_their_hint_leads_out(
     fresh: Callable[..., LiveCluster], engine: str

@@ -143,7 +143,7 @@ def trace(home):
     "produce",
     [
         pytest.param(search_on_kubernetes, marks=[NEEDS_ALL, pytest.mark.long]),
-        search_on_etcd,
+        pytest.param(search_on_etcd, marks=pytest.mark.long),
         pytest.param(drill, marks=NEEDS_ALL),
         trace,
     ],

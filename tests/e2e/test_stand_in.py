@@ -159,6 +159,7 @@ def run(home, *arguments, within=(), file=None):
     )
 
 
+@pytest.mark.long
 def test_written_scenario_has_a_change_that_the_webhook_allows(scenario):
     assert scenario["services"] == {"operator": OPERATOR}
     assert [each["exec"] for each in scenario["steps"]] == [
@@ -169,6 +170,7 @@ def test_written_scenario_has_a_change_that_the_webhook_allows(scenario):
     ]
 
 
+@pytest.mark.long
 def test_scenario_is_never_overwritten(home, scenario):
     result = run(home, "kube", "scenario")
 

@@ -291,6 +291,7 @@ def test_members_of_conclave_etcd_form_a_cluster(run):
     assert '"count":"1"' in response
 
 
+@pytest.mark.long
 def test_drill_pauses_and_kills_a_program_with_its_node(home, tmp_path):
     (tmp_path / "m.yaml").write_text(yaml.safe_dump(pod("drilled", ports=[WEB])))
     name = "kubectl get --raw /api/v1/namespaces/default/pods/drilled:8080/proxy/name"

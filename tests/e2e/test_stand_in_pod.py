@@ -110,6 +110,7 @@ def project(home):
         yield Project(home, Path(directory, "project"))
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("others", [{}, {"/tmp": EMPTY}])
 def test_volume_in_the_project_hides_the_users_files(project, others):
     cache = project.kept.parent
@@ -162,6 +163,7 @@ def test_volume_at_tmp_is_not_the_machines(project):
     assert (project.directory / "written").exists()
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("within", [AS_USER, NO_NAMESPACES])
 @pytest.mark.parametrize("is_project", [False, True])
 def test_home_of_the_manifest_is_not_a_real_directory(project, within, is_project):

@@ -89,6 +89,7 @@ def test_operator_that_lacks_a_permission_without_a_fault_does_not_pass(explore)
     assert "resources: [secrets], verbs: [create]" in report.detail[0]
 
 
+@pytest.mark.long
 def test_volumes_last_through_a_crash_and_not_into_the_next_run(explore, tmp_path):
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "state"}}
     volumes = {"/state": {"persistentVolumeClaim": {"claimName": "state"}}, "/scratch": EMPTY}

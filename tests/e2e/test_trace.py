@@ -194,6 +194,7 @@ def test_python_reads_the_trace_of_its_own_service(tmp_path: Path) -> None:
             cluster.service("plain", "sleep 600").trace()
 
 
+@pytest.mark.long
 @needs(APISERVER.program)
 def test_api_server_goes_through_the_proxy(fresh: Callable[..., LiveCluster]) -> None:
     cluster = fresh(1, "--tls", "--client-cert-auth")

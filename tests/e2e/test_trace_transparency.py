@@ -252,6 +252,7 @@ def test_request_beyond_a_limit_gets_the_same_error(
     assert outcome(ports_of(cluster), client, rpc.PutRequest(key=b"l", value=bytes(size))) != OK
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", OPTIONS)
 def test_tokens_have_the_same_effect(fresh: Callable[..., LiveCluster], engine: str) -> None:
     cluster = fresh(1, *OPTIONS[engine])
@@ -268,6 +269,7 @@ def test_tokens_have_the_same_effect(fresh: Callable[..., LiveCluster], engine: 
         assert "user name is empty" in outcome(ports_of(cluster), client, PUT)
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", OPTIONS)
 def test_certificates_have_the_same_effect(fresh: Callable[..., LiveCluster], engine: str) -> None:
     cluster = fresh(1, *OPTIONS[engine], "--tls", "--client-cert-auth")

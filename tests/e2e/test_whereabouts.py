@@ -41,6 +41,7 @@ def sweep_runtime_directory(home: ConclaveHome) -> None:
     shutil.rmtree(home.runtime / "conclave")
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("lose", [use_another_runtime_directory, sweep_runtime_directory])
 @pytest.mark.parametrize("place", [[], ["--ephemeral"], ["--data", "here"]])
 def test_cluster_is_reached_by_its_data_directory(

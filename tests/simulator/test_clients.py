@@ -84,6 +84,7 @@ def _find(told: Callable[[Judged], object]) -> Judged:
     raise AssertionError("no seed has found it")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_correct_runs_pass(seed: int) -> None:
     judged = _run(seed)
@@ -95,10 +96,12 @@ def test_correct_runs_pass(seed: int) -> None:
     assert len(judged.clients.recorder.hashes) > 6
 
 
+@pytest.mark.long
 def test_run_is_the_same_again() -> None:
     assert _run(5).clients.history() == _run(5).clients.history()
 
 
+@pytest.mark.slow
 def test_stale_reads_are_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     def read(self: MemberFacade, done: OnFresh) -> None:
         done(None)
@@ -118,6 +121,7 @@ def _not_together(machine: Machine, entries: object) -> None:
     """Disable the fast path for plain puts."""
 
 
+@pytest.mark.slow
 def test_acknowledged_put_that_is_lost_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     put = Machine._put
 
@@ -132,6 +136,7 @@ def test_acknowledged_put_that_is_lost_is_found_out(monkeypatch: pytest.MonkeyPa
     assert _find(lambda judged: judged.log and judged.judges)
 
 
+@pytest.mark.long
 def test_run_that_cannot_be_ended_is_judged_as_far_as_it_went(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -155,6 +160,7 @@ def test_run_that_cannot_be_ended_is_judged_as_far_as_it_went(
         world.look()
 
 
+@pytest.mark.long
 def test_put_that_is_applied_twice_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     put = kv.put
 
@@ -168,6 +174,7 @@ def test_put_that_is_applied_twice_is_found_out(monkeypatch: pytest.MonkeyPatch)
     assert _find(lambda judged: judged.log and judged.judges)
 
 
+@pytest.mark.long
 def test_request_that_is_proposed_twice_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     propose = MemberFacade.propose
 
@@ -184,6 +191,7 @@ def test_request_that_is_proposed_twice_is_found_out(monkeypatch: pytest.MonkeyP
     assert any("is in the log again" in text for text in judged.log)
 
 
+@pytest.mark.long
 def test_watch_event_that_is_dropped_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     tell = WatchHub._send_live
 
@@ -196,6 +204,7 @@ def test_watch_event_that_is_dropped_is_found_out(monkeypatch: pytest.MonkeyPatc
     assert _find(lambda judged: "reliable" in judged.judges and not judged.log)
 
 
+@pytest.mark.long
 def test_watch_that_begins_too_late_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     create = WatchHub._create
 
@@ -209,6 +218,7 @@ def test_watch_that_begins_too_late_is_found_out(monkeypatch: pytest.MonkeyPatch
     assert _find(lambda judged: "reliable" in judged.judges and not judged.log)
 
 
+@pytest.mark.long
 def test_lease_that_ends_early_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     granted = LeaseExpiry.granted
 
@@ -220,6 +230,7 @@ def test_lease_that_ends_early_is_found_out(monkeypatch: pytest.MonkeyPatch) -> 
     assert _find(lambda judged: "early expiry" in judged.judges and not judged.log)
 
 
+@pytest.mark.long
 def test_lease_that_does_not_end_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     def due(self: LeaseExpiry, *_: object) -> list[int]:
         return []
@@ -229,6 +240,7 @@ def test_lease_that_does_not_end_is_found_out(monkeypatch: pytest.MonkeyPatch) -
     assert _find(lambda judged: "outlives its time" in judged.failure)
 
 
+@pytest.mark.long
 def test_request_that_is_never_answered_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     propose = MemberFacade.propose
 
@@ -245,6 +257,7 @@ def test_request_that_is_never_answered_is_found_out(monkeypatch: pytest.MonkeyP
     assert _find(lambda judged: "is not answered" in judged.failure)
 
 
+@pytest.mark.long
 def test_wrong_answer_to_a_compare_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     txn = Machine._txn
 
@@ -265,6 +278,7 @@ def test_wrong_answer_to_a_compare_is_found_out(monkeypatch: pytest.MonkeyPatch)
     assert _find(lambda judged: judged.log and "state at revision" in judged.judges)
 
 
+@pytest.mark.long
 def test_keyspace_that_differs_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """One member stores a shorter value than the others."""
     put = Machine._put

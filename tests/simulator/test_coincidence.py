@@ -36,6 +36,7 @@ def test_every_coincidence_is_here() -> None:
     assert set(BROUGHT_ABOUT) == set(COINCIDENCES) <= set(WEIGHTS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("scene", "mark"), BROUGHT_ABOUT.items())
 def test_coincidence_comes_about(scene: str, mark: str) -> None:
     plan = plan_of(2, STEPS, COINCIDENCE)

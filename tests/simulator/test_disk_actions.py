@@ -35,6 +35,7 @@ def harsh(seed: int) -> Plan:
     )
 
 
+@pytest.mark.slow
 def test_disks_of_a_world_end_its_members_in_every_way() -> None:
     hits: set[str] = set()
     for seed in range(10):

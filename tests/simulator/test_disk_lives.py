@@ -110,6 +110,7 @@ class CrashingStore:
             self.store = self.start()
 
 
+@pytest.mark.slow
 def test_whatever_happens_every_acknowledged_batch_is_there_or_the_start_refuses() -> None:
     marks: set[str] = set()
     quarantined = 0

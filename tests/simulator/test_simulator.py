@@ -73,16 +73,21 @@ def new_seeds(count: int) -> range:
     return range(SEEDS + first, SEEDS + first + count)
 
 
-@pytest.mark.parametrize("seed", new_seeds(8))
+@pytest.mark.parametrize(
+    "seed",
+    [*new_seeds(8)[:3], *(pytest.param(n, marks=pytest.mark.slow) for n in new_seeds(8)[3:])],
+)
 def test_new_seed_holds(seed: int) -> None:
     assert_holds(simulate(plan_of(seed, STEPS)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("saved", SAVED, ids=lambda saved: f"{saved.seed}: {saved.why}")
 def test_seed_that_failed_once_holds(saved: Saved) -> None:
     assert_holds(simulate(saved.plan()))
 
 
+@pytest.mark.long
 def test_same_seed_does_the_same_whatever_the_hashes_of_strings() -> None:
     assert differing(range(5), 2_000) == []
 
@@ -93,6 +98,7 @@ def test_other_seed_does_something_else() -> None:
     assert len(hashes) == 4
 
 
+@pytest.mark.long
 def test_remaining_seeds_of_a_dead_worker_fail() -> None:
     others = multiprocessing.active_children()  # the workers of the seeds in this suite
     results = simulate_many(range(40), 500, workers=2)
@@ -140,6 +146,7 @@ class Objection(Observer):
             fail("a member ended", member=node.id)
 
 
+@pytest.mark.long
 def test_failure_is_reported_and_made_smaller(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.simulator.world.observe", lambda w: w.observers.append(Objection(w)))
     plan = next(p for p in map(plan_of, range(100)) if "kill" in p.weights and p.members == 3)
@@ -175,6 +182,7 @@ def test_skipped_actions_leave_the_others_as_they_were() -> None:
     ]
 
 
+@pytest.mark.long
 def test_campaign_on_two_cores_finds_the_same() -> None:
     alone = {r.seed: r.hash for r in simulate_many(range(6), 300, None, 1)}
 

@@ -42,6 +42,7 @@ def end_at(point: str, count: int, root: Path, seed: int, start: Content) -> tup
     return killed, replace(content, write_seq=content.write_seq + 1)
 
 
+@pytest.mark.slow
 def test_killed_at_every_point_loses_nothing_acknowledged(
     tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

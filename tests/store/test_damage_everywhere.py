@@ -25,6 +25,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return compiled_shim(tmp_path_factory.mktemp("shim"))
 
 
+@pytest.mark.slow
 def test_damaged_file_never_gives_a_wrong_answer(
     shim: Path,
     tmp_path: Path,

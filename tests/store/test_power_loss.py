@@ -76,6 +76,7 @@ def crash_everywhere(
     return chance.choice([end for end in ends if end[0].write_seq > start.write_seq])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CUTS)
 def test_crash_after_any_call_loses_nothing_acknowledged(
     shim: Path, tmp_path: Path, request: pytest.FixtureRequest, name: str

@@ -4,10 +4,12 @@ e2e      The test starts a cluster, a server or a container. A fixture that does
          fixture `clusters`, which gives the mark to all its tests. A test that starts one without
          the mark fails.
 smoke    One of the few tests with the mark `e2e` that `make test` runs.
-quiet    The test needs a CPU of its own. Its own file sets the mark, so that `-m quiet` can skip
-         the import of all other files.
+slow     The test needs seconds of CPU time, but no cluster. Each test of Hypothesis gets the mark.
+quiet    The test needs a CPU of its own.
 first_in_ci
          Only the first set of the test's parameters runs in CI. The others get the mark `long`.
+
+A test's own file sets `smoke` and `quiet`, so that a run can skip the import of other files.
 
 An `e2e` test also fails if it runs a container without the mark `needs_containers`, or a program
 of Kubernetes without the mark `needs_kubernetes`.
@@ -19,6 +21,7 @@ import os
 import re
 import sys
 from collections.abc import Generator
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -40,6 +43,8 @@ NEEDS = {
     "needs_kubernetes": re.compile(r"^(\S*/)?(kubectl|helm|kube-[a-z-]+)( |$)"),
 }
 """The command lines that require each mark."""
+ALL_E2E = re.compile(rb"^pytestmark = \[?\s*pytest\.mark\.e2e\b", re.MULTILINE)
+"""Matches a file whose tests all have the mark `e2e`."""
 
 _started: list[str] = []
 _needed: dict[str, str] = {}
@@ -62,14 +67,19 @@ def _note_cluster(event: str, details: tuple[Any, ...]) -> None:
         _needed.update({mark: line for mark, pattern in NEEDS.items() if pattern.search(line)})
 
 
-def _sets_quiet(file: Path) -> bool:
-    return b"mark.quiet" in file.read_bytes()
+@cache
+def _sets(file: Path, mark: str) -> bool:
+    return f"mark.{mark}".encode() in file.read_bytes()
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """None leaves the decision to pytest's other rules."""
-    if config.option.markexpr == "quiet" and collection_path.match("test_*.py"):
-        return None if _sets_quiet(collection_path) else True
+    if not collection_path.match("test_*.py"):
+        return None
+    if config.option.markexpr == "quiet":
+        return not _sets(collection_path, "quiet") or None
+    if config.getoption("group", None) == ["quick"] and not _sets(collection_path, "smoke"):
+        return bool(ALL_E2E.search(collection_path.read_bytes())) or None
     return None
 
 
@@ -80,8 +90,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker("e2e")
         if item.get_closest_marker("first_in_ci") and any(item.callspec.indices.values()):
             item.add_marker("long")
-        if item.get_closest_marker("quiet") and not _sets_quiet(item.path):
-            raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.quiet` in its own file")
+        if getattr(getattr(item, "obj", None), "is_hypothesis_test", False):
+            item.add_marker("slow")
+        for name in ("smoke", "quiet"):
+            if item.get_closest_marker(name) and not _sets(item.path, name):
+                raise pytest.UsageError(
+                    f"{item.nodeid}: write `pytest.mark.{name}` in its own file"
+                )
         for mark in list(item.iter_markers("needs_kubernetes")):
             if missing := ", ".join(mark.kwargs.get("missing", ())):
                 item.add_marker(pytest.mark.skip(f"needs {missing} on PATH or in KUBE_BIN"))

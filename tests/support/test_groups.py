@@ -102,6 +102,17 @@ def test_groups_divide_the_tests(tmp_path: Path) -> None:
     }
 
 
+def test_quick_run_skips_files_of_slow_tests_and_each_property_test(tmp_path: Path) -> None:
+    all_e2e = "import pytest\npytestmark = pytest.mark.e2e\n"
+    (tmp_path / "test_slow.py").write_text(f"{all_e2e}raise ImportError")
+    (tmp_path / "test_mixed.py").write_text(f"{all_e2e}@pytest.mark.smoke\ndef test_mixed(): pass")
+    (tmp_path / "test_property.py").write_text(
+        "from hypothesis import given, strategies\n@given(strategies.none())\ndef test_any(x): pass"
+    )
+
+    assert run(tmp_path, "--group=quick").keys() == {"quick", "quick_smoke", "mixed"}
+
+
 @pytest.mark.parametrize(
     ("path", "group"),
     [
@@ -147,6 +158,7 @@ def test_file_that_finds_the_programs_of_kubernetes_says_that_it_needs_them() ->
     assert silent == []
 
 
+@pytest.mark.slow
 def test_times_of_several_runs_are_in_one_file(tmp_path: Path) -> None:
     file = tmp_path / "times"
 

@@ -68,6 +68,7 @@ def test_overwritten_library_asks_for_a_restart(site: Path) -> None:
     assert run(site, "keep('bcrypt')", overwrite, "import bcrypt").endswith("needs a restart")
 
 
+@pytest.mark.slow
 def test_all_imports_of_a_cluster_work_without_the_installation(tmp_path: Path) -> None:
     """If a package is missing here, add it to `PACKAGES`."""
     modules = {

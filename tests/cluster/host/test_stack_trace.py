@@ -105,6 +105,7 @@ def as_json(output):
     return [json.dumps({"level": "error", "error": "\n".join(output)})]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "message"),
     [
@@ -118,6 +119,7 @@ def test_go(output_of, kind, message):
     assert_shown(output_of("main.go", GO, "go", "run", "main.go", kind), message, "main.culprit")
 
 
+@pytest.mark.slow
 def test_go_panic_in_the_logs_of_controller_runtime(output_of):
     stack = output_of("main.go", GO, "go", "run", "main.go", "recovered")[1:]
     fields = json.dumps({"panic": "the reason", "stacktrace": "\n".join(stack)})
@@ -131,6 +133,7 @@ def test_go_panic_in_the_logs_of_controller_runtime(output_of):
     assert_shown(klog, "the reason", "main.culprit")
 
 
+@pytest.mark.slow
 def test_rust(output_of, tmp_path):
     assert not output_of("main.rs", RUST, "rustc", "-g", "main.rs")
     for backtrace, frame in (("0", "main.rs:2"), ("1", "::culprit"), ("full", "::culprit")):
@@ -143,6 +146,7 @@ def test_rust_with_the_message_in_the_first_line():
     assert_shown(["thread 'main' panicked at 'the reason', src/main.rs:2:5"], "the reason")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("javac"), reason="needs a JDK")
 def test_java(output_of):
     output = output_of("Main.java", JAVA, "java", "Main.java")

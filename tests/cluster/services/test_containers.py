@@ -89,6 +89,7 @@ def test_container_is_paused_and_resumed(cluster: Cluster, podman: Podman, shop:
         assert podman.state(shop) == "running"
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("fault", ["kill", "pause", "stop"])
 def test_end_of_a_service_undoes_its_faults(
     cluster: Cluster, podman: Podman, shop: str, fault: str

@@ -331,6 +331,7 @@ def test_window_that_opens_before_the_request_reaches_the_member(member, proxy, 
         assert len(service.until(MessageReceived).message) > 500_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trapped", [False, True])
 def test_unread_watch_blocks_no_other_call_and_loses_nothing(proxy, trapped):
     if trapped:

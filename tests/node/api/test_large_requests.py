@@ -169,6 +169,7 @@ def test_grpc_route_refuses_ten_times_its_limit(member: TimedMember, method: Met
     member.assert_not_blocked()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("route", ROUTES)
 def test_json_route_does_not_block(member: TimedMember, route: str) -> None:
     descriptor = messages_of(*ROUTES[route])[0].DESCRIPTOR

@@ -112,6 +112,7 @@ def test_plain_puts_reach_the_failpoints_of_applying(faults):
     assert faults.hits.keys() == {0, 1, 2}
 
 
+@pytest.mark.slow
 def test_running_members_reach_every_failpoint(tmp_path):
     names = dict(enumerate(POINTS, start=1))
     with RealMembers(tmp_path, limits=SMALL) as members:

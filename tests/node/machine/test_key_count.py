@@ -42,6 +42,7 @@ def asked(lo: bytes, hi: bytes, limit: int, *, last: bool) -> rpc.RangeRequest:
     return request
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_count_is_what_a_walk_finds(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Puts, deletes and other counts may happen in between."""

@@ -84,6 +84,7 @@ def short_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(long_effects, "SEGMENT_RECORDS", 50)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("request_name", LONG_REQUESTS)
 def test_turns_stay_short_while_all_keys_are_deleted_watched_and_compacted(
     request_name: str, monkeypatch: pytest.MonkeyPatch
@@ -204,6 +205,7 @@ def test_long_txn_sees_its_own_changes_like_a_short_one(
     assert results[0] == results[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("range_end", [b"", b"!"], ids=["keys", "intervals"])
 @pytest.mark.parametrize("last", ["request_range", "request_delete_range"])
 def test_steps_stay_short_while_a_txn_scans_over_the_keys_that_it_has_deleted(

@@ -243,6 +243,7 @@ def test_work_that_is_due_between_two_ticks_does_not_make_the_loop_spin(due: str
         assert leader.alarm_at > cluster.now
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 @pytest.mark.parametrize("fault", ["frozen", "cut off"])
 def test_silent_leader_of_an_idle_cluster_is_replaced_after_the_election_timeout(

@@ -158,6 +158,7 @@ def test_members_compact_old_history_under_any_leader() -> None:
     assert (written, then) == (21, 41)
 
 
+@pytest.mark.slow
 def test_members_keep_revisions() -> None:
     limits = Limits(auto_compaction_mode="revision", auto_compaction_retention="7")
     cluster = MemberCluster(limits=limits)

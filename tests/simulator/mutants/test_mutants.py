@@ -37,6 +37,7 @@ def test_catalogue_is_complete_and_says_what_catches_each() -> None:
         assert mutant.caught_by, mutant.number
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("number", FRAGILE)
 def test_fragile_mutant_dies_soon(number: int) -> None:
@@ -46,6 +47,7 @@ def test_fragile_mutant_dies_soon(number: int) -> None:
     assert state.how
 
 
+@pytest.mark.long
 def test_mutant_that_the_product_sees_is_seen_without_it() -> None:
     seen = try_seeds(Search(7), SEEDS, None)
     blind = try_seeds(Search(7, blind=True), SEEDS, None)
@@ -64,6 +66,7 @@ def test_mutant_is_gone_afterwards() -> None:
     assert RaftLog.commit_to is before
 
 
+@pytest.mark.long
 def test_leak_of_hash_order_is_found_in_two_processes() -> None:
     assert try_seeds(Search(36), range(3), 600).killed
 

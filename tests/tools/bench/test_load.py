@@ -201,6 +201,7 @@ def test_comparison_for_test_suites() -> None:
     assert all(row.conclave > 0 and row.etcd > 0 for row in rows)
 
 
+@pytest.mark.long
 def test_results_are_kept_by_date_and_plotted(tmp_path: Path) -> None:
     row = Row(title="put, 1 clients", unit="1/s", conclave=2.0, etcd=1.0, ratios=(1.5, 2.0, 2.5))
     (tmp_path / "2026-01-02.json").write_text(rendered([row], {"rounds": 3}))

@@ -39,6 +39,7 @@ def _explain(history: History) -> str:
     return "\n".join(map(describe_verdict, check_history(history, _BOUNDS)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, _GOOD_SEEDS, 50))
 def test_good_histories_pass(first: int) -> None:
     for seed in range(first, first + 50):

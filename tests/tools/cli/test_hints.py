@@ -51,7 +51,9 @@ class Message(NamedTuple):
 
 
 def messages_in(source: str, file: str) -> Iterator[Message]:
-    """Yield all texts of a module, with `{}` for the values in them."""
+    """Yield the texts of a module, with `{}` for the values in them."""
+    if "conclave " not in source and "hint" not in source.lower():
+        return  # `mistakes` would ignore them all
     nodes = list(ast.walk(ast.parse(source)))
     parts = {part for node in nodes if isinstance(node, ast.JoinedStr) for part in node.values}
     hints = [node.value for node in nodes if isinstance(node, ast.keyword) and node.arg == "hint"]

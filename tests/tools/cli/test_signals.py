@@ -110,6 +110,7 @@ def test_run_ends_with_its_terminal(home: ConclaveHome) -> None:
     assert terminal.hang_up() == Exit.HUNG_UP
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
 def test_top_ends_by_a_signal(home: ConclaveHome, number: signal.Signals) -> None:
     home.done("up", "-n", "1", "--ports", "auto")

@@ -154,6 +154,7 @@ def test_signal_before_the_first_result_gives_one_document(own):
     assert (search.returncode, report["exit_code"], report["outcome"]) == (143, 143, "interrupted")
 
 
+@pytest.mark.long
 def test_interruption_keeps_the_finding(own):
     """Eight runs lead to the first finding: three clean ones, two suspects, and a confirmation."""
     setup = "echo >> runs; [ $(wc -l < runs) -lt 9 ] || { kill -INT $PPID; sleep 600; }"

@@ -176,6 +176,7 @@ def test_trace_beside_a_drill_has_only_the_command(home: ConclaveHome, service: 
     assert [verb for verb in requests if "connect" not in verb] == ["put"]
 
 
+@pytest.mark.long
 def test_run_ends_a_service_after_its_drill(home: ConclaveHome) -> None:
     drill = home.directory / "short.yaml"
     drill.write_text(SHORT_DRILL)

@@ -101,6 +101,7 @@ def test_html_page_draws_the_run_in_the_colours_of_the_page() -> None:
     assert "fill:var(--load)" in text
 
 
+@pytest.mark.slow
 def test_html_page_of_a_hundred_thousand_events_stays_small_and_says_so() -> None:
     report = drill_report.hostile(events=100_000)
     text = html_page(report)

@@ -1,5 +1,7 @@
 import subprocess
 
+import pytest
+
 from conclave.tools.explore.backend.processes import Threads, cpu_seconds
 
 
@@ -15,6 +17,7 @@ def test_process_is_running_only_while_it_computes():
             program.kill()
 
 
+@pytest.mark.slow
 def test_cpu_time_stays_while_descendants_exit():
     compute = "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done"
     fork = "for i in 1 2 3 4 5 6 7 8; do sleep 0.00$i & done; wait"

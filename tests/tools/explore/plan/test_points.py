@@ -185,6 +185,7 @@ def test_discovery_and_requests_after_the_end_are_not_points():
     assert names(run) == ["app range"]
 
 
+@pytest.mark.slow
 def test_long_run_with_many_wildcards_is_searched_without_comparing_all_pairs():
     """That would take minutes."""
     random = Random(1)

@@ -242,6 +242,7 @@ SLOW_STARTS = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.slow
 @SLOW_STARTS
 @pytest.mark.parametrize(("copy", "outcome"), [("copy", "passed"), ("copy-changes", "failed")])
 def test_pause_in_a_start_changes_no_verdict(search, first, second, copy, outcome):
