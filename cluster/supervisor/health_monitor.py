@@ -146,8 +146,10 @@ class HealthMonitor:
         if found.unanswered_ratio is None and now_ns - began_ns > FIRST_HEARTBEATS_NS:
             link = _links(leader, now_ns).get(member)
             return Heartbeats(probe_ms=link.p50_ms if link else None)
+        if self._config.engine != "etcd":
+            return found
         # etcd's pending read also waits for a majority, so its age is more than a round trip.
-        return replace(found, waiting_ns=()) if self._config.engine == "etcd" else found
+        return replace(found, waiting_ns=(), are_estimates=True)
 
     def _member_names(self) -> dict[int, str]:
         names = {node.member_id: node.name for node in self._nodes}

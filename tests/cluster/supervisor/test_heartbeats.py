@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from conclave.cluster.model.state import State
@@ -52,6 +54,8 @@ def test_link_is_late_if_heartbeats_are_slow_or_unanswered(case: str) -> None:
         (link(1, 1, 150), [], False),
         (link(1, 150, 150), ["late"], True),
         (link(new=True), ["unseen"], False),
+        (replace(link(1, 1, 1), are_estimates=True), [], False),
+        (replace(link(1, 1, 1, apart_ms=100), are_estimates=True), [], True),
     ],
 )
 def test_limit_passes_only_a_measured_link(
