@@ -49,6 +49,7 @@ def recovered(source: Path, name: str, content: bytes) -> tuple[list[bytes], str
         return [key for key, _ in engine.scan(b"", b"")], damage
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tear", TEARS)
 @pytest.mark.parametrize("room", [10_000, HEADER + 5, HEADER, 3, 0])
 def test_torn_write_keeps_the_earlier_ones(tmp_path: Path, tear: str, room: int) -> None:

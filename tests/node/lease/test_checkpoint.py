@@ -285,6 +285,7 @@ def test_lease_under_many_leaders_ends_when_it_should() -> None:
     assert 20.0 <= lifetime(NOTED, 20, 5.0) <= 45.0
 
 
+@pytest.mark.slow
 def test_lease_without_checkpoints_never_expires() -> None:
     with pytest.raises(AssertionError, match="for ever"):
         lifetime(Limits(lease_checkpoint_interval_ms=0), 8, 5.0)

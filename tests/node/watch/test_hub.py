@@ -243,6 +243,7 @@ Promises.TestCase.settings = settings(max_examples=100, stateful_step_count=40, 
 TestPromises = Promises.TestCase
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("turn_cost", [1, 30])
 def test_promises_hold_if_jobs_pause_anywhere_and_audiences_are_postponed(
     monkeypatch: pytest.MonkeyPatch, turn_cost: int

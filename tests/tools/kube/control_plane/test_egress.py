@@ -31,7 +31,7 @@ def connect(tmp_path):
     files.write_port(1)
     listener = socket.create_server(("127.0.0.1", 0))
     egress = Egress(files, listener)
-    threading.Thread(target=egress.serve_forever, daemon=True).start()
+    threading.Thread(target=egress.serve_forever, args=(0.01,), daemon=True).start()
     opened = []
 
     def connection_to(target):
