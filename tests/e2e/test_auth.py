@@ -126,6 +126,7 @@ def test_load_of_the_owner_needs_no_user(guarded: LiveCluster) -> None:
     guarded.home.done(*ours, "bench", "watch", "--clients", "4", "--total", "50")
 
 
+@pytest.mark.long
 def test_load_of_a_user_may_do_what_that_user_may(guarded: LiveCluster) -> None:
     """The same with named endpoints, where conclave's own token is not used."""
     bench = ("-c", guarded.name, "bench", "--total", "10")

@@ -248,6 +248,7 @@ def test_watch_of_a_prefix_leaves_a_leader_that_is_paused(page: Page, cluster: L
     expect(page.locator("#changes li")).to_have_count(2)
 
 
+@pytest.mark.long
 def test_watch_of_a_prefix_marks_a_restore_and_a_compaction_and_goes_on(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:
@@ -280,6 +281,7 @@ def test_watch_of_a_prefix_marks_a_restore_and_a_compaction_and_goes_on(
         guest.complaints[:] = [text for text in guest.complaints if "Failed to load" not in text]
 
 
+@pytest.mark.long
 def test_open_page_reconnects_after_a_restart_of_the_cluster(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:

@@ -287,6 +287,7 @@ def test_members_with_data_need_no_flags_about_the_cluster(trio: Trio) -> None:
         started.ready()
 
 
+@pytest.mark.long
 def test_member_at_the_old_place_of_another_is_not_taken_for_it(trio: Trio) -> None:
     """Another member listens at the old address of a member that has moved."""
     trio.started[0].kill()

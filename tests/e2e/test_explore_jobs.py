@@ -56,7 +56,6 @@ def search_of(backend_of):
     return create
 
 
-@pytest.mark.long
 def test_jobs_find_what_one_job_finds_and_each_has_its_own_directory(search_of, tmp_path):
     used = tmp_path / "used"
     app = {"run": f"echo $DATA $TMPDIR >> {used}; {PUTS}; {WATCH}", "env": {"DATA": "${TMPDIR}"}}
@@ -84,6 +83,7 @@ def test_fixed_port_is_named_and_the_search_goes_on_with_one_job(search_of):
     assert f"they may share port {port}:" in report.notes[0]
 
 
+@pytest.mark.long
 def test_shared_file_is_named_although_clean_runs_would_pass_side_by_side(search_of, tmp_path):
     app = {"run": f"{CORRECT}; echo ok > result; {WATCH}"}
 

@@ -275,7 +275,6 @@ def test_watch_that_survives_only_a_regular_end_is_found(kube):
     )
 
 
-@pytest.mark.long
 @NEEDS_KOPF
 def test_sweep_leads_to_the_crash_that_loses_a_write(kube, monkeypatch):
     monkeypatch.setattr(search, "SWEEPS_FROM_S", 0.0)

@@ -254,6 +254,7 @@ def test_status_that_is_set_by_hand_stays_and_ends_no_node(space, cluster):
     assert [each["restarts"] for each in cluster.status()["services"]] == [0] * 4
 
 
+@pytest.mark.long
 def test_crash_loop_readiness_and_eviction_by_command(space):
     def order(*options):
         space.plane.run("pod", "-n", space.name, "one", *options)

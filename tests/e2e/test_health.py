@@ -272,6 +272,7 @@ def test_promtool_accepts_the_metrics_of_the_supervisor(healthy: LiveCluster) ->
     assert (ran.returncode, ran.stdout + ran.stderr) == (0, "")
 
 
+@pytest.mark.first_in_ci
 @on_every_engine
 def test_learner_that_is_cut_off_degrades_the_cluster(healthy: LiveCluster) -> None:
     """A learner never campaigns, so it goes on naming its leader."""

@@ -96,6 +96,7 @@ def test_rollout_is_complete_at_rest_and_blocked_ones_do_not_prevent_rest(kube, 
     assert available(client, "waiting") == 1
 
 
+@pytest.mark.long
 def test_unbound_claim_is_retried_often_and_does_not_prevent_rest(kube, client):
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     client.create(f"{CORE}/persistentvolumeclaims", "data", spec=spec | {"storageClassName": "no"})
@@ -133,6 +134,7 @@ def test_wait_names_the_object_that_keeps_changing(kube):
     assert "keep changing: example.com/things/default/busy" in caught.value.message
 
 
+@pytest.mark.long
 def test_garbage_collector_watches_a_kind_that_returns_after_a_restore(kube, client):
     for _ in range(2):
         client.create(DEFINITIONS, "things.example.com", spec=DEFINITION)

@@ -47,6 +47,7 @@ SETTINGS = {
 }
 
 
+@pytest.mark.long
 def test_limits_hold_at_every_node_and_are_shown(fresh: Callable[..., LiveCluster]) -> None:
     words = [word for flag, (text, _, _) in SETTINGS.items() for word in (flag, text)]
     cluster = fresh(3, *words)

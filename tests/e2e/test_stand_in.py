@@ -159,7 +159,6 @@ def run(home, *arguments, within=(), file=None):
     )
 
 
-@pytest.mark.long
 def test_written_scenario_has_a_change_that_the_webhook_allows(scenario):
     assert scenario["services"] == {"operator": OPERATOR}
     assert [each["exec"] for each in scenario["steps"]] == [
@@ -170,7 +169,6 @@ def test_written_scenario_has_a_change_that_the_webhook_allows(scenario):
     ]
 
 
-@pytest.mark.long
 def test_scenario_is_never_overwritten(home, scenario):
     result = run(home, "kube", "scenario")
 
@@ -267,6 +265,7 @@ def drill_with(service, *steps):
     }
 
 
+@pytest.mark.long
 def test_second_replica_takes_the_webhooks_over_in_a_drill(home, plane):
     probe = {"http": "http://127.0.0.1:{port}/readyz", "timeout": "10s"}
     steps = {"exec": CREATE}, {"kill": "operator-1"}, {"exec": IS_REFUSED}, {"exec": IS_CONVERTED}

@@ -155,6 +155,7 @@ def test_interrupt_heals_and_leaves_a_report(operator: Operator, staging: Stagin
     assert [each["verb"] for each in report["injections"]] == ["kill", "start"]
 
 
+@pytest.mark.long
 def test_limit_of_the_target_ends_a_drill(operator: Operator, staging: Staging) -> None:
     target = staging.target(abort={"unavailable": "500ms"})
 

@@ -167,6 +167,7 @@ def test_silent_member_causes_a_timeout(cluster: LiveCluster, client: Client, wa
     assert outcome(ports, client, GET) == TIMEOUT
 
 
+@pytest.mark.first_in_ci
 @each_protocol
 @pytest.mark.parametrize("fault", BAD_LINKS, ids=lambda fault: next(iter(fault)))
 def test_bad_link_fails_no_request(
@@ -244,6 +245,7 @@ def test_keep_alives_in_an_open_request_renew_the_lease(cluster: LiveCluster) ->
 # Settings of the client port.
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("client", [by_grpc, by_gzip, by_json])
 @pytest.mark.parametrize("size", [1_800_000, 2_500_000])
 def test_request_beyond_a_limit_gets_the_same_error(

@@ -189,6 +189,7 @@ def test_failure_shows_clusters_of_own_fixtures(start: Start) -> None:
     assert seen.count("conclave status of") == 2
 
 
+@pytest.mark.long
 def test_workers_do_not_meet(start: Start) -> None:
     run = start(
         """
