@@ -425,6 +425,7 @@ def kwokctl_flags(seat: Seat) -> list[str]:
     return [*seat.flags(), *retention, "--data-dir=data"]
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("flags", [envtest_flags, kwokctl_flags])
 def test_launcher_of_kubernetes_finds_it_healthy_and_ends_it(
     either: Fixture, seat: Seat, flags: Callable[[Seat], list[str]]

@@ -87,6 +87,7 @@ def commands_in(output):
     return re.findall(r"^  (conclave explore .*)", output, re.MULTILINE)
 
 
+@pytest.mark.long
 def test_finding_is_accepted_fixed_and_kept_as_a_regression_test(checkout, searched):
     bank = checkout()
     scenario = bank.read("bank.yaml")

@@ -145,6 +145,7 @@ def test_controller_that_reacts_to_changes_only_misses_one(explore):
     )
 
 
+@pytest.mark.long
 @NEEDS_KOPF
 def test_controller_that_compares_states_survives_missed_changes_and_lost_responses(explore):
     only = [*CHANGE_IS_MISSED, "lost during step 1"]
@@ -180,6 +181,7 @@ def test_kopf_1_45_2_writes_the_status_of_a_deleted_object_to_its_successor(expl
     )
 
 
+@pytest.mark.long
 @NEEDS_NEW_KOPF
 def test_update_with_a_version_survives_a_race_and_a_late_arrival(explore):
     names = [f"{it} at app update databases/default/mine/status" for it in ("race", "late")]
@@ -275,6 +277,7 @@ def test_watch_that_survives_only_a_regular_end_is_found(kube):
     )
 
 
+@pytest.mark.long
 @NEEDS_KOPF
 def test_sweep_leads_to_the_crash_that_loses_a_write(kube, monkeypatch):
     monkeypatch.setattr(search, "SWEEPS_FROM_S", 0.0)

@@ -53,6 +53,7 @@ def queue_scenario(images, operator=OPERATOR, steps=({"exec": CREATE},), recover
     }
 
 
+@pytest.mark.long
 def test_search_without_images_says_where_the_operator_is_stuck(conclave, tmp_path):
     (tmp_path / "s.yaml").write_text(yaml.safe_dump(queue_scenario({})))
     only = "--only=crash at operator create services/mail/mine"

@@ -43,6 +43,7 @@ def transfer(cluster: LiveCluster, leader: str) -> None:
     assert cluster.client.transfer()["from"] == leader
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("shared", ["etcd"], indirect=True)
 @pytest.mark.parametrize("deed", [pause, transfer])
 def test_leader_of_a_real_etcd_is_replaced(cluster: LiveCluster, deed: Deed) -> None:

@@ -54,6 +54,7 @@ def pids(cluster: LiveCluster) -> list[int | None]:
     return [node["pid"] for node in cluster.status()["nodes"]]
 
 
+@pytest.mark.first_in_ci
 @on_every_engine
 @pytest.mark.parametrize("way", ["{leader}-{node}", "{leader}:{node}", "{node}:{leader}"])
 def test_follower_that_is_cut_off_degrades_the_cluster(healthy: LiveCluster, way: str) -> None:

@@ -154,6 +154,7 @@ def test_root_runs_no_file_of_the_data_volume(podman: Podman, image: str, tmp_pa
     assert podman(*run, f"--user={USER}", image, "sh", "-lc", "true") == "ran\n"
 
 
+@pytest.mark.long
 def test_nonroot_target_serves_under_the_restricted_profile(podman: Podman) -> None:
     options = "--cap-drop=ALL --security-opt=no-new-privileges --read-only --network=none"
     with podman.running(
@@ -166,6 +167,7 @@ def test_nonroot_target_serves_under_the_restricted_profile(podman: Podman) -> N
         assert podman("exec", "--user=0", name, "find", "/", "-xdev", "-perm", "/6000") == ""
 
 
+@pytest.mark.long
 def test_variables_of_etcd_neither_stop_nor_hide_a_cluster(
     podman: Podman, image: str, tmp_path: Path
 ) -> None:

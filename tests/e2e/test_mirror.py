@@ -288,6 +288,7 @@ def reached(client: EtcdClient, wanted: State) -> bool:
         return False
 
 
+@pytest.mark.first_in_ci
 def test_prefix_takes_another_place_and_extras_stay_unless_told(
     ground: Ground, ends: tuple[Seat, Seat]
 ) -> None:
@@ -437,6 +438,7 @@ def test_second_mirror_to_the_same_place_ends_one_of_them(
     until(lambda: state(dest) == wanted)
 
 
+@pytest.mark.first_in_ci
 def test_revision_to_begin_with_counts_only_once(ground: Ground, ends: tuple[Seat, Seat]) -> None:
     source, dest = (ground.client(seat) for seat in ends)
     put(source, "key", "1")

@@ -49,6 +49,7 @@ def test_node_that_missed_every_kind_of_write_catches_up(cluster: LiveCluster) -
     assert granted.ID in [lease.ID for lease in leases.leases]
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("command", ["restart", "kill"])
 def test_rolling_command_takes_the_leader_last(cluster: LiveCluster, command: str) -> None:
     cluster.client.transfer("n1")

@@ -144,7 +144,7 @@ def trace(home):
     [
         pytest.param(search_on_kubernetes, marks=[NEEDS_ALL, pytest.mark.long]),
         pytest.param(search_on_etcd, marks=pytest.mark.long),
-        pytest.param(drill, marks=NEEDS_ALL),
+        pytest.param(drill, marks=[NEEDS_ALL, pytest.mark.long]),
         trace,
     ],
 )

@@ -199,6 +199,7 @@ def test_claim_outlives_the_pod_and_other_files_do_not(run):
     assert lines == ["1", "1", "2", "1"]
 
 
+@pytest.mark.long
 def test_exits_decide_the_status_and_the_manifests_command_never_runs(run):
     objects = (
         pod("fails", "exit", "3", restart="Never"),

@@ -123,6 +123,7 @@ def test_volume_in_the_project_hides_the_users_files(project, others):
     assert f"an empty directory replaces the hostPath volume at {cache}" in result.stderr
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize(
     ("path", "source", "within", "reason"),
     [
@@ -242,6 +243,7 @@ def test_fields_of_the_pod_act_or_get_a_note(project):
     assert project.kept.exists()
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("within", [AS_USER, NO_NAMESPACES])
 def test_working_directory_may_be_a_volume(project, within):
     result = project.run(workload({"/data": FILES}, workingDir="/data"), "ls", within=within)
@@ -282,6 +284,7 @@ def test_error_of_a_start_has_no_secret(project):
     assert "CONCLAVE_ENDPOINTS" not in result.stderr
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize(("kind", "suffix"), [("StatefulSet", "0"), ("DaemonSet", "local-1")])
 def test_other_workloads_have_their_pods(project, kind, suffix):
     node = {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}

@@ -77,6 +77,7 @@ def test_member_that_does_not_return_is_reported_with_its_repair(
     staging.await_service()
 
 
+@pytest.mark.long
 def test_command_without_effect_aborts_the_drill(operator: Operator) -> None:
     path = operator.drill({"pause": "b"}, {"sleep": "4m"})
 

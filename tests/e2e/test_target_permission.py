@@ -142,6 +142,7 @@ def test_programs_get_through_no_door(operator: Operator, step: str) -> None:
     assert ended.reasons.startswith("a request from your program was refused: the key range")
 
 
+@pytest.mark.long
 def test_flag_allows_a_compaction(staging: Staging, tmp_path: Path) -> None:
     with staging.client() as client, at_home(tmp_path) as home:
         old = client.put(rpc.PutRequest(key=THEIRS[0], value=b"old")).header.revision

@@ -96,6 +96,7 @@ def shared(
 # A member exits.
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("side", [0, 1], ids=["direct", "traced"])
 def test_port_refuses_once_a_connection_has_noticed_a_kill(cluster: LiveCluster, side: int) -> None:
     port = ports_of(cluster)[side]

@@ -76,6 +76,7 @@ def test_go_client_without_a_time_limit_is_found(cluster: LiveCluster, tmp_path:
     assert done.row["failed_share"] > 0
 
 
+@pytest.mark.long
 def test_watch_that_starts_again_from_now_is_found(cluster: LiveCluster) -> None:
     done = drill(cluster, Case("compaction", True, f"{WORKER} skips", FRESH), allowed_s=1)
 

@@ -255,6 +255,7 @@ HTTP2 = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("shape", HTTP2)
 def test_http2_framing_does_not_block(member: TimedMember, shape: str) -> None:
     member.send_frames(HTTP2[shape]())

@@ -76,6 +76,7 @@ SAME_TYPES = (
 )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", SAME_TYPES)
 def test_other_families_of_etcd_have_its_type_and_labels(
     served: ServedMember, etcd: EtcdProcess, name: str
