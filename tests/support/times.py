@@ -21,14 +21,14 @@ import pytest
 TESTS_SHOWN, FILES_SHOWN = 50, 15
 PHASES = ("setup", "call", "teardown")
 BUDGETS_S = {
-    "quick": 620,
-    "clusters": 2_700,
-    "drills": 700,
-    "searches": 650,
-    "pages": 650,
+    "quick": 600,
+    "clusters": 2_900,
+    "drills": 600,
+    "searches": 600,
+    "pages": 600,
     "kubernetes": 700,
-    "kubernetes-searches": 850,
-    "containers": 550,
+    "kubernetes-searches": 800,
+    "containers": 450,
     "simulations": 450,
 }
 """The sum of each group's tests in CI, on two cores."""
