@@ -75,7 +75,10 @@ def new_seeds(count: int) -> range:
 
 @pytest.mark.parametrize(
     "seed",
-    [*new_seeds(8)[:3], *(pytest.param(n, marks=pytest.mark.slow) for n in new_seeds(8)[3:])],
+    [
+        pytest.param(seed, marks=[pytest.mark.slow] if n >= 3 else [])
+        for n, seed in enumerate(new_seeds(8))
+    ],
 )
 def test_new_seed_holds(seed: int) -> None:
     assert_holds(simulate(plan_of(seed, STEPS)))

@@ -51,9 +51,7 @@ class Message(NamedTuple):
 
 
 def messages_in(source: str, file: str) -> Iterator[Message]:
-    """Yield the texts of a module, with `{}` for the values in them."""
-    if "conclave " not in source and "hint" not in source.lower():
-        return  # `mistakes` would ignore them all
+    """Yield all texts of a module, with `{}` for the values in them."""
     nodes = list(ast.walk(ast.parse(source)))
     parts = {part for node in nodes if isinstance(node, ast.JoinedStr) for part in node.values}
     hints = [node.value for node in nodes if isinstance(node, ast.keyword) and node.arg == "hint"]
