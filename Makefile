@@ -88,7 +88,7 @@ install-check: .venv/installed
 	$(MODULE) tests.install
 
 ##@ Run one group of slow tests
-.PHONY: $(TEST_GROUPS:%=test-%) test-languages
+.PHONY: $(TEST_GROUPS:%=test-%) test-connect test-languages
 
 ## test-clusters: Members, the supervisor, the proxy, the commands and the Python API
 ## test-drills: Drills, also against an external etcd
@@ -103,6 +103,10 @@ $(TEST_GROUPS:%=test-%): test-%: compile
 
 # Most pages are in one file, and they share no cluster.
 test-pages: SPREAD = --dist worksteal
+
+## test-connect: All tests of external etcds, with another release of etcd [ETCD KUBE_BIN]
+test-connect: compile
+	PATH="$(if $(ETCD),$(abspath $(dir $(ETCD))):)$$PATH" $(PYTEST) -n 2 tests/e2e/test_connect*.py
 
 ## test-languages: Searches of programs in Go, Java and Rust (not in CI)
 test-languages: compile

@@ -207,7 +207,7 @@ def run(content: int, progress: int, launched_at: float) -> int:
     from dataclasses import replace
 
     from conclave.cluster.daemon import daemon
-    from conclave.cluster.management.program import NODE, etcd_program, target_program
+    from conclave.cluster.management.program import NODE, etcd_program, external_program
     from conclave.cluster.settings.config import ClusterConfig
     from conclave.node.unsynced import skip_syncs
 
@@ -217,7 +217,7 @@ def run(content: int, progress: int, launched_at: float) -> int:
         config = ClusterConfig.from_document(request["config"])
         if config.unsafe_no_fsync:
             skip_syncs()  # after the fork of the zygote, because services may need privileges
-        program = target_program() if outside else etcd_program() if real else NODE
+        program = external_program(config) if outside else etcd_program() if real else NODE
         program = replace(program, conclave=tuple(request["conclave"]))
         return daemon.run(config, zygote, progress, launched_at, program, owner=owner)
     finally:

@@ -9,6 +9,7 @@ from conclave.cluster.client.etcd_access import as_owner
 from conclave.cluster.client.permission import check_owned
 from conclave.cluster.model.document import Alarm, StatusDocument
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.external import check_maintenance
 from conclave.cluster.model.hints import FREE_SPACE
 from conclave.node.config import QUOTA_BYTES
 from conclave.node.proto import rpc
@@ -37,7 +38,9 @@ def disarm(
         Conflict: without `force`, a database is still full, or may be corrupt.
     """
     status = read_status()
-    check_owned(status, "disarming alarms")
+    check_maintenance(status, "alarm.disarm")
+    if "target" in status:
+        check_owned(status, "disarming alarms")
     with as_owner("disarm the alarms", status, token, login) as client:
         alarms = client.alarms()
         if not force and any(each.alarm == rpc.AlarmType.CORRUPT for each in alarms):
@@ -62,7 +65,7 @@ def _check_space(status: StatusDocument, token: str, login: tuple[str, str] | No
     quota = int(status.get("settings", {}).get("quota-backend-bytes", 0)) or QUOTA_BYTES
     for node in status["nodes"]:
         serves = node["state"] == "running" and node.get("health") != "unavailable"
-        if not serves or node["role"] == "learner":
+        if not (serves and node.get("reachable", True)) or node["role"] == "learner":
             continue
         what = f"read the database size of {node['name']}"
         with as_owner(what, status, token, login, endpoints=[node["client"]]) as client:

@@ -17,6 +17,7 @@ from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Inconsistent, WaitTimeout
+from conclave.cluster.model.external import check_maintenance
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
@@ -41,6 +42,8 @@ def compare(status: StatusDocument, timeout_s: float, token: str = "") -> int:
     """
     deadline = time.monotonic() + timeout_s
     voters = [node for node in status["nodes"] if _is_running_voter(node)]
+    if hidden := [node["name"] for node in voters if not node.get("reachable", True)]:
+        raise ClusterError(f"cannot compare the keys of {hidden[0]}: it does not respond")
     reason = "no voting member is running"
     while time.monotonic() <= deadline and voters:
         try:
@@ -97,6 +100,7 @@ def compact(
     """
     if revision is not None and not (isinstance(revision, int) and revision > 0):
         raise BadRequest(f"the revision must be a positive number, not {revision!r}")
+    check_maintenance(status, "compact")
     _check_room_to_compact(status)
     limit_s = idle_s if timeout_s is None else timeout_s
     with as_owner("compact the history", status, token, login, timeout_s=limit_s) as client:
@@ -129,7 +133,7 @@ def _compaction_limit(
 ) -> Callable[[], float] | None:
     """An `EtcdClient.time_left` that follows a member's store; None = it is not conclave's."""
     node = next((each for each in status["nodes"] if int(each["id"], 16) == member_id), None)
-    if node is None or "target" in status:
+    if node is None or "target" in status or "connection" in status:
         return None
     paths, name = ClusterPaths(Path(status["directory"]), Path()), node["name"]
     watch = StoreWatch(paths.database(name), node["pid"])

@@ -20,7 +20,7 @@ from conclave.cluster.model.errors import (
     OutcomeUnknown,
 )
 from conclave.cluster.model.hints import AS_ROOT
-from conclave.cluster.model.node_choice import serving_first
+from conclave.cluster.model.node_choice import endpoints_of, serving_first
 from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import (
     AnswerLost,
@@ -91,6 +91,8 @@ def serving_endpoints(status: StatusDocument) -> list[str]:
     Raises:
         Degraded: no voter runs.
     """
+    if "connection" in status:  # an advertised URL may lead to another cluster
+        return serving_first(status, endpoints_of(status))
     voters = [
         node for node in status["nodes"] if node["state"] == "running" and node["role"] != "learner"
     ]

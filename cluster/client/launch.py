@@ -262,7 +262,7 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
         return None
     if stored is not None:
         check_beginning(config, stored[0])
-        _check_tls(config, stored[0])
+        _check_access(config, stored[0])
     if config.nodes != len(status["nodes"]) and not status.get("operation"):
         raise Conflict(
             f"cluster {config.name!r} is running with {len(status['nodes'])} nodes, not "
@@ -313,8 +313,10 @@ def _is_ephemeral(paths: ClusterPaths) -> bool:
         return True
 
 
-def _check_tls(wanted: ClusterConfig, stored: ClusterConfig) -> None:
-    """Check that a running cluster has the requested TLS settings."""
+def _check_access(wanted: ClusterConfig, stored: ClusterConfig) -> None:
+    """Check that a running cluster is reached as requested."""
+    if wanted.is_connected:
+        raise Conflict(f"another command has just connected {wanted.name!r}", hint="conclave ls")
     if wanted.tls != stored.tls:
         how = "with TLS" if stored.tls.on else "without TLS"
         raise Conflict(

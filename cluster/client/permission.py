@@ -18,7 +18,8 @@ from typing import Any, Final
 import msgspec
 
 from conclave.cluster.model.document import StatusDocument, TargetDocument, TlsDocument
-from conclave.cluster.model.errors import Unsafe
+from conclave.cluster.model.errors import Degraded, Unsafe
+from conclave.cluster.model.external import check_not_connected
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_end, prefix_range
 from conclave.node.proto import election, lock, rpc
@@ -249,6 +250,8 @@ def client_for(
     Args:
         status: that of their cluster; None = the user has named the endpoints.
     """
+    if status is not None and not endpoints:
+        raise Degraded("no member responds", hint="conclave health")
     target = None if status is None else status.get("target")
     if target is None:
         return EtcdClient(endpoints, **options)
@@ -260,7 +263,9 @@ def check_owned(status: StatusDocument | None, what: str) -> None:
 
     Raises:
         Unsafe: it is a target.
+        BadRequest: it is a connected cluster.
     """
+    check_not_connected(status, what)
     if status is not None and "target" in status:
         raise Unsafe(
             f"{what} is not allowed on a target: its keys are shared with other clients",

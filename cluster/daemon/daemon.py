@@ -18,10 +18,9 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
-from functools import partial
 from itertools import count
 from pathlib import Path
 from random import SystemRandom
@@ -81,7 +80,7 @@ from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
 from conclave.cluster.process.zygote import ForkedChild, Zygote, become_subreaper
-from conclave.cluster.resources.ports import Reservation, choose
+from conclave.cluster.resources.ports import Reservation, choose, reserve
 from conclave.cluster.resources.served_nodes import ServedNodes, create_record
 from conclave.cluster.services.relay import ServiceRelay
 from conclave.cluster.services.services import Services
@@ -140,7 +139,7 @@ class Daemon:
     ) -> None:
         own_token = engine.token()
         files = credentials.client if credentials is not None else None
-        self._load_members = partial(program.members, files, own_token, engine.login())
+        self._load_members = lambda: program.members(files, self._token(), engine.login())
         self._client_files = files
         self._own_token = own_token
         self._config = config
@@ -152,7 +151,7 @@ class Daemon:
         self.events.follow(
             lambda event: trial.confirm() if event["type"] == "cluster.ready" else None
         )
-        record = ServedNodes(paths.started, self.events)
+        record = ServedNodes(paths.started, None if config.is_connected else self.events)
         server = credentials.server if credentials is not None else None
         self._registry = NodeRegistry(
             config, identity, paths, reservation, record, server, own_token, engine, reach
@@ -210,6 +209,8 @@ class Daemon:
         SavedStates(self._commands, self._registry, replacement)
         RecoveryCommands(self._commands, replacement, worker)
         MaintenanceCommands(self._commands, requests, worker, self.status, self._token)
+        if config.is_connected:
+            self._connect_engine()
         self._seeding = Seeding(config, replacement, worker)
         self.supervisor.await_stores = self._seeding.complete
         self._turns.reconcilers += [replacement, controller]
@@ -230,6 +231,15 @@ class Daemon:
         self.wipe = config.ephemeral
         self.failure = ""
         """Why the cluster ends, if no command stopped it."""
+
+    def _connect_engine(self) -> None:
+        """Let the members of an external etcd take the place of own nodes."""
+        from conclave.cluster.engine.external.engine import ConnectedEngine  # few clusters need it
+        from conclave.cluster.management.members.maintenance import ConnectedMaintenance
+
+        assert isinstance(self._engine, ConnectedEngine)
+        self._engine.observe(self.supervisor)
+        ConnectedMaintenance(self._commands, self._engine, self._requests, self._forker.fork)
 
     # Start and stop.
 
@@ -258,10 +268,12 @@ class Daemon:
             self._paths,
             management.handle,
             self._client_files,
-            self._own_token,
+            self._token,
             self._conclave,
         )
-        self.events.append("cluster.starting", nodes=len(self.supervisor.nodes))
+        self.events.append(
+            "cluster.starting", nodes=len(self.supervisor.nodes) or self._config.nodes
+        )
         helpers = [
             asyncio.create_task(self.supervisor.tick()),
             asyncio.create_task(self.supervisor.health.watch()),
@@ -288,6 +300,12 @@ class Daemon:
         self.events.close()
 
     async def _start_and_reconcile(self, progress: ProgressPipe, launched_at: float) -> None:
+        if (remote := self.supervisor.health.remote) is not None:  # there is nothing to start
+            await remote.refresh()
+            self.supervisor.health.record(not self.supervisor.closing)
+            progress.report("ready", (time.monotonic() - launched_at) * 1e3, status=self.status())
+            progress.close()
+            return
         await self._start(progress, launched_at)
         await self._turns.keep_trying()
 
@@ -412,7 +430,7 @@ class Daemon:
         self.events.append("cluster.stopping")
         self.supervisor.closing = True
         self.supervisor.faults.clear_all()
-        nodes = self.supervisor.nodes
+        nodes = self._own_nodes()
         await self._services.close(timeout_ms)
         try:
             if self._engine.leader_leaves_last:
@@ -444,7 +462,11 @@ class Daemon:
         )
 
     def _all_down(self) -> bool:
-        return all(node.state not in LIVE for node in self.supervisor.nodes)
+        return all(node.state not in LIVE for node in self._own_nodes())
+
+    def _own_nodes(self) -> Iterable[Node]:
+        """The nodes that stop with the supervisor."""
+        return () if self._config.is_connected else self.supervisor.nodes
 
     # Answers for the management socket.
 
@@ -529,10 +551,10 @@ class Daemon:
         if (login := self._engine.login()) is not None:  # the token of a user expires
             with suppress(ClusterError):
                 self._own_token = await asyncio.to_thread(self._engine.token)
-        return {"token": self._own_token, "login": login}
+        return {"token": self._token(), "login": login}
 
     def _token(self) -> str:
-        return self._own_token
+        return self._engine.token() if self._config.is_connected else self._own_token
 
     def _connect(self, failures: int) -> EtcdClient:
         """A client that prefers the leader, and after each failure the next member."""
@@ -704,15 +726,18 @@ def _run_locked(
         credentials = _credentials(config, paths, reach)
         names = [*identity.names, *changes.by_node] if identity else config.names
         places = max(node_number(name) for name in names)  # removed nodes leave gaps
-        reservation = choose(
-            paths.ports, config.host, places, new_base, paths.peer_ports, reach.addresses
-        )
+        if config.is_connected:
+            reservation = reserve(config.host, [])
+        else:
+            reservation = choose(
+                paths.ports, config.host, places, new_base, paths.peer_ports, reach.addresses
+            )
         files = credentials.client if credentials is not None else None
         engine = program.engine(config, paths.for_members(), reservation, files)
         if identity is None:
             identity = engine.draw(config.names)
         trial.save(config, identity)
-        if not config.ephemeral:
+        if not (config.ephemeral or config.is_connected):
             create_record(paths, identity.names)
         directories.record_location()
         daemon = Daemon(
@@ -744,9 +769,9 @@ def _reading_snapshot(progress: ProgressPipe) -> AbstractContextManager[None]:
 def _credentials(config: ClusterConfig, paths: ClusterPaths, reach: Reach) -> Credentials | None:
     """The certificate files of the cluster; None = TLS is off."""
     if config.target:
-        from conclave.cluster.engine.target import credentials_of
+        from conclave.cluster.engine.external.description import described_in
 
-        return credentials_of(config.target)
+        return described_in(config).credentials()
     return prepare(config.tls, paths.for_members().data, config.name, config.host, reach.names)
 
 
@@ -756,6 +781,9 @@ def _resolve_config(
     """The configuration to run, the stored identity (None = new cluster), and the first port to
     choose from (0 = keep the ports, ANY_PORTS = any)."""
     stored, identity = configuration.load(paths.config) or (None, None)
+    if stored is not None and (wanted.target or stored.target):
+        configuration.check_beginning(wanted, stored)
+        return wanted, None, 0  # an external etcd has no data here
     if stored is not None and may_begin_again(wanted, stored, paths):
         stored, identity = None, None
     if stored is None and wanted.seed_path:

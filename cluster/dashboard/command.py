@@ -6,7 +6,7 @@ closed. So an open page finds the next supervisor at the same port.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -58,7 +58,7 @@ class DashboardCommand:
         paths: ClusterPaths,
         management: Handle,
         tls: ClientFiles | None,
-        token: str,
+        token: Callable[[], str],
         conclave: Sequence[str],
     ) -> None:
         self._conclave = conclave
@@ -130,7 +130,7 @@ class DashboardCommand:
         return dashboard
 
     def _forward(self, request: Request, response: Responder) -> None:
-        """Answer a request of the page like one on the management socket, with one exception."""
+        """Answer a request of the page like one on the management socket, with two exceptions."""
         from conclave.cluster.dashboard.server import refuse
 
         if request.path == "/v1/rpc" and chooses_files(request.body):
@@ -139,15 +139,26 @@ class DashboardCommand:
                 403,
                 "only the command line can name files, set the drill directory or add services",
             )
+        elif request.path == "/v1/rpc" and self._reveals_password(request.body):
+            refuse(response, 403, "only the command line gets the password of an external etcd")
         else:
             self._management(request, response)
+
+    def _reveals_password(self, body: bytes) -> bool:
+        with suppress(BadRequest):  # the management API refuses it
+            is_token = decode(body, Envelope, "the request").method == "token"
+            return is_token and self._supervisor.config.is_connected
+        return False
 
     def _endpoint(self) -> str:
         """The endpoint of the leader, else of any member that serves."""
         leader = self._supervisor.readiness.leadership.leader
         serving = self._supervisor.nodes.serving
         first = [node for node in serving if node.name == leader] or serving
-        return first[0].endpoint if first else ""
+        if not first:
+            return ""
+        is_connected = self._supervisor.config.is_connected
+        return first[0].direct_endpoint if is_connected else first[0].endpoint
 
     def _context(self) -> SSLContext | None:
         from conclave.transport.tls.context import client_context

@@ -41,7 +41,7 @@ class Keyspace:
         self,
         endpoint: Callable[[], str],
         tls: Callable[[], ssl.SSLContext | None],
-        token: str,
+        token: Callable[[], str],
         read_only: bool = False,
     ) -> None:
         self._read_only = read_only
@@ -71,8 +71,8 @@ class Keyspace:
             send_error(response, error)
             return
         headers = {"Host": "member", "Connection": "close"}
-        if self._token:
-            headers["Authorization"] = self._token
+        if token := self._token():
+            headers["Authorization"] = token
         begun = False
         guard = None
         if request.path == "/v3/watch":

@@ -165,8 +165,13 @@ def belongs_to(directory: Path, name: str) -> bool:
 
 
 def is_target(known: KnownCluster) -> bool:
-    """Whether the supervisor controls an etcd that others run, for one drill."""
+    """Whether it is an external etcd: a connected cluster, or the target of a drill."""
     return _is_set(known, "target")
+
+
+def is_connected(known: KnownCluster) -> bool:
+    """Whether it is an external etcd that `conclave connect` has named."""
+    return is_target(known) and not is_ephemeral(known)
 
 
 def is_ephemeral(known: KnownCluster) -> bool:

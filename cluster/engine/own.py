@@ -1,7 +1,7 @@
 """The interface `Engine`, and the engine for conclave's own nodes.
 
 An *engine* adapts the supervisor to the program that the nodes run: conclave's own, a real etcd
-(`cluster.engine.etcd`), or an etcd that others run (`cluster.engine.target`).
+(`cluster.engine.etcd`), or an external etcd (`cluster.engine.external`).
 
 For every engine, the supervisor forks processes, sends signals, and reads what nodes report. An
 engine defines the rest: member IDs, configuration of the processes, peer addresses, and additional
@@ -11,8 +11,7 @@ processes.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from types import MappingProxyType
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 import msgspec
@@ -43,8 +42,6 @@ class Engine(Protocol):
     Methods with a body are for engines that derive from this class and have nothing to add.
     """
 
-    refused: Mapping[str, str] = MappingProxyType({})
-    """Commands that the engine does not support → the reason."""
     permission: Permission | None = None
     """What may be done to a cluster that others run; None = the cluster is conclave's."""
     peers_use_tcp: bool = False
@@ -72,6 +69,14 @@ class Engine(Protocol):
     ) -> msgspec.Struct:
         """The configuration of a node's process; see
         `cluster.resources.node_config.node_config`."""
+
+    def check_command(self, method: str) -> None:
+        """Check a management command before it runs.
+
+        Raises:
+            BadRequest: the engine does not permit it.
+        """
+        return
 
     def token(self) -> str:
         """The token with which the supervisor calls the members; "" = they know none.

@@ -1,4 +1,4 @@
-"""The engine for a *target*: an etcd that others run, and that a drill may break.
+"""The engine for a *target*: an external etcd with the permission for the faults of one drill.
 
 Each member gets two helpers:
 - An *attendant* runs the user's shell commands that kill, start and pause it.
@@ -16,7 +16,6 @@ drill at a time (`target_access`), and does only what the user has agreed to
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
@@ -27,44 +26,36 @@ import msgspec
 
 from conclave.cluster.client.permission import Permission
 from conclave.cluster.engine.effect import Effect
+from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
+from conclave.cluster.engine.external.engine import ExternalEngine
 from conclave.cluster.engine.figures import alarms_of
 from conclave.cluster.engine.guard import check_hit
 from conclave.cluster.engine.member_network import MemberNetworks, isolated
 from conclave.cluster.engine.observer import Observed, Observer, Tls
-from conclave.cluster.engine.own import Engine, Fork
+from conclave.cluster.engine.own import Fork
 from conclave.cluster.engine.target_access import DrillLock, TargetAccess
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed, Unsafe
+from conclave.cluster.model.errors import BadRequest, StartFailed, Unsafe
 from conclave.cluster.model.state import State
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.outside_child import OutsideChild
 from conclave.cluster.process.shell import LOCAL
 from conclave.cluster.process.zygote import ForkedChild
-from conclave.cluster.resources.node_config import NodeResources
 from conclave.cluster.resources.ports import Reservation
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
-from conclave.cluster.settings.tls import Credentials
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.faults.schema import CLIENTS, LinkFault
 from conclave.node.proto import rpc
-from conclave.transport.tls import ClientFiles, ServerFiles
+from conclave.transport.tls import ClientFiles
 
-PASSWORD: Final = "CONCLAVE_TARGET_PASSWORD"  # noqa: S105 (the name of a variable)
-"""The password of the etcd user. It is in no file of the cluster."""
-NO_SERVER: Final = ServerFiles(cert_file="", key_file="")
-NEVER_S: Final = 253_370_764_800.0
-"""The year 9999. conclave does not track the expiry of a target's certificates."""
 SILENCE_S: Final = 3.0
 RENEWAL_S: Final = 3.0
 LOGIN_PAUSE_S: Final = 0.2
 """A login costs the member the time of a password hash."""
-FIXED: Final = "conclave does not manage the members of an external etcd"
 REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     {
-        **dict.fromkeys(("add", "promote", "remove", "replace", "save", "restore"), FIXED),
-        **dict.fromkeys(("recover", "install", "snapshot.restore"), FIXED),
         "authenticate": "the target file names the user",
         "slow": "the target has no command for this fault",
         "failpoint": "failpoints are not supported on a target",
@@ -73,28 +64,20 @@ REFUSED: Final[Mapping[str, str]] = MappingProxyType(
 )
 
 
-class TargetMember(msgspec.Struct, frozen=True, kw_only=True):
-    """A member that others run."""
+class TargetMember(ExternalMember, frozen=True, kw_only=True):
+    """A member, with the commands that inject its faults."""
 
-    name: str
-    id: int
-    endpoint: str
     process: Outside
     network: Outside | None = None
     """The commands that cut (`pause`) and restore (`resume`) its network; None = there are none."""
-    learner: bool = False
     database_bytes_max: int
     """The drill ends when the database is larger. This limit is below etcd's quota."""
 
 
-class TargetCluster(msgspec.Struct, frozen=True, kw_only=True):
-    """An etcd that others run, and what may be done to it."""
+class TargetCluster(ExternalCluster, frozen=True, kw_only=True):
+    """An external etcd, and what a drill may do to it."""
 
-    cluster_id: int
-    members: tuple[TargetMember, ...]
-    tls: ClientFiles | None = None
-    user: str = ""
-    """Its password is in the environment variable PASSWORD."""
+    members: tuple[TargetMember, ...] = ()
     permission: Permission
 
 
@@ -157,11 +140,8 @@ class ObservedMember:
             self.objection = ""
 
 
-class TargetEngine(Engine):
+class TargetEngine(ExternalEngine[TargetCluster]):
     """The engine of one target."""
-
-    refused = REFUSED
-    leader_leaves_last = False
 
     def __init__(
         self,
@@ -176,10 +156,9 @@ class TargetEngine(Engine):
             StartFailed: the target refuses the user.
             Unsafe: another drill runs there.
         """
-        self._cluster = msgspec.json.decode(config.target, type=TargetCluster)
+        super().__init__(msgspec.json.decode(config.target, type=TargetCluster), paths)
         self._members = {member.name: member for member in self._cluster.members}
         self._tls = None if tls is None else Tls(tls)
-        self._paths = paths
         self._networks = MemberNetworks(self._network)
         self._served = asyncio.Event()
         self._served.set()
@@ -202,18 +181,13 @@ class TargetEngine(Engine):
         rows = tuple((member.name, member.id) for member in self._cluster.members)
         return Identity(self._cluster.cluster_id, rows)
 
-    def process_config(
-        self,
-        config: ClusterConfig,
-        identity: Identity,
-        paths: ClusterPaths,
-        shared: dict[str, NodeResources],
-        name: str,
-        **_: object,
-    ) -> OutsideOrder:
-        """What the attendant of a member needs."""
-        process, log = self._members[name].process, str(paths.log(name))
-        return OutsideOrder(name, process, str(paths.data), environment(), log)
+    def check_command(self, method: str) -> None:
+        super().check_command(method)
+        if method in REFUSED:
+            raise BadRequest(f"{method}: {REFUSED[method]}", hint="conclave status")
+
+    def process_of(self, name: str) -> Outside:
+        return self._members[name].process
 
     def _network(self, name: str) -> OutsideOrder | None:
         """What the attendant of a member's network needs. A partition may cut off a member that it
@@ -223,11 +197,8 @@ class TargetEngine(Engine):
             Unsafe: the member may not be cut off.
         """
         self._cluster.permission.check_fault("partition", [name])
-        network, paths = self._members[name].network, self._paths
-        if network is None:
-            return None
-        log = str(paths.log(name))
-        return OutsideOrder(f"{name}-network", network, str(paths.data), environment(), log)
+        network = self._members[name].network
+        return None if network is None else self.order_for(name, network, "-network")
 
     def token(self) -> str:
         """A new token of the etcd user, if the target file names one."""
@@ -236,11 +207,6 @@ class TargetEngine(Engine):
         except ClientError as error:
             text = f"failed to authenticate as etcd user {self._cluster.user!r}: {error}"
             raise StartFailed(text, hint="etcdctl --user NAME auth status") from error
-
-    def login(self) -> tuple[str, str] | None:
-        """The user of the target file. A token is not enough: a restarted member forgets it."""
-        user = self._cluster.user
-        return (user, os.environ.get(PASSWORD, "")) if user else None
 
     def client_url(self, name: str) -> str:
         """The member's own address."""
@@ -299,7 +265,7 @@ class TargetEngine(Engine):
         """Pauses, and cut links between members."""
         cut = isinstance(fault, LinkFault) and CLIENTS not in (fault.sender, fault.to)
         if not (cut or isinstance(fault, PauseFault)):
-            raise BadRequest("the target has no command for this fault")
+            super().check_supported(fault)
 
     def publish(self, faults: Iterable[InjectedFault]) -> None:
         """Cut the members off that reach no other, and restore the others."""
@@ -319,18 +285,6 @@ class TargetEngine(Engine):
             self._effects[name].cut(time.monotonic())
         if self._uncut:
             raise BadRequest(REFUSED["link"])
-
-    def check_power_loss(self) -> None:
-        """Not possible."""
-        raise BadRequest("the target has no command for a power loss")
-
-    def peer_url(self, name: str) -> str:
-        """There are no new nodes."""
-        raise Conflict(FIXED)
-
-    def service_endpoint(self, node: Node) -> str:
-        """The member itself. Only the proxy connects there."""
-        return self._members[node.name].endpoint
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
         """The child is the attendant. Note what is known about the member."""
@@ -378,11 +332,6 @@ class TargetEngine(Engine):
         self._lock.release()
 
 
-def environment() -> dict[str, str]:
-    """The environment variables for the commands of the target file."""
-    return {name: text for name, text in os.environ.items() if name != PASSWORD}
-
-
 async def _accompany(
     attendant: OutsideChild, on_end: Callable[[], None], observer: Observer
 ) -> None:
@@ -395,9 +344,3 @@ async def _accompany(
         observing.cancel()
         with suppress(asyncio.CancelledError):
             await observing
-
-
-def credentials_of(target: str) -> Credentials | None:
-    """The certificate files for the clients of a target; None = no TLS."""
-    files = msgspec.json.decode(target, type=TargetCluster).tls
-    return None if files is None else Credentials(NO_SERVER, files, NEVER_S)

@@ -5,23 +5,20 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
 from typing import Any, Protocol
 
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.condition import EventCondition, Healthy, StatusCondition, parse
 from conclave.cluster.management.params import Down, Health, Params, Resolve, Transfer, Wait
-from conclave.cluster.model.document import LEADER_SCHEMA, LeaderDocument, StatusDocument
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.catching_up import reporting
+from conclave.cluster.supervisor.status import leader_document
 from conclave.cluster.supervisor.table import Node
 
 RETRY_S = 0.05
-HEARTBEATS_MS_MAX = 2_000.0
-"""The longest wait for the heartbeats that show whether a limit is met now."""
 CONFIRMATION_MS_MAX = 5_000.0
 """The longest wait for a majority to confirm the leader, however long the election timeout is."""
 
@@ -76,13 +73,10 @@ class ClusterCommands:
         return self._daemon.status()
 
     async def _health(self, params: Health) -> Result:
-        monitor, limit_ms = self._supervisor.health, params.heartbeat_max_ms
-        if limit_ms is None:
-            return monitor.look()
-        look = partial(monitor.look_with_limit, limit_ms, time.monotonic_ns())
-        with suppress(WaitTimeout):
-            await self._supervisor.until(lambda: look()[1], HEARTBEATS_MS_MAX, "heartbeats")
-        return look()[0]
+        since_ns = time.monotonic_ns()
+        if (remote := self._supervisor.health.remote) is not None:
+            await remote.refresh()
+        return await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
 
     async def _leader(self, _: Params) -> Result:
         """A leader that is cut off, or hangs, reports nothing new for an election timeout. So the
@@ -100,7 +94,7 @@ class ClusterCommands:
                 end_ms = min(clock() + timeout_ms, last_end_ms)
                 continue
             if confirmed:
-                return self._leader_document(name, term)
+                return leader_document(supervisor, self._daemon.status())
             if clock() < end_ms:  # a new leader fails the reads that waited for its election
                 await asyncio.sleep(RETRY_S)
                 continue
@@ -112,26 +106,14 @@ class ClusterCommands:
         raise Degraded("there is no leader right now", hint="conclave wait leader")
 
     async def _is_confirmed(self, leader: str, timeout_ms: float) -> bool:
+        if (remote := self._supervisor.health.remote) is not None:
+            return await remote.confirms_leader(timeout_ms)
         nodes = self._supervisor.nodes
         # The endpoint of an external member is not known, but a follower's read needs it too.
         asked = nodes.get(leader) or next((n for n in nodes.serving if not n.learner), None)
         if asked is None or timeout_ms <= 0:
             return False
         return await self._daemon.confirms_leader(asked, timeout_ms)
-
-    def _leader_document(self, name: str, term: int) -> LeaderDocument:
-        election = self._supervisor.readiness.election
-        # The status has the endpoints for clients, which for a target are those of the proxy.
-        endpoints = {node["name"]: node["client"] for node in self._daemon.status()["nodes"]}
-        return {
-            "schema": LEADER_SCHEMA,
-            "cluster": self._supervisor.config.name,
-            "name": name,
-            "term": term,
-            "endpoint": endpoints.get(name),
-            "since": election["ts"],
-            "duration_ms": round(self._supervisor.events.now_ms() - election["t_ms"], 3),
-        }
 
     async def _resolve(self, params: Resolve) -> Result:
         names = resolve(params.selector, self._commands.candidates(), self._commands.random)
@@ -169,7 +151,7 @@ class ClusterCommands:
         return {"condition": params.condition, "waited_ms": waited_ms}
 
     async def _down(self, params: Down) -> Result:
-        names = [node.name for node in self._supervisor.nodes if node.live]
+        names = [node.name for node in self._supervisor.nodes if node.live and node.starts]
         await self._daemon.shut_down(wipe=params.wipe, timeout_ms=params.timeout_ms)
         return {"stopped": names, "wiped": params.wipe}
 

@@ -94,6 +94,10 @@ class Commands:
             assert name in METHODS
             self._handlers[name] = handler
 
+    def handler(self, method: str) -> Handler:
+        """The present handler of a command."""
+        return self._handlers[method]
+
     async def call(self, method: str, params: Mapping[str, Any]) -> Result:
         """Run a command.
 
@@ -103,8 +107,7 @@ class Commands:
         """
         if method not in self._handlers:
             raise BadRequest(f"unknown command {method!r}", data={"verbs": sorted(self._handlers)})
-        if method in self.engine.refused:
-            raise BadRequest(f"{method}: {self.engine.refused[method]}", hint="conclave status")
+        self.engine.check_command(method)
         parsed = parse_params(method, params, METHODS[method].params)
         try:
             return await self._handlers[method](parsed)

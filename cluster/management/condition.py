@@ -24,7 +24,7 @@ COMPARE = {
     "=": operator.eq,
 }
 FIGURE = re.compile(r"(term|commit|elections)\s*(>=|<=|>|<|=)\s*(\d{1,19})")
-NODE = re.compile(r"(?:node|service)\s+([\w-]+(?:\.leader)?)\s*=\s*([\w-]+)")
+NODE = re.compile(r"(?:node|service)\s+([\w.-]+)\s*=\s*([\w-]+)")
 EVENT = re.compile(r"event\s+([\w.*-]+)")
 LIVE_WORDS = frozenset(state.value for state in LIVE)
 DOWN_WORDS = frozenset(state.value for state in DOWN)

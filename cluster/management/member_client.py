@@ -115,15 +115,26 @@ class Members:
             raise ClusterError(text, hint=AS_ROOT if _needs_user(error) else "") from error
 
     def defragment(
-        self, endpoint: str, timeout_s: float, time_left: Callable[[], float] | None = None
+        self,
+        endpoint: str,
+        timeout_s: float,
+        time_left: Callable[[], float] | None = None,
+        *,
+        member_id: int = 0,
     ) -> None:
-        """Let a member rewrite its database. `time_left` is as for `EtcdClient`.
+        """Let a member rewrite its database. `time_left` is as for `EtcdClient`. With `member_id`,
+        the endpoint must lead to that member.
 
         Raises:
             ClusterError: it refused or did not answer.
         """
         try:
             with self._client([endpoint], timeout_s) as client:
+                if member_id and client.status().header.member_id != member_id:
+                    raise ClusterError(
+                        f"{endpoint} leads to several members",
+                        hint="connect with one endpoint for each member",
+                    )
                 client.time_left = time_left
                 client.defragment()
         except ClientError as error:

@@ -138,7 +138,7 @@ class ProcessCommands:
             if isinstance(node, Part):
                 return await act(node)
             await rolling.check(node)
-            await rolling.hand_over(node)
+            await rolling.hand_over(node, self._commands.handler("transfer"))
             was_away = node.state is not State.RUNNING
             await act(node)
             more_needed = was_away and nodes.voters_up < nodes.quorum_needed

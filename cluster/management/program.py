@@ -55,12 +55,13 @@ def etcd_program() -> Program:
     return Program(enter_etcd, EtcdEngine, load_members)
 
 
-def target_program() -> Program:
-    """An etcd that others run."""
+def external_program(config: ClusterConfig) -> Program:
+    """An external etcd: a connected cluster, or the target of a drill."""
+    from conclave.cluster.engine.external.engine import ConnectedEngine
     from conclave.cluster.engine.target import TargetEngine
     from conclave.cluster.process.attendant import enter as attend
 
-    return Program(attend, TargetEngine, load_members)
+    return Program(attend, ConnectedEngine if config.is_connected else TargetEngine, load_members)
 
 
 NODE = Program(enter, lambda *_: OwnEngine(), load_members)

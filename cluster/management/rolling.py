@@ -4,7 +4,8 @@
 
 After a node has failed the check or has not recovered, no further running node is touched. After
 the client has left, no further node at all is touched, and the current one still comes back.
-A node that is removed in the meantime is passed over.
+A node that is removed in the meantime is passed over. On a connected cluster, `defrag` works this
+way too, and the leader is always last.
 """
 
 from __future__ import annotations
@@ -14,8 +15,15 @@ from contextlib import suppress
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.caller import caller_has_left
-from conclave.cluster.management.commands import INTERRUPTED, Action, Commands, Result, Subject
-from conclave.cluster.management.params import Kill, RestartNodes
+from conclave.cluster.management.commands import (
+    INTERRUPTED,
+    Action,
+    Commands,
+    Handler,
+    Result,
+    Subject,
+)
+from conclave.cluster.management.params import Defrag, Kill, RestartNodes, Transfer
 from conclave.cluster.management.parts import Part
 from conclave.cluster.model.document import HealthDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, Unsafe, WaitTimeout
@@ -35,12 +43,15 @@ class Rolling:
         BadRequest, NoSuchNode: as `Commands.subjects`.
     """
 
-    def __init__(self, commands: Commands, params: Kill | RestartNodes, done: str) -> None:
+    def __init__(self, commands: Commands, params: Kill | RestartNodes | Defrag, done: str) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
         self._nodes = commands.supervisor.nodes
         self._params = params
         self._done = done
+        self._is_rolling = isinstance(params, Defrag) or params.rolling
+        self._is_forced = not isinstance(params, Defrag) and params.force
+        self._is_external = commands.supervisor.config.is_connected
         self._refusal: ClusterError | None = None
         self._gap_due = False
         self._places: dict[str, int] = {}
@@ -49,7 +60,7 @@ class Rolling:
         commands.subjects(params, params.nodes)  # checks the size of the request
         for place, word in enumerate(word for each in params.nodes for word in each.split(",")):
             for subject in commands.subjects(params, [word]):
-                self._add(subject, place)
+                self._add(subject, 0 if self._is_external else place)
         self._waiting = [subject.name for subject in self.subjects]
 
     def _add(self, subject: Subject, place: int) -> None:
@@ -118,7 +129,7 @@ class Rolling:
         come first, and the leader last. A node that the quorum needs is never left waiting."""
         nodes = self._nodes
         away = isinstance(subject, Node) and subject.state is not State.RUNNING
-        needed = away and nodes.voters_up <= nodes.quorum_needed and self._params.rolling
+        needed = away and nodes.voters_up <= nodes.quorum_needed and self._is_rolling
         leads = subject.name == self._supervisor.readiness.leadership.leader
         return not needed, self._places[subject.name], not away, leads
 
@@ -181,10 +192,11 @@ class Rolling:
             raise Unsafe(
                 f"not {self._done}, because quorum would be lost: "
                 + (causes or "the other members are not confirmed to be connected to the leader"),
-                hint="conclave health; --force accepts the outage",
+                hint="conclave health"
+                + ("" if self._is_external else "; --force accepts the outage"),
             )
 
-    async def hand_over(self, node: Node) -> None:
+    async def hand_over(self, node: Node, transfer: Handler) -> None:
         """Move leadership away from a node, and check again. Followers do not talk to each other,
         so only a new leader shows whether they can."""
         if node.name != self._supervisor.readiness.leadership.leader or not self._needs_check(node):
@@ -194,7 +206,7 @@ class Rolling:
         # A successor that is restarted later would cost another election.
         successors.sort(key=lambda name: (name in self._waiting, -self._places.get(name, 0)))
         with suppress(ClusterError):  # the node tries again when it stops
-            await self._commands.call("transfer", {"to": next(iter(successors), None)})
+            await transfer(Transfer(to=next(iter(successors), None)))
         await self.check(node)
 
     async def caught_up(self, node: Node) -> None:
@@ -229,7 +241,7 @@ class Rolling:
         """Whether the quorum must be checked before this node goes down. Not with one or two
         voters: they lose the quorum in any case."""
         votes = node.state is State.RUNNING and not node.learner and not node.removed
-        return votes and self._nodes.voters > 2 and not self._params.force
+        return votes and self._nodes.voters > 2 and not self._is_forced
 
 
 def _quorum_without(name: str, health: HealthDocument, within_ms: float) -> list[str]:

@@ -49,6 +49,7 @@ ReasonCode: TypeAlias = Literal[
     "unseen",
     "unfinished",
     "certificate",
+    "unreachable",
 ]
 Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore"]
 EVENT_SNAPSHOT = "snapshot"
@@ -102,7 +103,8 @@ class HealthDocument(TypedDict):
     may_fail: int
     """Failure tolerance: how many members can fail, in any combination, without losing quorum."""
     not_seen: NotRequired[list[str]]
-    """Links that `may_fail` relies on but that are not monitored, as human-readable text."""
+    """Links and members that the result relies on but that are not monitored, as human-readable
+    text."""
     reasons: list[HealthReason]
     members: list[MemberHealth]
     heartbeat_max_ms: NotRequired[float]
@@ -171,7 +173,10 @@ class NodeDocument(TypedDict):
     role: str
     """leader, follower, candidate or learner; "unknown" for a node that has not reported."""
     state: str
-    """stopped, starting, running, paused, stopping, exited, backoff or failed."""
+    """stopped, starting, running, paused, stopping, exited, backoff or failed. A member of a
+    connected cluster is running, exited or unknown."""
+    reachable: NotRequired[bool]
+    """Only in a connected cluster: whether the member responds at `client`."""
     health: NotRequired[HealthState]
     """`StatusDocument.health` has the reasons."""
     pid: int | None
@@ -419,6 +424,15 @@ class TargetDocument(TypedDict):
     """The certificate files for these endpoints."""
 
 
+class ConnectionDocument(TypedDict):
+    """An external etcd that is observed."""
+
+    cluster_id: str
+    """In lower-case hex; "0" = unknown."""
+    maintenance: bool
+    """Whether it was connected with `--allow-maintenance`."""
+
+
 class StatusDocument(TypedDict):
     """conclave/status.v1: the whole cluster at one moment."""
 
@@ -463,7 +477,9 @@ class StatusDocument(TypedDict):
     fault_hits: int
     """Hits of all faults in this run."""
     target: NotRequired[TargetDocument]
-    """Only for an external etcd."""
+    """Only during a drill on an external etcd."""
+    connection: NotRequired[ConnectionDocument]
+    """Only for a connected cluster. `endpoints` then has those at which a member has responded."""
     etcd: NotRequired[str]
     """The path of the program, with the engine `etcd`."""
     operation: NotRequired[Operation | None]
@@ -481,7 +497,7 @@ class LeaderDocument(TypedDict):
     endpoint: str | None
     """Its client endpoint: host:port, with TLS https://host:port; null for an external member."""
     since: str
-    """When it was elected, RFC 3339 UTC."""
+    """When it was elected, RFC 3339 UTC. For an external etcd: when it was first seen to lead."""
     duration_ms: float
     """Time since its election."""
 

@@ -50,3 +50,10 @@ def for_cluster(
 def for_repetition(cluster: str, hint: str) -> str:
     """Add `-c` to the advice to repeat a command that has chosen its cluster by itself."""
     return re.sub(AGAIN, f"\\g<advice> with -c {cluster}", hint)
+
+
+def free_space_hint(allows_maintenance: bool) -> str:
+    """The hint for the NOSPACE alarm. A connected cluster may not allow maintenance."""
+    if allows_maintenance:
+        return FREE_SPACE_HINT
+    return "connect with --allow-maintenance, or follow 'Maintenance' in etcd's operations guide"

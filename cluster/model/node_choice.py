@@ -39,7 +39,7 @@ def _obstacles(status: StatusDocument, node: NodeDocument) -> tuple[bool, ...]:
     names = {each["name"] for each in status["nodes"]}
     cut_from_clients = bool(cut - names)
     return (
-        node["state"] != "running",
+        node["state"] != "running" or not node.get("reachable", True),
         cut_from_clients,
         not _reaches_quorum(status, node),
         node.get("health") == "unavailable",

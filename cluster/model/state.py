@@ -8,6 +8,7 @@
     EXITED     it ended without `stop`. This includes `kill`, which a drill wants to see
     BACKOFF    it has exited, and waits for its automatic restart
     FAILED     it has exited, and a restart would not help
+    UNKNOWN    it is a member of a connected cluster, and neither seen to run nor to have exited
 
 A transition that is not in `TRANSITIONS` is an error of the caller.
 """
@@ -33,6 +34,7 @@ class State(Enum):
     EXITED = "exited"
     BACKOFF = "backoff"
     FAILED = "failed"
+    UNKNOWN = "unknown"
 
 
 class Trigger(Enum):
@@ -50,8 +52,8 @@ class Trigger(Enum):
     GIVE_UP = "give up"
 
 
-LIVE = frozenset({State.STARTING, State.RUNNING, State.PAUSED, State.STOPPING})
-"""States with a process."""
+LIVE = frozenset({State.STARTING, State.RUNNING, State.PAUSED, State.STOPPING, State.UNKNOWN})
+"""States in which there may be a process."""
 DOWN = frozenset(State) - LIVE
 
 TRANSITIONS: dict[tuple[State, Trigger], State] = {

@@ -103,6 +103,8 @@ class OutsideOrder(msgspec.Struct, frozen=True):
     directory: str
     environment: dict[str, str]
     log_path: str
+    may_start: bool = False
+    """Whether the first order may start a process that is not running."""
 
 
 def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
@@ -142,8 +144,9 @@ class Attendant:
         self._report = report
         self._lock = asyncio.Lock()
         """Held by each command, except KILL, which does not wait for a slow stop."""
-        self._seen = self._runs = self._paused = False
-        """`_seen`: the process has run at least once. `_paused`: by an order, not by the owner."""
+        self._may_start = order.may_start
+        self._runs = self._paused = False
+        """`_paused`: by an order, not by the owner."""
         self._owner_paused = False
         """The owner has paused the process. The undo leaves this pause alone; only an order ends
         it."""
@@ -214,7 +217,7 @@ class Attendant:
         try:
             pid = await self._find_pid()
             if pid is None:
-                if not self._seen:
+                if not self._may_start:
                     raise CommandFailed("the process is not running", "start it first")
                 await self._run("start")
                 pid = await self._wait_started()
@@ -223,7 +226,7 @@ class Attendant:
             tell(self._report, "ended", status=status, reason=str(failure))
             raise
         await self._dismiss_remedy()
-        self._seen = self._runs = True
+        self._may_start = self._runs = True
         self._paused, self._signalled, self._pid = False, 0, pid
         self._end_expected.clear()
         self._replaced.clear()
@@ -435,7 +438,8 @@ class Attendant:
             elif await self._find_pid() is None:
                 await self._run("start")
         except CommandFailed as failure:
-            os.write(2, f"{failure}\n".encode())
+            # Without the command, which may contain a password.
+            os.write(2, f"cannot undo the fault: {failure.reason}\n".encode())
             await self._release_remedy()
         else:
             await self._dismiss_remedy()

@@ -26,10 +26,12 @@ class ServedNodes:
         Conflict: the file is damaged.
     """
 
-    def __init__(self, path: Path, events: EventLog) -> None:
+    def __init__(self, path: Path, events: EventLog | None) -> None:
+        """Without `events`, nothing is recorded."""
         self._path = path
         self._served = read_served(path)
-        events.follow(self._on_event)
+        if events is not None:
+            events.follow(self._on_event)
 
     def has_served(self, node: str) -> bool:
         """Whether a node has ever served."""

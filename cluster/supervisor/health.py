@@ -102,6 +102,10 @@ class MemberFacts:
     """For how long its oldest unfinished write has waited for the disk."""
     alarms: tuple[str, ...] = ()
     corrupt: bool = False
+    is_remote: bool = False
+    """It belongs to a connected cluster. The ages of its reports depend on the supervisor's link,
+    so `verdict` replaces them."""
+    verdict: tuple[ReasonCode, str] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,14 +124,18 @@ class ClusterFacts:
     a missing pair is not checked."""
     unfinished: Sequence[str] = ()
     """A sentence for each operation that has begun and not ended."""
-    certificates: Sequence[HealthReason] = ()
-    """The problems with certificates that keep clients from connecting."""
+    access: Sequence[HealthReason] = ()
+    """The problems that keep clients or the supervisor from connecting, such as a certificate."""
+    not_seen: Sequence[str] = ()
+    """What the result assumes, besides links."""
+    free_space_hint: str = FREE_SPACE_HINT
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
     """The health of the cluster and its members, with the reasons."""
     own = {member.name: _own_reason(member, limits) for member in cluster.members}
-    leader = cluster.leader if cluster.leader in own and not own[cluster.leader] else None
+    serving = [name for name, why in own.items() if not why or why["code"] in STILL_SERVING]
+    leader = cluster.leader if cluster.leader in serving else None
     members: list[MemberHealth] = []
     reasons: list[HealthReason] = []
     for member in cluster.members:
@@ -148,7 +156,9 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
             }
         )
     voters = [member["state"] for member in members if member["voter"]]
-    general = [*cluster.certificates, *_cluster_reasons(cluster, leader, voters, limits)]
+    general = [*cluster.access]
+    if all(each["code"] != "unreachable" for each in general):  # else nothing is known
+        general += _cluster_reasons(cluster, leader, voters, limits)
     stalled = cluster.stalled_ms > limits.behind_ms
     if stalled and not reasons and _state(general) != "unavailable":
         general.append(_cluster_reason("behind", _no_commit_text(cluster)))
@@ -165,7 +175,10 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
         "cluster": cluster.name,
         "state": state,
         "may_fail": may_fail,
-        "not_seen": [_unchecked_text(cluster, unchecked)] if assumed else [],
+        "not_seen": [
+            *cluster.not_seen,
+            *([_unchecked_text(cluster, unchecked)] if assumed else []),
+        ],
         "reasons": general + reasons,
         "members": members,
     }
@@ -210,7 +223,9 @@ def _state(reasons: Sequence[HealthReason]) -> HealthState:
 
 def _own_reason(member: MemberFacts, limits: Limits) -> HealthReason | None:
     """Why a member cannot serve, whichever member leads."""
-    age_ms = member.report_age_ms
+    if member.verdict is not None:
+        return _member_reason(member, *member.verdict)
+    age_ms = 0.0 if member.is_remote else member.report_age_ms
     match member.process:
         case None:
             return None
@@ -248,7 +263,7 @@ def _no_commit_text(cluster: ClusterFacts) -> str:
 
 
 def _contact_reason(member: MemberFacts, leader: str, limits: Limits) -> HealthReason | None:
-    if member.name == leader:
+    if member.name == leader or member.is_remote:
         return None
     age_ms = member.contact_age_ms
     if age_ms is None or age_ms > limits.contact_ms:
@@ -297,7 +312,7 @@ def _cluster_reasons(
     for alarm in sorted({alarm for member in running for alarm in member.alarms}):
         reason = _cluster_reason("alarm", f"the {alarm} alarm is active")
         if alarm == "NOSPACE":
-            reason["hint"] = for_cluster(cluster.name, FREE_SPACE_HINT)
+            reason["hint"] = for_cluster(cluster.name, cluster.free_space_hint)
         yield reason
 
 

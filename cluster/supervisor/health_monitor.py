@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import combinations
 from math import inf
+from typing import Protocol
 
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import HealthDocument, HealthReason
@@ -34,6 +35,22 @@ FIRST_HEARTBEATS_NS = 1_000_000_000
 """A link that has no known heartbeats after this time is judged by its other probes."""
 Links = Mapping[int, Mapping[int, LinkFigures]]
 """The links on the page of each node, by the IDs of the node and of its peer."""
+
+
+class RemoteView(Protocol):
+    """What is known about a connected cluster, besides its pages (`cluster.engine.external`)."""
+
+    def complete(self, facts: ClusterFacts) -> ClusterFacts:
+        """Add the verdict on each member."""
+
+    def heartbeats(self, leader: str, name: str) -> Heartbeats:
+        """The recent round trips between two members."""
+
+    async def refresh(self) -> None:
+        """Wait for new evidence about each member."""
+
+    async def confirms_leader(self, timeout_ms: float) -> bool:
+        """Whether a majority confirms a leader now."""
 
 
 class LogGrowth:
@@ -88,7 +105,8 @@ class HealthMonitor:
         self.unfinished: Callable[[], list[str]] = list
         """Returns `ClusterFacts.unfinished`."""
         self.certificates: Callable[[], list[HealthReason]] = list
-        """Returns `ClusterFacts.certificates`."""
+        """Returns `ClusterFacts.access`."""
+        self.remote: RemoteView | None = None
 
     @property
     def limits(self) -> Limits:
@@ -102,7 +120,8 @@ class HealthMonitor:
 
     def look(self) -> HealthDocument:
         """Return the present health, and append an event if it has changed."""
-        health = judge(self._facts(), self.limits)
+        facts = self._facts()
+        health = judge(self.remote.complete(facts) if self.remote else facts, self.limits)
         reasons = health["reasons"]
         essence = health["state"], health["may_fail"], [(r["member"], r["code"]) for r in reasons]
         if self._recording and essence != self._recorded:
@@ -132,6 +151,8 @@ class HealthMonitor:
         }
 
     def _heartbeats_to(self, leader: Node, member: int, node: Node | None) -> Heartbeats:
+        if self.remote is not None and node is not None:
+            return self.remote.heartbeats(leader.name, node.name)
         now_ns = time.monotonic_ns()
         led_ms = self._events.now_ms() - self._readiness.election["t_ms"]
         page = node.page.status() if node else None
@@ -202,7 +223,7 @@ class HealthMonitor:
             stalled_ms=stalled_ms,
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
             unfinished=self.unfinished(),
-            certificates=self.certificates(),
+            access=self.certificates(),
         )
 
     def _link_ages_ms(self, links: Links) -> dict[Pair, float]:

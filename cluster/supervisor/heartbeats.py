@@ -29,7 +29,7 @@ class Heartbeats:
     waiting_ns: Sequence[int] = ()
     """The ages of those whose response may still arrive."""
     probe_ms: float | None = None
-    """The median round trip of other probes, for a link without known heartbeats."""
+    """The median round trip of other probes, for a link without exact heartbeats."""
     are_estimates: bool = False
     """Whether each round trip is the difference of two reads, as for a real etcd. A pause of the
     leader or of the supervisor can then make one round trip of a slow link look fast."""
@@ -56,11 +56,11 @@ class Heartbeats:
 
     def met(self, limit_ms: float, since_ns: int = 0) -> bool:
         """Whether a heartbeat that was sent since a moment has met the limit. An estimate counts
-        only if another one agrees."""
-        if self.probe_ms is not None:
+        only if another one, or a probe, agrees."""
+        if self.probe_ms is not None and not self.answered:
             return self.probe_ms <= limit_ms
         fast = sum(sent >= since_ns and ns <= limit_ms * 1e6 for sent, ns in self.answered)
-        return fast >= (2 if self.are_estimates else 1)
+        return fast >= (2 if self.are_estimates and self.probe_ms is None else 1)
 
 
 def recent(log: Sequence[SentHeartbeat], began_ns: int, now_ns: int, timeout_ns: int) -> Heartbeats:

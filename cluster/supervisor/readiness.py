@@ -52,18 +52,30 @@ class Readiness:
     def elected(self, node: Node, term: int) -> None:
         """Handle a node's report that it leads, and start the write that makes the cluster
         ready."""
-        if node.kill_sent:
+        if node.kill_sent or not self._take_leader(node, term):
             return
+        if self._probing is not None:
+            self._probing.cancel()
+        self._probing = self._spawn(self._commit_probe(node.name, node.direct_endpoint, term))
+
+    def confirmed(self, node: Node, term: int) -> None:
+        """Handle a linearizable read under a leader. It replaces the write, because a leader serves
+        one only after it has committed an entry of its term."""
+        if term < self.leadership.term:  # the cluster was restored from a snapshot
+            self.leadership.term = 0
+        if self._take_leader(node, term):
+            self.ready_term, self.was_ready = term, True
+            self._events.append("cluster.ready", leader=node.name, term=term)
+
+    def _take_leader(self, node: Node, term: int) -> bool:
+        """Record a leader; False = it is known already, or its term is over."""
         before = self._nodes.get(self.leadership.leader)
         if before is not None and before is not node and term > self.leadership.term:
             self.lost(before, f"{node.name} elected in term {term}")
         change = self.leadership.elected(node.name, term, self._events.now_ms())
-        if change is None:
-            return
-        self._announce(change, node.name, term)
-        if self._probing is not None:
-            self._probing.cancel()
-        self._probing = self._spawn(self._commit_probe(node.name, node.direct_endpoint, term))
+        if change is not None:
+            self._announce(change, node.name, term)
+        return change is not None
 
     def lost(self, node: Node, cause: str) -> None:
         """Record that a node no longer leads. Does nothing if it was not the leader."""

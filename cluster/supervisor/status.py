@@ -13,9 +13,11 @@ from math import inf
 
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.model.document import (
+    LEADER_SCHEMA,
     STATUS_SCHEMA,
     HealthDocument,
     HealthState,
+    LeaderDocument,
     LinkDocument,
     NodeDocument,
     ReachDocument,
@@ -131,6 +133,22 @@ def status_document(
         "links": links,
         "faults": faults,
         "fault_hits": supervisor.faults.hits(faults),
+    }
+
+
+def leader_document(supervisor: Supervisor, status: StatusDocument) -> LeaderDocument:
+    """The present leader. `status` has the endpoints for clients, which may be a proxy's."""
+    leadership, election = supervisor.readiness.leadership, supervisor.readiness.election
+    assert leadership.leader is not None
+    endpoints = {node["name"]: node["client"] for node in status["nodes"]}
+    return {
+        "schema": LEADER_SCHEMA,
+        "cluster": supervisor.config.name,
+        "name": leadership.leader,
+        "term": leadership.term,
+        "endpoint": endpoints.get(leadership.leader),
+        "since": election["ts"],
+        "duration_ms": round(supervisor.events.now_ms() - election["t_ms"], 3),
     }
 
 

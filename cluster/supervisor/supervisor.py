@@ -17,7 +17,8 @@ import asyncio
 import signal
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any
 
 from conclave.cluster.faults.active import ActiveFaults
@@ -25,7 +26,7 @@ from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.host.refusal import limit_behind, with_limit
-from conclave.cluster.model.document import Exit
+from conclave.cluster.model.document import Exit, HealthDocument
 from conclave.cluster.model.errors import Conflict, WaitTimeout
 from conclave.cluster.model.recovery import command_for
 from conclave.cluster.model.state import State
@@ -45,6 +46,8 @@ TICK_S = 0.05
 QUIET_TICK_S = 1.0
 """The interval while the cluster is ready and no command waits. Nodes report changes at once."""
 MEMORY_POLL_S = 1.0
+HEARTBEATS_MS_MAX = 2_000.0
+"""The longest wait for the heartbeats that show whether a limit is met now."""
 END_MS = 10_000
 LAG_WINDOW_TICKS = 20
 OUTSIDE_START_MS = 90_000
@@ -207,6 +210,15 @@ class Supervisor(Processes[Node]):
                 await self.until(done, deadline, what)
         except WaitTimeout as error:
             raise WaitTimeout(self.with_obstacles(error.message)) from None
+
+    async def measured_health(self, limit_ms: float | None, since_ns: int) -> HealthDocument:
+        """The health. With a limit on heartbeat latency, wait for heartbeats after `since_ns`."""
+        if limit_ms is None:
+            return self.health.look()
+        look = partial(self.health.look_with_limit, limit_ms, since_ns)
+        with suppress(WaitTimeout):
+            await self.until(lambda: look()[1], HEARTBEATS_MS_MAX, "heartbeats")
+        return look()[0]
 
     def with_obstacles(self, message: str) -> str:
         """Add the likely causes to the message of a timeout."""

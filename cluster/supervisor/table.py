@@ -33,8 +33,8 @@ class Node(Process):
     database: Path | None = None
     """The directory of its store, which is watched for progress."""
     hidden_endpoint: str = ""
-    """Where the process listens if `endpoint` is that of a relay (a proxy that applies faults). Set
-    by the engine."""
+    """Where the process listens if `endpoint` is that of a relay (a proxy that applies faults).
+    For an unreachable member of a connected cluster, another member's endpoint."""
     outside: bool = False
     """Whether it is a member of a cluster that others run."""
     program: int | None = None
@@ -83,6 +83,8 @@ class Table:
         self.external_members: dict[int, bool] = {}
         """Members that the supervisor did not start: ID → whether it is a learner. They count for
         the quorum."""
+        self.has_confirmed_quorum = False
+        """A read has just shown that a quorum serves, even if its members cannot be seen."""
         for node in nodes:
             self.admit(node)
 
@@ -148,7 +150,8 @@ class Table:
     def voters_up(self) -> int:
         """Number of voters that serve now."""
         others = sum(not self.external_members[member] for member in self.external_members_up())
-        return others + sum(not node.learner for node in self.serving)
+        seen = others + sum(not node.learner for node in self.serving)
+        return max(seen, self.quorum_needed) if self.has_confirmed_quorum else seen
 
     def external_members_up(self) -> set[int]:
         """External members from which a node has recently received messages."""

@@ -20,8 +20,8 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from ipaddress import ip_network
 from pathlib import Path
@@ -101,7 +101,7 @@ class Staging:
 
     Args:
         learner: the last member is a learner.
-        flags: for each etcd.
+        flags: for each etcd. `{address}` stands for that of its machine.
     """
 
     def __init__(
@@ -248,6 +248,16 @@ class Staging:
                         if pid != sshd.pid and os.getsid(pid) != kept:
                             os.kill(pid, signal.SIGKILL)
 
+    @contextmanager
+    def blocked(self, name: str, peer: str = "") -> Iterator[None]:
+        """Cut the link between a member and a peer, by default the machine of the test."""
+        route = "blackhole", self.addresses.get(peer, self._gateway)
+        _ip("-n", self.host(name), "route", "add", *route)
+        try:
+            yield
+        finally:
+            _ip("-n", self.host(name), "route", "delete", *route)
+
     def plug_in(self, pid: int) -> None:
         """Connect the network namespace of a process to the machines."""
         outer, inside = f"{self._id}xo", ["nsenter", f"--net=/proc/{pid}/ns/net", "ip"]
@@ -275,6 +285,7 @@ class Staging:
             raise AssertionError("no bridge could be made")
         network = ip_network("198.19.0.0/16").network_address + 16 * number
         self.addresses = {name: str(network + 2 + place) for place, name in enumerate(self.names)}
+        self._gateway = str(network + 1)
         self._guest = str(network + 14)
         _ip("addr", "add", f"{network + 1}/28", "dev", self._id)
         _ip("link", "set", self._id, "up")
@@ -341,7 +352,7 @@ class Staging:
             f"--initial-cluster-state={'new' if name in self.voters else 'existing'}",
             "--log-level=warn",
             "--bcrypt-cost=4",
-            *self._flags,
+            *(flag.format(address=address) for flag in self._flags),
         ]
         if self.certificates is not None:
             files = {

@@ -5,6 +5,7 @@ SECTIONS = {
         "up": "Start a cluster.",
         "down": "Stop a cluster and keep its data.",
         "run": "Run a command against a temporary cluster.",
+        "connect": "Observe and maintain an external etcd.",
         "ls": "List your clusters.",
         "rm": "Delete a cluster and its data.",
         "status": "Show the state of the cluster and its nodes.",

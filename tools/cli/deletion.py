@@ -25,6 +25,8 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
 
+FORGOTTEN = "disconnected and forgotten; the etcd is unchanged"
+
 
 def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
     """Stop a cluster, and delete its data if `wipe`; False = it was down already.
@@ -114,6 +116,11 @@ def confirm_deletion(session: Session, what: str, yes: bool) -> None:
         confirm(session, f"wipe {what}, and set its data aside", yes)
     else:
         confirm(session, f"delete all data of {what}, except drill reports", yes)
+
+
+def confirm_forgetting(session: Session, names: str, yes: bool) -> None:
+    """As `confirm_deletion`, for connected clusters."""
+    confirm(session, f"forget the connection to {names}, and its recorded events", yes)
 
 
 def confirm(session: Session, question: str, yes: bool, no: str = "nothing was deleted") -> None:

@@ -68,7 +68,8 @@ def newest(
     Raises:
         ClientError, Stalled: the chosen member has failed.
     """
-    nodes = {node["client"]: node for node in status["nodes"]} if status else {}
+    listed = sorted(status["nodes"] if status else (), key=lambda n: n.get("reachable", True))
+    nodes = {node["client"]: node for node in listed}  # several may advertise one URL
     if status is not None:
         by_lag = sorted(endpoints, key=lambda at: (at in nodes and nodes[at]["lag"]) or 0)
         by_lag.sort(key=lambda at: at in nodes and nodes[at]["role"] == "learner")

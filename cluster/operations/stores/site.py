@@ -12,6 +12,7 @@ from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.engine.stores.interface import Changing, Stores
 from conclave.cluster.host.accounts import is_trusted
 from conclave.cluster.host.kept_code import KEPT
+from conclave.cluster.model import external
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import node_number
@@ -32,7 +33,7 @@ class Site:
 
         Raises:
             Conflict: `cluster.json` is missing or corrupt.
-            BadRequest: the cluster is a target.
+            BadRequest: the cluster is an external etcd.
         """
         self.paths = ClusterPaths(data, Path())
         found = load(self.paths.config)
@@ -40,7 +41,7 @@ class Site:
             raise Conflict(f"{self.paths.config} is missing", hint="put the file back")
         self.config, self.identity = found
         if self.config.target:
-            raise BadRequest("conclave does not manage the data of an external etcd")
+            raise BadRequest(external.DATA, hint=external.RECOVERY)
         self.status = status
         self.token = token
 

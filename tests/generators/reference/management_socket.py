@@ -89,6 +89,7 @@ EVENTS: Mapping[str, str] = {
     "node.paused, node.resumed": "a node is paused or resumed",
     "node.defragmented": "a node has defragmented its database",
     "node.silent": "an external member has not responded since `since_ms`",
+    "node.unreachable": "a member of a connected cluster does not respond, but may be running",
     "node.backoff, node.failed": "a restart is delayed or abandoned",
     "node.refused, node.quarantined, node.storage_failed, node.invariant, node.removed": "a node "
     "shut itself down; see `reason`",

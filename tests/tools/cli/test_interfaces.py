@@ -33,6 +33,7 @@ SAME += ("down", "status", "health", "wait", "history", "logs", "recover", "comp
 COMMANDS = {
     **{name: (name, f"Cluster.{name}") for name in SAME},
     "up": (NO_SUPERVISOR, "Cluster.up"),
+    "connect": (NO_SUPERVISOR, Why("it is a step of the set-up; Cluster(NAME) then uses the name")),
     "run": (OF_THE_CALLER, "Cluster.up"),
     "ls": (NO_SUPERVISOR, Why("it concerns all clusters, and an object stands for one")),
     "rm": ("down", "Cluster.down"),

@@ -9,14 +9,16 @@ from pathlib import Path
 from typing import Any
 
 from conclave.cluster.client.permission import client_for
+from conclave.cluster.model.hints import AS_ROOT
 from conclave.cluster.operations.backups.newest import Newest, Stalled, newest
 from conclave.cluster.operations.backups.read import Input
-from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.tools.cli.framework.chosen_cluster import status_after_election
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.options.connection import connected, load_token, status_command
 from conclave.tools.cli.options.tls_options import destination
+from conclave.transport.grpc import Status
 
 
 @contextmanager
@@ -39,6 +41,11 @@ def chosen_member(session: Session, options: Mapping[str, Any]) -> Iterator[Newe
         try:
             with newest(status["endpoints"] if status else endpoints, connect, status) as member:
                 yield member
+        except CallFailed as error:
+            if error.status != Status.PERMISSION_DENIED:
+                raise
+            cause, data = "a snapshot requires the role root", {"grpc_status": error.status}
+            raise Failure(error.text, cause=cause, hint=AS_ROOT, data=data) from error
         except Stalled as error:
             error.hint = f"{status_command(options)}, or rerun the command with a longer --timeout"
             raise

@@ -7,7 +7,8 @@ from shlex import quote
 import click
 
 from conclave.cluster.client.client import known_clusters
-from conclave.tools.cli.deletion import confirm_deletion, take_down
+from conclave.cluster.directories.known_clusters import describe, is_connected
+from conclave.tools.cli.deletion import FORGOTTEN, confirm_deletion, confirm_forgetting, take_down
 from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -35,7 +36,7 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
     """Stop all nodes and the supervisor. The data is kept unless --wipe is set.
 
     If the cluster was chosen only because it runs, --wipe sets its data aside, and prints how to
-    bring it back or delete it.
+    bring it back or delete it. An external etcd is only disconnected.
     """
     if extra := click.get_current_context().args:
         name = quote(extra[0])
@@ -47,13 +48,18 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
     if wipe and not every and session.cluster is None:
         session.require_settings()  # they may name the cluster
     names = running_names() if every else [chosen_name(session, wipes=wipe)]
-    if wipe and names:
-        confirm_deletion(session, ", ".join(names), yes)
+    external = [name for name in names if is_connected(describe(name))]
+    if wipe and (local := [name for name in names if name not in external]):
+        confirm_deletion(session, ", ".join(local), yes)
+    if wipe and external:
+        confirm_forgetting(session, ", ".join(external), yes)
     stopped = [name for name in names if take_down(session, name, wipe, timeout)]
     already = [name for name in names if name not in stopped]
     document = {"schema": "conclave/down.v1", "stopped": stopped, "already_down": already}
-    lines = [f"{name} stopped{' and wiped' if wipe else ''}" for name in stopped]
-    lines += [f"{name} {'wiped' if wipe else 'was not running'}" for name in already]
+    words = dict.fromkeys(stopped, "stopped and wiped" if wipe else "stopped")
+    words |= dict.fromkeys(already, "wiped" if wipe else "was not running")
+    words |= dict.fromkeys(external, FORGOTTEN if wipe else "disconnected; the etcd is unchanged")
+    lines = [f"{name} {text}" for name, text in words.items()]
     session.done({**document, "wiped": wipe}, lines or ["no cluster is running"])
 
 

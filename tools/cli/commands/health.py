@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 
+from conclave.tools.cli.external.options import external_options
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.quick.health import health
@@ -17,12 +20,13 @@ from conclave.tools.settings.click_types import duration
     help="Limit on heartbeat latency, such as 100ms. The cluster is degraded if heartbeats on a "
     "link take longer, or go unanswered.",
 )
+@external_options
 @click.pass_context
-def health_command(ctx: click.Context, heartbeat_max: float | None) -> None:
+def health_command(ctx: click.Context, /, **options: Any) -> None:
     """Print the cluster's health, the reasons for it, and how many more failures it tolerates.
 
     The exit code is 0 if the cluster is healthy, 5 if it is degraded, and 6 if it is unavailable. A
     degraded cluster still serves requests, but a member is unhealthy, a link is cut or an alarm is
     active. An expired certificate makes the cluster unavailable.
     """
-    ctx.exit(health(ctx.ensure_object(Session), {"heartbeat_max": heartbeat_max}))
+    ctx.exit(health(ctx.ensure_object(Session), options))

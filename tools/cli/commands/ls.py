@@ -8,6 +8,7 @@ import click
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
 from conclave.cluster.client.patience import Unresponsive
+from conclave.cluster.directories.known_clusters import is_target
 from conclave.cluster.directories.missing import absent_clusters
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError
@@ -59,6 +60,7 @@ def known_document(session: Session, known: KnownCluster) -> dict[str, Any]:
         "endpoints": status["endpoints"] if status else [],
         "supervisor_pid": known.pid,
         "directory": str(known.directory),
+        "external": is_target(known),
     }
 
 
@@ -89,7 +91,7 @@ def known_lines(session: Session, rows: list[dict[str, Any]]) -> list[str]:
                 row["leader"] or NONE,
                 NONE if row["uptime_ms"] is None else format_duration(row["uptime_ms"]),
                 ports or NONE,
-                printable(tilde(row["directory"])),
+                "external etcd" if row["external"] else printable(tilde(row["directory"])),
             ]
         )
     return titled_table(titles, table, paint, optional=("UPTIME", "NODES", "DATA"))

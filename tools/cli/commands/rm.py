@@ -6,10 +6,16 @@ import click
 
 from conclave.cluster.client.client import known_clusters
 from conclave.cluster.directories import wiped
-from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.directories.known_clusters import describe, is_connected
 from conclave.cluster.directories.missing import missing_directory
 from conclave.cluster.directories.removal import remove_location_file
-from conclave.tools.cli.deletion import confirm, confirm_deletion, take_down
+from conclave.tools.cli.deletion import (
+    FORGOTTEN,
+    confirm,
+    confirm_deletion,
+    confirm_forgetting,
+    take_down,
+)
 from conclave.tools.cli.framework.chosen_cluster import checked_name, chosen_name, is_guess
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_cluster
@@ -26,7 +32,7 @@ STOP_TIMEOUT_MS = 1_000
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @pass_session
 def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> None:
-    """Delete a stopped cluster's data, except drill reports.
+    """Delete a stopped cluster's data, except drill reports. An external etcd is only forgotten.
 
     To remove a node, use `conclave remove`. To remove a service, use `conclave service rm`.
     """
@@ -41,7 +47,11 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
         return
     known = next((k for k in known_clusters() if k.name == name), None)
     places = {} if is_guess(session) else wiped.places(name)
-    if known is not None:
+    is_external = known is not None and is_connected(known)
+    if is_external:
+        confirm_forgetting(session, name, yes)
+        take_down(session, name, wipe=True, timeout=STOP_TIMEOUT_MS)
+    elif known is not None:
         if known.state == "running" and not force:
             raise Failure(
                 f"cluster {name!r} is running (supervisor {known.pid})",
@@ -55,7 +65,8 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
         wiped.delete(name)
     found = bool(known or places)
     document = {"schema": "conclave/rm.v1", "cluster": name, "removed": found}
-    session.done(document, [f"{name} removed" if found else f"cluster {name} not found"])
+    outcome = FORGOTTEN if is_external else "removed"
+    session.done(document, [f"{name} {outcome}" if found else f"cluster {name} not found"])
     if victim and not found:
         session.note(
             f"  for a node: conclave remove {name}; for a service: conclave service rm {name}"

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import sys
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.tools.cli.external.options import external_options
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
+from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode
+from conclave.tools.cli.quick import EXTERNAL
 from conclave.tools.cli.quick.status import lines_of, status
 from conclave.tools.settings.click_types import duration
 
@@ -36,8 +39,9 @@ if TYPE_CHECKING:
     default="table",
     help="Output format. wide adds each node's term and leader, and a table of links.",
 )
+@external_options
 @click.pass_context
-def status_command(ctx: click.Context, watch: float | None, output: str) -> None:
+def status_command(ctx: click.Context, /, **options: Any) -> None:
     """Show the state of the cluster and its nodes.
 
     The exit code is 0 if the cluster is serving requests (READY), and 6 if it is unavailable. To
@@ -61,9 +65,15 @@ def status_command(ctx: click.Context, watch: float | None, output: str) -> None
     FAULTS         Active faults and alarms
     """
     session = ctx.ensure_object(Session)
-    if watch is not None:
-        watch_status(session, connect(session), watch / 1_000, wide=output == "wide")
-    ctx.exit(status(session, {"output": output}))
+    if (watch := options["watch"]) is not None:
+        if any(options[name] is not None for name in EXTERNAL):
+            raise Failure(
+                "--watch requires a supervisor, and --endpoints takes a single look",
+                code=Exit.USAGE,
+                hint="conclave connect NAME --endpoints URL, then conclave status -c NAME --watch",
+            )
+        watch_status(session, connect(session), watch / 1_000, wide=options["output"] == "wide")
+    ctx.exit(status(session, options))
 
 
 def watch_status(session: Session, client: ClusterClient, every_s: float, wide: bool) -> None:

@@ -9,8 +9,10 @@ from shlex import quote
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.directories.known_clusters import describe, is_connected
 from conclave.cluster.directories.missing import location_warnings
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import StatusDocument
@@ -26,9 +28,10 @@ from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.launch_progress import launch_cluster, ready_lines, up_document
+from conclave.tools.cli.launch_progress import Launch, launch_cluster, ready_lines, up_document
 from conclave.tools.cli.options.setting_sources import naming_sources, preset_options
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
+from conclave.tools.cli.quick import EXTERNAL
 from conclave.tools.settings.cluster_options.config import (
     OPTION_SECTIONS,
     cluster_config,
@@ -45,10 +48,14 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     """Start a cluster of N nodes, and wait until its leader has committed a write.
 
     If the cluster is already running with the same settings, this command does nothing.
+    For the name of an external etcd, it only connects again.
     """
     session = ctx.ensure_object(Session)
     notify_socket = os.environ.pop(systemd.NOTIFY_SOCKET, "")  # services must not inherit it
     name = created_name(session)
+    if is_connected(describe(name)):
+        reconnect(ctx, name, notify_socket, attached=options["attach"])
+        return
     with naming_sources(ctx, name):
         config = cluster_config(name, options, preset=preset_options(ctx))
     services = []
@@ -92,6 +99,40 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         from conclave.tools.cli.attach import attach
 
         attach(session, ClusterClient(config.name), announce, notify_socket)
+    else:
+        announce()
+
+
+def reconnect(ctx: click.Context, name: str, notify_socket: str, *, attached: bool) -> None:
+    """Start the supervisor of a connected cluster with its stored settings."""
+    from conclave.tools.cli.attach import attach
+    from conclave.tools.cli.external.connection import Connection, connected_lines
+
+    typed = {
+        key for key in ctx.params if ctx.get_parameter_source(key) is ParameterSource.COMMANDLINE
+    }
+    if typed - {"attach", "timeout"}:
+        raise Failure(
+            f"{name!r} is the name of an external etcd, and these options are for a local cluster",
+            code=Exit.CONFLICT,
+            hint=f"use another name, or conclave connect {name}",
+        )
+    session, connection = ctx.ensure_object(Session), Connection(name)
+    if not connection.was_running:
+        connection.open(
+            dict.fromkeys((*EXTERNAL, "target", "allow_maintenance")), attached=attached
+        )
+    status = connection.client.status()
+
+    def announce() -> None:
+        document = up_document(Launch(already_up=connection.was_running), status)
+        session.done(
+            {**document, "warnings": connection.warnings}, connected_lines(session, status)
+        )
+        session.warn(connection.warnings)
+
+    if attached:
+        attach(session, connection.client, announce, notify_socket)
     else:
         announce()
 

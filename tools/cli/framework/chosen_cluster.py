@@ -1,8 +1,8 @@
 """Chooses the cluster of a command, and connects to it.
 
 That is `-c NAME` or CONCLAVE_CLUSTER, else the only running cluster, else `default`. If several
-clusters run and none is `default`, the command fails: `kill` must not guess. A target (an etcd that
-others run, which a drill controls) is chosen only by its name.
+clusters run and none is `default`, the command fails: `kill` must not guess. An external etcd,
+whether connected or the target of a drill, is chosen only by its name.
 
 A cluster other than `default` that was not named is a *guess*. A wipe sets its data aside. If a
 stopped `default` exists, the user may have meant that one. The command then names its guess, and

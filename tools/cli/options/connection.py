@@ -57,14 +57,21 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     if status is not None:
         endpoints = serving_first(status, endpoints)
     login = read_login(options)
+    access: dict[str, Any] = {"timeout_s": options["timeout"] / 1_000, "tls": tls}
+    if status and "connection" in status and login is None and not options["cert"]:
+        supervisor = connect(session)  # a connected cluster has its own user
+        access |= {"token": supervisor.token(), "login": supervisor.login()}
     try:
-        with client_for(status, endpoints, timeout_s=options["timeout"] / 1_000, tls=tls) as client:
+        with client_for(status, endpoints, **access) as client:
             if login is not None:
                 client.log_in(*login)
             yield client
     except CallFailed as error:
         raise call_failure(
-            error.status, error.text, status_command(options), external=bool(options["endpoints"])
+            error.status,
+            error.text,
+            status_command(options),
+            external=not status or "connection" in status,
         ) from error
     except ClientError as error:
         raise unreachable(str(error), endpoints, status_command(options)) from error

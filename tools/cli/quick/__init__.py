@@ -8,3 +8,5 @@ line alike, and lists the modules that may be loaded.
 
 CREDENTIALS = ("user", "password", "cacert", "cert", "key_file")
 """Parameters of `kv` that need click, which checks them, and the gRPC client."""
+EXTERNAL = ("endpoints", *CREDENTIALS, "password_file", "metrics_endpoints")
+"""Parameters of the other commands that describe an external etcd. They need click, too."""

@@ -97,7 +97,8 @@ def write_key(status: StatusDocument, request: Fields, timeout_s: float) -> Simp
 
 def _endpoints(status: StatusDocument) -> list[str]:
     """The endpoints of a cluster, the best first; [] = it needs the gRPC client."""
-    if status["tls"] is not None or "target" in status or through_own_tap(status) is not status:
+    is_external = "target" in status or "connection" in status
+    if status["tls"] is not None or is_external or through_own_tap(status) is not status:
         return []
     return serving_first(status, endpoints_of(status))
 

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.quick.source import source_of
 from conclave.tools.terminal.view.leader_view import leader_lines
 
 
-def leader(session: Session, _: Mapping[str, Any]) -> Exit:
+def leader(session: Session, options: Mapping[str, Any]) -> Exit:
     """Print the leader.
 
     Raises:
         Degraded: there is none.
     """
-    document = connect(session).leader()
+    document = source_of(session, options).leader()
     session.done(document, leader_lines(document, session.out))
     return Exit.DONE

@@ -16,7 +16,7 @@ from conclave.tools.cli.catalogue import ALIASES, SECTIONS
 from conclave.tools.cli.framework.exit import UsageMistake
 from conclave.tools.cli.framework.session import QUIET, Session
 from conclave.tools.cli.framework.settings import load_settings, settings_paths, working_directory
-from conclave.tools.cli.quick import CREDENTIALS
+from conclave.tools.cli.quick import CREDENTIALS, EXTERNAL
 from conclave.tools.settings.quantity import parse_duration
 from conclave.tools.terminal.signals import held_signals
 
@@ -102,9 +102,9 @@ class Form:
 
 
 FORMS: Mapping[tuple[str, ...], Form] = {
-    ("status",): Form(STATUS, unset=["watch"]),
-    ("health",): Form({"--heartbeat-max": ("heartbeat_max", parse_duration, None)}),
-    ("leader",): Form({}),
+    ("status",): Form(STATUS, unset=["watch", *EXTERNAL]),
+    ("health",): Form({"--heartbeat-max": ("heartbeat_max", parse_duration, None)}, unset=EXTERNAL),
+    ("leader",): Form({}, unset=EXTERNAL),
     ("kv", "get"): Form(GET, ["key", "range_end"], CREDENTIALS),
     ("kv", "put"): Form(PUT, ["key", "value"], CREDENTIALS),
 }

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from conclave.cluster.directories.known_clusters import ephemeral_directory
-from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.quick.source import source_of
 from conclave.tools.terminal.view.status_view import status_lines
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def status(session: Session, options: Mapping[str, Any]) -> Exit:
     """Print the status once, and return the exit code."""
-    document = connect(session).status()
+    document = source_of(session, options).status()
     session.result(document, lines_of(session, document, wide=options["output"] == "wide"))
     return Exit.DONE if document["state"] == "READY" else Exit.DEGRADED
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.reports import DRILLS, LOCK
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.external import check_not_connected
 from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.run.kubernetes import plane_of
 from conclave.tools.drill.run.requirements import require_kubernetes
@@ -61,8 +62,11 @@ def lock_cluster(client: ClusterClient) -> Iterator[Path]:
 
     Raises:
         Conflict: another drill is running.
+        BadRequest: it is a connected cluster.
     """
-    folder = Path(client.status()["directory"], DRILLS)
+    status = client.status()
+    check_not_connected(status, "a drill without --target")
+    folder = Path(status["directory"], DRILLS)
     folder.mkdir(exist_ok=True, mode=0o700)
     try:
         claim = Claim(str(folder / LOCK))

@@ -3,19 +3,18 @@ members. That supervisor ends with this process."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import Permission
-from conclave.cluster.engine.target import PASSWORD, TargetCluster, TargetMember
+from conclave.cluster.engine.external.description import Secrets
+from conclave.cluster.engine.target import TargetCluster, TargetMember
 from conclave.cluster.process.attendant import Outside
-from conclave.cluster.settings.config import ANY_PORTS, ClusterConfig
+from conclave.cluster.settings.config import ANY_PORTS
 from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.run.cluster import lock_cluster, unique_cluster_name
 from conclave.tools.drill.target.commands import commands_of, shell_of, start_timeout_s
@@ -60,18 +59,10 @@ def controlled(
         user=login[0] if login else "",
         permission=permission,
     )
-    config = ClusterConfig(
-        name=unique_cluster_name(),
-        nodes=len(members),
-        engine="etcd",
-        target=msgspec.json.encode(cluster).decode(),
-        ephemeral=True,
-        port_base=ANY_PORTS,
-    )
-    if login:
-        os.environ[PASSWORD] = login[1]
+    config = replace(cluster.config(unique_cluster_name()), ephemeral=True, port_base=ANY_PORTS)
     start_s = max(member.process.start_timeout_s for member in cluster.members)
     with (
+        Secrets(password=login[1] if login else "").passed(),
         own_cluster(config, on_progress, COMMAND_MS + round(1e3 * start_s)) as client,
         lock_cluster(client),  # a drill of the dashboard or of another terminal was not agreed to
     ):

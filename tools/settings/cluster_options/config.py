@@ -20,6 +20,7 @@ from conclave.cluster.settings.config import (
     LeaderLoss,
     Transport,
     load,
+    other_kind,
     paths_of,
     read_fallback,
 )
@@ -197,6 +198,8 @@ def cluster_config(
     }
     config = with_absolute_directory(ClusterConfig(name=name, **place))
     stored, identity = stored_cluster(config) or (None, None)
+    if stored is not None and stored.target:
+        raise other_kind(stored)
     outdated = {*OF_MEMBERS} if identity is not None and identity.changed else set()
     if any(options[key] is not None and key not in preset for key in SIZES):
         outdated |= {*SIZES}

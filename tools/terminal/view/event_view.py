@@ -28,6 +28,7 @@ ALARMING = (
     "differs",
     "degraded",
     "unavailable",
+    "unreachable",
 )
 GOOD = ("elected", "regained", "serving", "ready", "healthy")
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
+from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster, free_space_hint
 from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
@@ -41,6 +41,7 @@ STATE_COLOURS: Mapping[str, str] = {
     "starting": "yellow",
     "paused": "yellow",
     "stopping": "yellow",
+    "unknown": "yellow",
     "stopped": "dim",
     "degraded": "red",
     "exited": "red",
@@ -68,11 +69,12 @@ def status_lines(
     period = period_text(document)
     titles = [f"{title} {period}" if title == RTT else title for title, _ in chosen]
     rows = [[cell(node, paint) for _, cell in chosen] for node in nodes]
+    connection = document.get("connection")
     problems = [
         *lost_installation(document),
         *unexpected_ends(nodes),
-        *corrupt_states(nodes),
-        *full_store(nodes),
+        *(() if connection else corrupt_states(nodes)),
+        *full_store(nodes, free_space_hint(connection is None or connection["maintenance"])),
     ]
     name = printable(document["cluster"])
     lines = [
@@ -176,13 +178,11 @@ def corrupt_states(nodes: Sequence[NodeDocument]) -> list[str]:
     ]
 
 
-def full_store(nodes: Sequence[NodeDocument]) -> list[str]:
+def full_store(nodes: Sequence[NodeDocument], hint: str = FREE_SPACE_HINT) -> list[str]:
     """The message that the store is full, with the next step."""
     if not any("nospace" in node["faults"] for node in nodes):
         return []
-    return [
-        "the database quota is exceeded, so writes that need space are rejected: " + FREE_SPACE_HINT
-    ]
+    return ["the database quota is exceeded, so writes that need space are rejected: " + hint]
 
 
 def number(value: int | None) -> str:

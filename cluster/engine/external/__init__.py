@@ -1,0 +1,10 @@
+"""An *external etcd*: a cluster that conclave has not started, and does not own.
+
+`conclave connect` observes one, and may be allowed to maintain it. A drill's target
+(`cluster.engine.target`) is an external etcd with the permission for faults.
+
+    route, metrics ──► evidence ──► verdict ──► view ──► the supervisor's nodes, leader and health
+    (poll endpoints)                (pure)
+
+`monitor` chooses the endpoints to poll. `engine` runs all that in a supervisor, and `look` once.
+"""

@@ -1,0 +1,105 @@
+"""How to reach an external etcd. `ClusterConfig.target` holds the description as JSON.
+
+The description is stored in `cluster.json`, so it has no secret. The launcher passes `Secrets` to
+the supervisor in its environment.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import msgspec
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.process.attendant import Outside
+from conclave.cluster.settings.config import NODES_MAX, ClusterConfig
+from conclave.cluster.settings.tls import Credentials
+from conclave.transport.tls import ClientFiles, ServerFiles
+
+VARIABLE: Final = "CONCLAVE_TARGET_SECRETS"
+NO_SERVER: Final = ServerFiles(cert_file="", key_file="")
+NEVER_S: Final = 253_370_764_800.0
+"""The year 9999. conclave does not track the expiry of an external etcd's certificates."""
+ENDPOINT: Final = re.compile(
+    r"(https?://)?((?:(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?|\[[\da-fA-F:.]+\]):(\d{1,5}))/*", re.ASCII
+)
+
+
+class ExternalMember(msgspec.Struct, frozen=True, kw_only=True):
+    name: str
+    id: int
+    endpoint: str
+    """Where it has responded last; "" = nowhere."""
+    learner: bool = False
+
+
+class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
+    cluster_id: int = 0
+    """0 = no member has responded yet."""
+    members: tuple[ExternalMember, ...] = ()
+    """As they were seen last."""
+    endpoints: tuple[str, ...] = ()
+    """Those that the user has named."""
+    metrics_endpoints: tuple[str, ...] = ()
+    tls: ClientFiles | None = None
+    user: str = ""
+    password_file: str = ""
+    target_file: str = ""
+    allows_maintenance: bool = False
+
+    def config(self, name: str) -> ClusterConfig:
+        """The settings of its supervisor."""
+        nodes = min(max(1, len(self.members)), NODES_MAX)
+        target = msgspec.json.encode(self).decode()
+        return ClusterConfig(name=name, nodes=nodes, engine="etcd", target=target)
+
+    def credentials(self) -> Credentials | None:
+        """The certificate files for clients; None = no TLS."""
+        return None if self.tls is None else Credentials(NO_SERVER, self.tls, NEVER_S)
+
+
+def described_in(config: ClusterConfig) -> ExternalCluster:
+    """Raises `BadRequest` if the stored description is corrupt."""
+    try:
+        return msgspec.json.decode(config.target, type=ExternalCluster)
+    except msgspec.MsgspecError as error:
+        raise BadRequest(
+            f"the stored connection {config.name!r} is corrupt: {error}",
+            hint=f"conclave rm {config.name}, then connect again",
+        ) from error
+
+
+class Secrets(msgspec.Struct, frozen=True, kw_only=True):
+    password: str = ""
+    processes: dict[int, Outside] = {}
+    """The commands that restart each member, by its ID. Variables may put secrets into them."""
+
+    @contextmanager
+    def passed(self) -> Iterator[None]:
+        """Give them to a supervisor that is launched in the block."""
+        os.environ[VARIABLE] = msgspec.json.encode(self).decode()
+        try:
+            yield
+        finally:
+            del os.environ[VARIABLE]
+
+    @classmethod
+    def take(cls) -> Secrets:
+        """Remove them from the supervisor's environment, which its programs inherit."""
+        return msgspec.json.decode(os.environ.pop(VARIABLE, "{}"), type=cls)
+
+
+def endpoint_of(url: str, *, secure: bool = False) -> str:
+    """A URL in the form of the status: `host:port` or `https://host:port`; "" = it is invalid.
+
+    Args:
+        secure: whether a URL without a scheme uses TLS.
+    """
+    found = ENDPOINT.fullmatch(url.strip())
+    if found is None or not 0 < int(found[3]) < 1 << 16:
+        return ""
+    return ("https://" if found[1] == "https://" or (secure and not found[1]) else "") + found[2]

@@ -1,0 +1,152 @@
+"""The engines for an external etcd. They differ in what the user has permitted:
+
+    engine             permits                                       ends
+    ConnectedEngine    observation, and perhaps maintenance          at `conclave down`
+    TargetEngine       also the faults and writes of one drill       with the drill
+
+A drill times its faults to the millisecond, so `cluster.engine.target` polls much more often.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing, suppress
+from typing import Generic, TypeVar
+
+from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
+from conclave.cluster.engine.external.monitor import Monitor
+from conclave.cluster.engine.external.view import View
+from conclave.cluster.engine.own import Engine, Fork
+from conclave.cluster.faults.fault import InjectedFault
+from conclave.cluster.model import external
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.process.attendant import Outside, OutsideOrder
+from conclave.cluster.process.zygote import ForkedChild
+from conclave.cluster.resources.node_config import NodeResources
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity, save
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
+
+C = TypeVar("C", bound=ExternalCluster)
+
+
+class ExternalEngine(Engine, Generic[C]):
+    """What holds for every external etcd: conclave manages neither its members nor its data."""
+
+    leader_leaves_last = False
+
+    def __init__(self, cluster: C, paths: ClusterPaths) -> None:
+        self._cluster = cluster
+        self._paths = paths
+        self._secrets = Secrets.take()
+
+    def check_command(self, method: str) -> None:
+        """Refuse restores and changes of the members."""
+        external.check_procedure(method)
+
+    def login(self) -> tuple[str, str] | None:
+        """The user. A token is not enough: a restarted member forgets it."""
+        return (self._cluster.user, self._secrets.password) if self._cluster.user else None
+
+    def process_of(self, name: str) -> Outside:
+        """The commands that control the process of a member."""
+        raise NotImplementedError
+
+    def order_for(self, name: str, outside: Outside, suffix: str = "") -> OutsideOrder:
+        """What an attendant needs to run commands for a member."""
+        data, log = str(self._paths.data), str(self._paths.log(name))
+        return OutsideOrder(name + suffix, outside, data, dict(os.environ), log)
+
+    def process_config(
+        self,
+        config: ClusterConfig,
+        identity: Identity,
+        paths: ClusterPaths,
+        shared: dict[str, NodeResources],
+        name: str,
+        **_: object,
+    ) -> OutsideOrder:
+        return self.order_for(name, self.process_of(name))
+
+    def check_supported(self, fault: InjectedFault) -> None:
+        raise BadRequest("the target has no command for this fault")
+
+    def check_power_loss(self) -> None:
+        raise BadRequest("the target has no command for a power loss")
+
+    def peer_url(self, name: str) -> str:
+        """There are no new nodes."""
+        raise Conflict(external.MEMBERS)
+
+    def service_endpoint(self, node: Node) -> str:
+        """The member itself. Only the proxy connects there."""
+        return node.endpoint
+
+    def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
+        """The child is an attendant."""
+        return child
+
+
+class ConnectedEngine(ExternalEngine[ExternalCluster]):
+    """The engine of `conclave connect`."""
+
+    view: View
+
+    def __init__(self, config: ClusterConfig, paths: ClusterPaths, *_: object) -> None:
+        super().__init__(described_in(config), paths)
+        self._name = config.name
+        self._monitor = Monitor(self._cluster, self._secrets.password)
+
+    def observe(self, supervisor: Supervisor) -> None:
+        """Become the source of a supervisor's nodes."""
+        self.view = View(self._monitor, supervisor)
+
+    def draw(self, names: tuple[str, ...]) -> Identity:
+        """No member is the supervisor's own. The description lists them."""
+        return Identity(self._cluster.cluster_id, ())
+
+    def check_command(self, method: str) -> None:
+        super().check_command(method)
+        external.check_permitted(method, self._name, self._cluster.allows_maintenance)
+
+    def login(self) -> tuple[str, str] | None:
+        return None if self._monitor.login.is_needless else super().login()
+
+    def token(self) -> str:
+        """The token that the polls keep valid."""
+        return self._monitor.login.token
+
+    def process_of(self, name: str) -> Outside:
+        """Raises `BadRequest` if the target file has no working commands for a restart."""
+        file = self._cluster.target_file
+        process = self._secrets.processes.get(self.view.member(name).id)
+        if process is not None and not process.reason:
+            return process
+        missing = f"it was not found in {file}" if file else "that requires a target file"
+        again = f"conclave connect {self._name}"
+        raise BadRequest(
+            f"cannot restart {name}: {process.reason if process else missing}",
+            hint=f"fix that, then {again}"
+            if file
+            else f"{again} --target FILE --allow-maintenance",
+        )
+
+    def for_programs(self, status: StatusDocument) -> StatusDocument:
+        return self.view.status(status)
+
+    async def work(self, fork: Fork, faults_path: str) -> None:
+        """Observe the cluster until cancelled."""
+        with closing(self.view):
+            await self._monitor.run(self._update)
+
+    def _update(self) -> None:
+        """Store the members, so that the next supervisor does not need the user's endpoints."""
+        self.view.update()
+        if (now := self.view.description()) != self._cluster and self._paths.config.exists():
+            with suppress(OSError):  # the next update tries again
+                save(self._paths.config, now.config(self._name), self.draw(()))
+                self._cluster = now
+
+    def close(self) -> None:
+        """Nothing was acquired in the cluster."""

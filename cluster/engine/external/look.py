@@ -1,0 +1,139 @@
+"""Takes a single look at an external etcd, in the caller's process. It writes no file.
+
+The supervisor's classes do the work, so the results are those of a connected cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final, NoReturn, TypeVar
+
+from conclave.cluster.engine.external.description import ExternalCluster
+from conclave.cluster.engine.external.monitor import Monitor
+from conclave.cluster.engine.external.route import Foreign, Route
+from conclave.cluster.engine.external.view import REFRESH_MS, View
+from conclave.cluster.host.event import EventLog
+from conclave.cluster.model.document import HealthDocument, LeaderDocument, StatusDocument
+from conclave.cluster.model.errors import BadRequest, Degraded, InvariantViolated, WaitTimeout
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.supervisor.status import leader_document, status_document
+from conclave.cluster.supervisor.supervisor import Supervisor
+
+NAME: Final = "etcd"
+"""The name of the cluster in the results."""
+ENDPOINTS_S: Final = 1.5
+"""How long a silent endpoint is awaited while others respond. It may lead to another cluster."""
+T = TypeVar("T")
+
+
+class Look:
+    """The questions that a look can answer."""
+
+    def __init__(self, cluster: ExternalCluster, password: str, events: EventLog) -> None:
+        self._began_s = time.monotonic()
+        self._monitor = Monitor(cluster, password)
+        self._supervisor = Supervisor(cluster.config(NAME), (), events, _never, _never, len)
+        self.view = View(self._monitor, self._supervisor)
+
+    async def status(self) -> StatusDocument:
+        credentials, nowhere = self._monitor.cluster.credentials(), ClusterPaths(Path(), Path())
+        tls = credentials.document() if credentials else None
+        status = status_document(self._supervisor, nowhere, None, {}, time.monotonic_ns(), tls)
+        return self.view.status({**status, "directory": ""})
+
+    async def health(self, limit_ms: float | None = None) -> HealthDocument:
+        return await self._supervisor.measured_health(limit_ms, since_ns=0)
+
+    async def leader(self) -> LeaderDocument:
+        """Raises `Degraded` if no majority has confirmed a leader."""
+        if not self._supervisor.nodes.has_confirmed_quorum:
+            raise Degraded(self._supervisor.with_obstacles("no leader is confirmed"))
+        return leader_document(self._supervisor, await self.status())
+
+    async def description(self) -> ExternalCluster:
+        """The cluster with its members.
+
+        Raises:
+            Degraded: none responds.
+        """
+        if not self._monitor.responding():
+            raise Degraded(
+                f"cannot connect: {'; '.join(route.problem for route in self._monitor.given())}",
+                hint="check the endpoints and the certificates; a login also needs a quorum",
+            )
+        return self.view.description()
+
+    async def settle(self) -> None:
+        """Wait for a verdict on each member.
+
+        Raises:
+            BadRequest: an endpoint or the user is wrong.
+        """
+        with suppress(WaitTimeout):
+            await self._supervisor.until(self._has_tried_all, REFRESH_MS, "endpoints")
+        self._check_access()
+        if self._monitor.responding():
+            await self.view.refresh(self._began_s)
+            self._check_access()
+
+    def _has_tried_all(self) -> bool:
+        login, given = self._monitor.login, self._monitor.given()
+        has_waited = time.monotonic() - self._began_s > ENDPOINTS_S
+
+        def has_tried(route: Route) -> bool:
+            if isinstance(route.error, PermissionError):
+                return not login.user
+            if route.member_id:
+                return login.is_settled or has_waited
+            return route.error is not None or (has_waited and bool(self._monitor.responding()))
+
+        return bool(login.rejection) or (bool(given) and all(map(has_tried, given)))
+
+    def _check_access(self) -> None:
+        login, given = self._monitor.login, self._monitor.given()
+        for route in given:
+            # For a known cluster, that is only a reason in its health.
+            if isinstance(route.error, Foreign) and not self._monitor.cluster.cluster_id:
+                raise BadRequest(
+                    f"cannot use the endpoint {route.problem}",
+                    hint="name only endpoints of the members of one cluster",
+                )
+            if isinstance(route.error, PermissionError) and not login.user:
+                raise BadRequest(
+                    f"the cluster requires a user: {route.problem}",
+                    hint="add --user NAME, and set ETCDCTL_PASSWORD; the user needs no role",
+                )
+        if login.rejection:
+            text = f"cannot log in as {login.user}: {login.rejection}"
+            raise BadRequest(text, hint="check the user and the password")
+
+
+def look(cluster: ExternalCluster, password: str, ask: Callable[[Look], Awaitable[T]]) -> T:
+    """Observe a cluster until each member has a verdict, and ask one question.
+
+    Raises:
+        ClusterError: as `Look.settle` and the question.
+    """
+
+    async def observe(events: EventLog) -> T:
+        found = Look(cluster, password, events)
+        polling = asyncio.create_task(found.view.monitor.run(found.view.update))
+        try:
+            await found.settle()
+            return await ask(found)
+        finally:
+            polling.cancel()
+            with closing(found.view), suppress(asyncio.CancelledError):
+                await polling
+
+    with closing(EventLog(Path(os.devnull), time.time, time.monotonic)) as events:
+        return asyncio.run(observe(events))
+
+
+def _never(_: str) -> NoReturn:
+    raise InvariantViolated("a look starts no process, and writes nothing")

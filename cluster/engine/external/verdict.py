@@ -1,0 +1,192 @@
+"""Decides what is known about each member of an external etcd. Pure.
+
+A member that responds is judged by its own linearizable reads. For any other member, the metrics
+of a peer, the *witness*, decide:
+
+    the witness                           the member's port    state      reason
+    hears the member                      any                  running    none
+    does not hear it                      is closed            exited     down
+    does not hear it, and has a leader    is silent            unknown    silent
+    does not hear it, and has no leader   is silent            unknown    unreachable
+    there is no witness                   any                  unknown    unseen
+
+Only metrics from after the member's last response count.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from conclave.cluster.engine.external.evidence import NEVER, Evidence, Member, Metrics
+from conclave.cluster.engine.external.links import METRICS_AGE_S_MAX, intervals, silent_peers
+from conclave.cluster.model.document import ReasonCode
+from conclave.cluster.model.state import State
+
+SILENCE_S: Final = 1.5
+"""The longest time without a response or a read, besides the delay of the supervisor's link."""
+WITNESS_S: Final = 5.5
+"""The time in which a peer normally gives three readings of its metrics."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Verdict:
+    state: State = State.RUNNING
+    reason: tuple[ReasonCode, str] | None = None
+    """Why the member is not healthy. The text follows its name."""
+    contact_s: float = NEVER
+    """Its last known contact with the leader."""
+    witness: str = ""
+    """The peer that hears a member that does not respond."""
+    is_pending: bool = False
+    """More evidence is on its way."""
+
+
+class Testimony(NamedTuple):
+    witness: Member
+    hears: bool
+    at_s: float
+    is_asked_for_votes: bool = False
+
+
+def verdict_of(member: Member, evidence: Evidence, now_s: float) -> Verdict:
+    if member.responds:
+        return _by_own_reads(member)
+    silence = f"does not respond ({member.error})"
+    if is_blind(evidence, now_s):
+        return Verdict(state=State.UNKNOWN, reason=("unreachable", silence))
+    if sum(each.endpoint == member.endpoint for each in _readings(member, member)) >= 2:
+        return Verdict(reason=("silent", f"serves its metrics, but {silence}"))
+    testimony = _confirmation(member, evidence, now_s) or _testimony(member, evidence, now_s)
+    testimony = testimony or _own_testimony(member, evidence, now_s)
+    if testimony is None:
+        return Verdict(
+            state=State.UNKNOWN,
+            reason=("unseen", f"{silence}, and no peer's metrics show whether it is running"),
+            is_pending=now_s - member.changed_s < WITNESS_S,
+        )
+    witness = testimony.witness
+    if testimony.hears:
+        return Verdict(contact_s=testimony.at_s, witness=witness.name)
+    if testimony.is_asked_for_votes:
+        return Verdict(reason=("out-of-touch", f"has no leader: it asks {witness.name} for votes"))
+    return _unheard(member, witness, silence)
+
+
+def is_blind(evidence: Evidence, now_s: float) -> bool:
+    """Whether no member responds, not even through a load balancer."""
+    return not recent_members(evidence, now_s)
+
+
+def recent_members(evidence: Evidence, now_s: float) -> list[Member]:
+    """The members whose last status still counts."""
+    return [
+        member
+        for member in evidence.members.values()
+        if member.responds or now_s - member.status_s < patience_s(member.delay_s)
+    ]
+
+
+def patience_s(delay_s: float) -> float:
+    """The longest silence on a link with this round trip. A poll takes two round trips."""
+    return SILENCE_S + 4 * delay_s
+
+
+def _by_own_reads(member: Member) -> Verdict:
+    """The silence ends at the last status, because after that the supervisor's link may be cut."""
+    contact_s = member.reads[-1].ended_s if member.reads else NEVER
+    if member.status is None or not member.status.leader:
+        return Verdict(reason=("out-of-touch", "has no leader"), contact_s=contact_s)
+    silence_s = member.status_s - max(contact_s, member.changed_s)
+    if silence_s > patience_s(member.delay_s):
+        text = f"has served no linearizable read for {silence_s:.1f} s"
+        return Verdict(reason=("out-of-touch", text), contact_s=contact_s)
+    if contact_s < member.changed_s:
+        text = "has served no linearizable read yet"
+        return Verdict(reason=("unseen", text), contact_s=contact_s, is_pending=True)
+    return Verdict(contact_s=contact_s)
+
+
+def _unheard(member: Member, witness: Member, silence: str) -> Verdict:
+    last = witness.metrics[-1]
+    unheard = f"{witness.name} has no contact with it"
+    if member.is_port_closed:
+        return Verdict(
+            state=State.EXITED, reason=("down", f"is down: its port is closed, and {unheard}")
+        )
+    if not last.has_leader:  # the witness itself may be cut off
+        return Verdict(state=State.UNKNOWN, reason=("unreachable", f"{silence}, and {unheard}"))
+    text = f"is paused, cut off or down: it {silence}, and {unheard}"
+    return Verdict(state=State.UNKNOWN, reason=("silent", text))
+
+
+def _confirmation(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
+    """A read at any member shows that the leader runs."""
+    for peer in evidence.members.values():
+        read = peer.reads[-1] if peer.reads else None
+        if read is None or read.leader != member.id or read.sent_s < member.changed_s:
+            continue
+        if now_s - read.ended_s < patience_s(peer.delay_s):
+            return Testimony(peer, True, read.sent_s)
+    return None
+
+
+def _own_testimony(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
+    """A load balancer may lead to a member's metrics, but not to its API."""
+    for before, last in intervals(_readings(member, member))[-1:]:
+        if now_s - last.asked_s < WITNESS_S and _has_sent(evidence.leader, before, last):
+            return Testimony(member, True, before.asked_s)
+    return None
+
+
+def _testimony(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
+    """The leader knows best, then a peer that has a leader, then the peer that was read last."""
+    peers = [
+        peer
+        for peer in evidence.members.values()
+        if peer is not member and peer.metrics
+        if now_s - peer.metrics[-1].asked_s < METRICS_AGE_S_MAX
+    ]
+    for peer in peers:
+        last = peer.metrics[-1]
+        if peer.id == evidence.leader and last.is_leader and peer.responds:
+            return _testimony_of(peer, member, evidence)
+
+    def rank(testimony: Testimony) -> tuple[bool, bool, bool, float]:
+        last = testimony.witness.metrics[-1]
+        return now_s - last.asked_s < WITNESS_S, last.has_leader, last.is_leader, last.asked_s
+
+    found = (_testimony_of(peer, member, evidence) for peer in peers)
+    return max(filter(None, found), key=rank, default=None)
+
+
+def _testimony_of(peer: Member, member: Member, evidence: Evidence) -> Testimony | None:
+    """Heartbeats pass between the leader and each member. A follower sends messages to another
+    follower only to ask for votes, so its keep-alives decide (`links`)."""
+    readings = _readings(peer, member)
+    is_active = member.id in peer.metrics[-1].active_peers
+    if readings and member.is_port_closed and member.endpoint and not is_active:
+        return Testimony(peer, False, readings[-1].asked_s)
+    if len(readings) < 2:
+        return None
+    before, last = readings[-2:]
+    if last.is_leader or not last.has_leader or member.id == evidence.leader:
+        return Testimony(peer, _has_sent(member.id, before, last), before.asked_s)
+    campaigns = any(_has_sent(member.id, *pair) for pair in intervals(readings))
+    if campaigns or not is_active:
+        return Testimony(peer, False, before.asked_s, campaigns and is_active)
+    others = [each for each in evidence.members.values() if each.id != evidence.leader]
+    suspects = sum(each.id in last.active_peers and not each.responds for each in others)
+    silent = silent_peers(readings, member.id)
+    if silent is None or 0 < silent < suspects:
+        return None
+    return Testimony(peer, not silent, before.asked_s)
+
+
+def _has_sent(sender: int, before: Metrics, after: Metrics) -> bool:
+    return after.received_bytes.get(sender, 0) > before.received_bytes.get(sender, 0)
+
+
+def _readings(peer: Member, member: Member) -> list[Metrics]:
+    """The metrics of a peer since a member has stopped responding."""
+    return [each for each in peer.metrics if each.asked_s >= member.changed_s]

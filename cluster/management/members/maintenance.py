@@ -1,0 +1,212 @@
+"""The commands `restart`, `defrag` and `transfer` for a connected cluster, an external etcd.
+
+Others depend on that cluster, so these commands are stricter than for own nodes. They run one at a
+time. They take one member at a time and the leader last, whatever order the user has named. They
+check the quorum before each member, and never kill one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from conclave.cluster.client.patience import IDLE_MS
+from conclave.cluster.engine.external.engine import ConnectedEngine
+from conclave.cluster.engine.own import Fork
+from conclave.cluster.host.ownership import make_folder
+from conclave.cluster.management import params as api
+from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.management.rolling import Rolling
+from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe, WaitTimeout
+from conclave.cluster.model.state import State
+from conclave.cluster.operations.turns import Turns
+from conclave.cluster.process.outside_child import OutsideChild
+from conclave.cluster.supervisor.supervisor import OUTSIDE_START_MS
+from conclave.cluster.supervisor.table import Node
+from conclave.progress import report
+
+EXIT_MS: Final = 30_000
+"""Time for a member to exit after its `stop` command has returned."""
+NOTICE_MS: Final = 5_000
+"""Time for the polls to notice that exit."""
+WRONG_MEMBER: Final = "check that its commands in the target file act on the member at its endpoint"
+
+
+class ConnectedMaintenance:
+    """Replaces the usual handlers of these commands."""
+
+    def __init__(
+        self, commands: Commands, engine: ConnectedEngine, requests: Requests, fork: Fork
+    ) -> None:
+        self._commands = commands
+        self._supervisor = commands.supervisor
+        self._engine = engine
+        self._requests = requests
+        self._fork = fork
+        self._turns = Turns()
+        self._usual_transfer = commands.handler("transfer")
+        commands.register(
+            restart=partial(self._in_turn, "restart", self._restart),
+            defrag=partial(self._in_turn, "defrag", self._defrag),
+            transfer=partial(self._in_turn, "transfer", self._transfer),
+        )
+
+    async def _in_turn(
+        self, name: str, handle: Callable[[Any], Awaitable[Result]], params: api.Params
+    ) -> Result:
+        async def work() -> Result:
+            await self._engine.view.refresh()
+            return await handle(params)
+
+        return await self._turns.run(name, work)
+
+    def _check_responding(self, names: Iterable[str]) -> None:
+        for name in names:
+            if not (member := self._engine.view.member(name)).responds:
+                raise Unsafe(
+                    f"maintenance requires a response from {name} ({member.error})",
+                    hint="conclave health",
+                )
+
+    def _rolling(self, params: api.RestartNodes | api.Defrag, done: str) -> Rolling:
+        """What peers report is too late for a check of the quorum, and does not show the lag."""
+        self._check_responding(node.name for node in self._supervisor.nodes.serving)
+        return Rolling(self._commands, params, done)
+
+    async def _transfer(self, params: api.Transfer) -> Result:
+        """A transfer blocks writes until the new leader has caught up, or it times out."""
+        supervisor = self._supervisor
+        leader, health = supervisor.readiness.leadership.leader, supervisor.health.look()
+        if leader is None or health["state"] == "unavailable":
+            text = supervisor.with_obstacles("transfer requires a quorum")
+            raise Unsafe(text, hint="conclave health")
+        self._check_responding([leader])
+        healthy = [each["name"] for each in health["members"] if each["state"] == "healthy"]
+        chosen = [node.name for node in self._commands.select_nodes([params.to or "followers"])]
+        if not (able := [name for name in chosen if name in healthy]):
+            text = supervisor.with_obstacles("only a healthy member can become the leader")
+            raise Unsafe(text, hint="conclave health")
+        to = ",".join(chosen) if params.to else able[0]
+        return await self._usual_transfer(msgspec.structs.replace(params, to=to))
+
+    async def _defrag(self, params: api.Defrag) -> Result:
+        rolling = self._rolling(params, "defragmented")
+        end_s = None if params.timeout_ms is None else time.monotonic() + params.timeout_ms / 1e3
+
+        async def defragment(node: Node) -> bool:
+            if node.learner:  # it refuses the request
+                return False
+            self._check_responding([node.name])
+            await rolling.check(node)
+            report(f"defragmenting {node.name}", 0)
+            left_s = IDLE_MS["defrag"] / 1e3 if end_s is None else end_s - time.monotonic()
+            request = (await self._requests.client()).defragment
+            await asyncio.to_thread(request, node.endpoint, left_s, member_id=node.member_id)
+            self._supervisor.events.append("node.defragmented", node.name)
+            await self._await_return(rolling, node)
+            return True
+
+        return await rolling.run(defragment)
+
+    async def _restart(self, params: api.RestartNodes) -> Result:
+        self._check_restart(params)
+        rolling = self._rolling(params, "restarted")
+        for subject in rolling.subjects:
+            self._engine.process_of(subject.name)
+
+        async def restart(node: Node) -> bool:
+            nodes, was_down = self._supervisor.nodes, node.state is State.EXITED
+            if not was_down:
+                self._check_responding([node.name])
+                await rolling.check(node)
+                await rolling.hand_over(node, self._transfer)
+            report(f"restarting {node.name}", 0)
+            await self._stop_and_start(node, was_down=was_down)
+            if not was_down or nodes.voters_up + 1 >= nodes.quorum_needed:
+                await self._await_return(rolling, node)
+            return True
+
+        return await rolling.run(restart)
+
+    def _check_restart(self, params: api.RestartNodes) -> None:
+        if not params.rolling:
+            raise BadRequest(
+                "the members of an external etcd are restarted only one at a time",
+                hint="run the command again with --rolling",
+            )
+        voters = self._supervisor.nodes.voters
+        if voters <= 2 and not params.force:
+            raise Unsafe(
+                "a cluster of one or two voters loses quorum with any restart",
+                hint="--force accepts the outage",
+            )
+        if voters > 2 and params.force:
+            raise BadRequest(
+                "--force is not allowed on an external etcd that can keep its quorum",
+                hint="remove --force",
+            )
+
+    async def _stop_and_start(self, node: Node, *, was_down: bool) -> None:
+        """An attendant runs the commands, so the member starts again if the supervisor dies."""
+        order = self._engine.order_for(node.name, self._engine.process_of(node.name))
+        make_folder(Path(order.log_path).parent)
+        payload = msgspec.msgpack.encode(msgspec.structs.replace(order, may_start=was_down))
+        attendant = OutsideChild(await self._fork(node.name, payload), lambda: None)
+        try:
+            if not was_down:
+                attendant.begin()
+                await attendant.obeyed()
+                await self._stop(node, attendant)
+            self._supervisor.events.append("node.starting", node.name)
+            attendant.begin()
+            await attendant.obeyed()
+        finally:
+            await attendant.leave()
+
+    async def _stop(self, node: Node, attendant: OutsideChild) -> None:
+        supervisor, member = self._supervisor, self._engine.view.member(node.name)
+        began_s, restarts = time.monotonic(), member.restarts
+        supervisor.events.append("node.stopping", node.name)
+        attendant.signal(signal.SIGTERM)
+        await attendant.obeyed()
+        ended = asyncio.create_task(attendant.ended())
+        try:
+            # Its owner may start a new process before any `check` has seen the exit.
+            await supervisor.until(
+                lambda: ended.done() or (member.responds and member.changed_s > began_s),
+                EXIT_MS,
+                "it has not exited after its 'stop' command",
+            )
+            await supervisor.until(
+                lambda: member.changed_s > began_s or member.restarts > restarts,
+                NOTICE_MS,
+                "it still responds after its 'stop' command",
+            )
+        except WaitTimeout as error:
+            raise ClusterError(error.message, hint=WRONG_MEMBER) from None
+        finally:
+            ended.cancel()
+
+    async def _await_return(self, rolling: Rolling, node: Node) -> None:
+        """Wait until a member has served a read again. The next command needs that too, so an
+        interruption does not end the wait."""
+        member, since_s = self._engine.view.member(node.name), time.monotonic()
+
+        def serves() -> bool:
+            return member.responds and bool(member.reads) and member.reads[-1].sent_s > since_s
+
+        with suppress(WaitTimeout):
+            await self._supervisor.until(lambda: serves() or node.removed, OUTSIDE_START_MS, "read")
+        if not serves():
+            text = f"it does not serve again after {OUTSIDE_START_MS / 1e3:g} s"
+            raise WaitTimeout(self._supervisor.with_obstacles(text), hint="conclave health")
+        await rolling.caught_up(node)

@@ -1,0 +1,80 @@
+"""Which commands an external etcd permits, and what to do instead of the others. Pure.
+
+A *connected cluster* is an external etcd that `conclave connect` has named. A command that is not
+listed here is refused there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final
+
+from conclave.cluster.model.errors import BadRequest, Degraded
+
+if TYPE_CHECKING:
+    from conclave.cluster.model.document import StatusDocument
+
+OBSERVATION: Final = frozenset(
+    {"ping", "status", "health", "leader", "history", "wait", "resolve", "faults", "logs"}
+    | {"dashboard", "token", "authenticate", "down"}
+    | {"alarm.list", "snapshot.save", "snapshot.status"}
+)
+MAINTENANCE: Final = frozenset({"compact", "defrag", "alarm.disarm", "transfer", "restart"})
+MEMBERS: Final = "conclave does not manage the members of an external etcd"
+DATA: Final = "conclave does not manage the data of an external etcd"
+RECONFIGURATION: Final = "follow 'Runtime reconfiguration' in etcd's operations guide"
+RECOVERY: Final = "follow 'Disaster recovery' in etcd's operations guide (etcdutl snapshot restore)"
+PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
+    **{
+        verb: (MEMBERS, f"{RECONFIGURATION} (etcdctl member {verb})")
+        for verb in ("add", "promote", "remove")
+    },
+    "replace": (MEMBERS, f"{RECONFIGURATION} (etcdctl member remove, then member add)"),
+    "save": (DATA, "conclave snapshot save FILE"),
+    **dict.fromkeys(("restore", "recover", "install", "snapshot.restore"), (DATA, RECOVERY)),
+}
+"""Commands that no permission allows, each with the reason and a hint."""
+DRILL_HINT: Final = "faults and test loads need a drill: conclave drill run DRILL --target FILE"
+
+
+def check_procedure(method: str) -> None:
+    """Raise `BadRequest` for a command that changes the members or replaces the data."""
+    if method in PROCEDURES:
+        reason, hint = PROCEDURES[method]
+        raise BadRequest(f"{method}: {reason}", hint=hint)
+
+
+def check_permitted(method: str, cluster: str, allows_maintenance: bool) -> None:
+    """Raise `BadRequest` for a command that a connected cluster does not permit."""
+    command = method.replace(".", " ")
+    if method not in OBSERVATION | MAINTENANCE:
+        raise refusal(command, cluster)
+    if method in MAINTENANCE and not allows_maintenance:
+        raise BadRequest(
+            f"{command} is not allowed: cluster {cluster!r} is connected only for observation",
+            hint=f"conclave connect {cluster} --allow-maintenance",
+        )
+
+
+def check_maintenance(status: StatusDocument, method: str) -> None:
+    """Check maintenance that a client sends to the members itself, if the cluster is connected.
+
+    Raises:
+        BadRequest: it is not permitted.
+        Degraded: there is no quorum.
+    """
+    if "connection" in status:
+        check_permitted(method, status["cluster"], status["connection"]["maintenance"])
+        if status["state"] != "READY":
+            raise Degraded(f"{method.replace('.', ' ')} requires a quorum", hint="conclave health")
+
+
+def check_not_connected(status: StatusDocument | None, what: str) -> None:
+    """Raise `BadRequest` if a cluster is a connected one."""
+    if status is not None and "connection" in status:
+        raise refusal(what, status["cluster"])
+
+
+def refusal(what: str, cluster: str) -> BadRequest:
+    text = f"{what} is not allowed: cluster {cluster!r} is an external etcd"
+    return BadRequest(text, hint=DRILL_HINT)

@@ -1,0 +1,117 @@
+"""What the peers' metrics say about a member that does not respond."""
+
+import pytest
+
+from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
+from conclave.cluster.engine.external.evidence import Evidence, Metrics, Read
+from conclave.cluster.engine.external.links import links
+from conclave.cluster.engine.external.verdict import verdict_of
+from conclave.node.proto import rpc
+
+LEADER, FOLLOWER, HIDDEN = 1, 2, 3
+NOW_S = 10.0
+
+
+def cluster(*responding, size=3):
+    members = (ExternalMember(name=f"m{n}", id=n, endpoint=f"m{n}:1") for n in range(1, size + 1))
+    evidence = Evidence(ExternalCluster(members=tuple(members)), 0.0)
+    for each in map(evidence.members.get, responding):
+        each.responds, each.status, each.status_s = True, rpc.StatusResponse(leader=LEADER), NOW_S
+        evidence.take_read(each, Read(NOW_S, NOW_S, LEADER, 0.0), 2)
+    return evidence
+
+
+def read_metrics(evidence, member, *, messages=(0, 0, 0), keep_alives=(0, 0, 0), **more):
+    """Add readings with the totals of HIDDEN's messages, and of all peers' keep-alives."""
+    peers = frozenset(evidence.members.keys() - {member})
+    for step, (sent, alive) in enumerate(zip(messages, keep_alives, strict=True)):
+        evidence.members[member].metrics.append(
+            Metrics(
+                asked_s=6.0 + 2 * step,
+                is_leader=member == LEADER,
+                active_peers=peers,
+                sent_bytes=dict.fromkeys(peers, step),
+                received_bytes={HIDDEN: sent, 0: alive},
+                **more,
+            )
+        )
+
+
+def verdict(evidence, member=HIDDEN):
+    found = verdict_of(evidence.members[member], evidence, NOW_S)
+    return found.state.value, found.reason and found.reason[0]
+
+
+@pytest.mark.parametrize(
+    ("witness", "metrics", "is_port_closed", "expected"),
+    [
+        (LEADER, {"messages": (1, 2, 3)}, True, ("running", None)),
+        (LEADER, {"messages": (1, 2, 2)}, True, ("exited", "down")),
+        (LEADER, {"messages": (1, 2, 2)}, False, ("unknown", "silent")),
+        (FOLLOWER, {"keep_alives": (0, 2, 4)}, False, ("running", None)),
+        (FOLLOWER, {"keep_alives": (0, 1, 4)}, False, ("running", None)),
+        (FOLLOWER, {"keep_alives": (0, 2, 3)}, False, ("unknown", "unseen")),
+        (FOLLOWER, {"keep_alives": (0, 1, 2)}, False, ("unknown", "silent")),
+        (FOLLOWER, {"messages": (0, 1, 1)}, False, ("running", "out-of-touch")),
+        (FOLLOWER, {"has_leader": False}, False, ("unknown", "unreachable")),
+    ],
+)
+def test_witness_decides_about_a_silent_member(witness, metrics, is_port_closed, expected):
+    evidence = cluster(witness)
+    evidence.members[HIDDEN].is_port_closed = is_port_closed
+    read_metrics(evidence, witness, **metrics)
+
+    assert verdict(evidence) == expected
+
+
+def test_messages_from_before_the_silence_do_not_count():
+    evidence = cluster(LEADER)
+    read_metrics(evidence, LEADER, messages=(1, 2, 3))
+    evidence.members[HIDDEN].changed_s = NOW_S - 1
+
+    assert verdict(evidence) == ("unknown", "unseen")
+
+
+def test_one_silent_peer_among_several_hidden_members_is_not_named():
+    evidence = cluster(FOLLOWER, size=5)
+    read_metrics(evidence, FOLLOWER, keep_alives=(0, 3, 6))
+
+    assert {verdict(evidence, each) for each in (3, 4, 5)} == {("unknown", "unseen")}
+
+
+def test_read_at_a_follower_shows_that_the_leader_runs():
+    assert verdict(cluster(FOLLOWER), LEADER) == ("running", None)
+
+
+def test_closed_port_proves_nothing_while_no_member_responds():
+    evidence = cluster()
+    evidence.members[HIDDEN].is_port_closed = True
+
+    assert verdict(evidence) == ("unknown", "unreachable")
+
+
+@pytest.mark.parametrize(("delay_s", "reason"), [(0.0, "out-of-touch"), (0.5, None)])
+def test_slow_link_to_the_supervisor_allows_an_older_read(delay_s, reason):
+    evidence = cluster(FOLLOWER)
+    member = evidence.members[FOLLOWER]
+    member.delay_s, member.status_s = delay_s, NOW_S + 2
+
+    assert verdict(evidence, FOLLOWER) == ("running", reason)
+
+
+@pytest.mark.parametrize(("other_end", "works"), [((0, 1, 2), False), ((0, 2, 4), True)])
+def test_link_is_cut_only_if_both_ends_miss_a_peer(other_end, works):
+    evidence = cluster(LEADER, FOLLOWER, HIDDEN)
+    read_metrics(evidence, FOLLOWER, keep_alives=(0, 1, 2))
+    read_metrics(evidence, HIDDEN, keep_alives=other_end)
+
+    assert links(evidence, NOW_S) == {frozenset({"m2", "m3"}): works}
+
+
+def test_member_without_a_usable_name_is_named_by_its_id():
+    evidence = cluster(size=0)
+    names = ["ip-10-0-0-1.example", "twice", "twice", "", "leader", "../x"]
+
+    evidence.take_members([rpc.Member(ID=10 + n, name=e) for n, e in enumerate(names)], 0.0, 0.0)
+
+    assert [each.name for each in evidence.members.values()] == [*names[:2], *"cdef"]

@@ -1,0 +1,1 @@
+"""The command line for an external etcd: `conclave connect`, and a single look at `--endpoints`."""

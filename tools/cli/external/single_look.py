@@ -1,0 +1,29 @@
+"""`status`, `health` and `leader` for `--endpoints`, without a supervisor."""
+
+from __future__ import annotations
+
+import click
+
+from conclave.cluster.engine.external.look import Look, look
+from conclave.cluster.model.document import HealthDocument, LeaderDocument, StatusDocument
+from conclave.tools.cli.external.access import Options, described, with_variables
+
+
+class SingleLook:
+    """Has these three methods of `ClusterClient`."""
+
+    def __init__(self, options: Options) -> None:
+        if not options["endpoints"]:
+            raise click.UsageError("the options of an external etcd require a URL in --endpoints")
+        self._access = described(with_variables(options))
+
+    def status(self) -> StatusDocument:
+        return look(*self._access, Look.status)
+
+    def health(self, *, heartbeat_max_ms: float | None = None) -> HealthDocument:
+        if heartbeat_max_ms is not None and heartbeat_max_ms <= 0:
+            raise click.BadParameter("must be positive", param_hint="--heartbeat-max")
+        return look(*self._access, lambda found: found.health(heartbeat_max_ms))
+
+    def leader(self) -> LeaderDocument:
+        return look(*self._access, Look.leader)

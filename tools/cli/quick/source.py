@@ -1,0 +1,23 @@
+"""Chooses where `status`, `health` and `leader` get their result."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.quick import EXTERNAL
+
+if TYPE_CHECKING:
+    from conclave.tools.cli.external.single_look import SingleLook
+
+
+def source_of(session: Session, options: Mapping[str, Any]) -> ClusterClient | SingleLook:
+    """The etcd at `--endpoints`, or else the supervisor of the chosen cluster."""
+    if all(options[name] is None for name in EXTERNAL):
+        return connect(session)
+    from conclave.tools.cli.external.single_look import SingleLook  # loads a supervisor's modules
+
+    return SingleLook(options)
