@@ -112,7 +112,7 @@ class Members:
                 client.move_leader(member_id)
         except ClientError as error:
             text = f"{endpoint} did not transfer leadership: {error}"
-            raise ClusterError(text, hint=AS_ROOT if _needs_user(error) else "") from error
+            raise ClusterError(text, hint=AS_ROOT if _needs_root(error) else "") from error
 
     def defragment(
         self,
@@ -258,6 +258,10 @@ def _needs_user(error: ClientError) -> bool:
     return isinstance(error, CallFailed) and error.text.endswith(USER_NAME_EMPTY)
 
 
+def _needs_root(error: ClientError) -> bool:
+    return _needs_user(error) or str(error).endswith("permission denied")
+
+
 def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> ClusterError:
     """Translate an error of etcd into the supervisor's error.
 
@@ -277,7 +281,7 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
         if error.text.endswith("not supported for learner"):
             # It was promoted a moment ago and does not know it yet.
             return Degraded(text, hint="conclave status")
-        if _needs_user(error) or error.status == Status.PERMISSION_DENIED:
+        if _needs_root(error):
             return ClusterError(text, hint=AS_ROOT)  # a real etcd knows no supervisor
         if error.text.endswith(BAD_LOGIN):
             return ClusterError(text, hint="check the user and the password")

@@ -93,7 +93,8 @@ class Rolling:
             except NoSuchNode:  # removed in the meantime
                 raise
             except ClusterError as error:
-                away = ClusterError(f"not {self._done}, because {subject.name} has not recovered")
+                cause = "it has failed on {}" if self._is_external else "{} has not recovered"
+                away = ClusterError(f"not {self._done}, because {cause.format(subject.name)}")
                 if not caller_has_left():
                     self._refusal = self._refusal or (error if isinstance(error, Unsafe) else away)
                 raise

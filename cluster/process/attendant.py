@@ -103,8 +103,8 @@ class OutsideOrder(msgspec.Struct, frozen=True):
     directory: str
     environment: dict[str, str]
     log_path: str
-    may_start: bool = False
-    """Whether the first order may start a process that is not running."""
+    is_down: bool = False
+    """The first order has to start the process, not to find it running."""
 
 
 def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
@@ -144,7 +144,7 @@ class Attendant:
         self._report = report
         self._lock = asyncio.Lock()
         """Held by each command, except KILL, which does not wait for a slow stop."""
-        self._may_start = order.may_start
+        self._may_start = self._is_down = order.is_down
         self._runs = self._paused = False
         """`_paused`: by an order, not by the owner."""
         self._owner_paused = False
@@ -216,6 +216,9 @@ class Attendant:
         since = time.time()
         try:
             pid = await self._find_pid()
+            if pid is not None and self._is_down:
+                raise CommandFailed("its 'check' command", "it finds a process that is running")
+            self._is_down = False
             if pid is None:
                 if not self._may_start:
                     raise CommandFailed("the process is not running", "start it first")

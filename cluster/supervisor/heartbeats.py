@@ -33,6 +33,8 @@ class Heartbeats:
     are_estimates: bool = False
     """Whether each round trip is the difference of two reads, as for a real etcd. A pause of the
     leader or of the supervisor can then make one round trip of a slow link look fast."""
+    doubt: str = ""
+    """Why the measurements may be old or missing; "" = they are current."""
 
     @property
     def unanswered_ratio(self) -> float | None:
@@ -103,7 +105,11 @@ def apply_limit(
         elif serves:
             conclusive &= link.met(limit_ms, since_ns)
             if not link.met(limit_ms):
-                health["reasons"].append(_reason(leader, name, "unseen", "are not measured yet"))
+                text = f"are not measured: {link.doubt}" if link.doubt else "are not measured yet"
+                health["reasons"].append(_reason(leader, name, "unseen", text))
+            elif link.doubt:
+                text = f"recent changes of the latency on link {leader}-{name}: {link.doubt}"
+                health["not_seen"].append(text)
     if health["reasons"] and health["state"] == "healthy":
         health["state"] = "degraded"
     return conclusive

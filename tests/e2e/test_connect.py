@@ -195,9 +195,11 @@ def test_restart_ends_if_a_command_hits_another_member(home, staging):
 
     failed = home("restart", "all", "--rolling")
 
-    assert "still responds after its 'stop' command" in failed.stderr
+    assert f"still responds after its 'stop' command, but {second} went down" in failed.stderr
     assert runs(leader)
     await_health(home, "healthy")
+    staging.run(first, "kill")
+    assert "finds a process that is running" in home("restart", first, "--rolling").stderr
 
 
 @pytest.mark.long

@@ -1,12 +1,15 @@
 """External etcds as people run them: with users, behind tunnels, and under Kubernetes."""
 
+import json
 import os
+import shutil
 import subprocess
 from contextlib import ExitStack, suppress
 
 import pytest
 
 from conclave import Cluster
+from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
 from tests.support.connected import (
@@ -34,15 +37,41 @@ def address(staging, name):
     return staging.addresses[name], 2379
 
 
+def add_users(staging):
+    with staging.client() as client:
+        for user in ("root", "watcher"):
+            client.change_auth("UserAdd", rpc.AuthUserAddRequest(name=user, password=PASSWORD))
+        grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
+        client.change_auth("UserGrantRole", grant)
+        client.change_auth("AuthEnable", rpc.AuthEnableRequest())
+    staging.login = "root", PASSWORD
+
+
+def test_tokens_expire_unnoticed_where_the_client_port_has_no_http(tmp_path):
+    if "listen-client-http-urls" not in flags_of(find_etcd("")):
+        pytest.skip("needs a newer etcd: make test-connect ETCD=PATH")
+    (tmp_path / "key").write_text("0123456789" * 4)
+    flags = (
+        "--listen-client-http-urls=http://127.0.0.1:2382",
+        "--listen-metrics-urls=http://{address}:2381",
+        f"--auth-token=jwt,sign-method=HS256,priv-key={tmp_path}/key,ttl=4s",
+    )
+    with Staging(tmp_path / "etcd", flags=flags) as staging, operator_of(staging, tmp_path) as home:
+        add_users(staging)
+        pages = ",".join(f"{each}:2381" for each in staging.addresses.values())
+        options = "--endpoints", staging.endpoint("a"), "--metrics-endpoints", pages
+
+        home.done("connect", "prod", *options, "--user", f"root:{PASSWORD}")
+
+        events = [each["type"] for each in Cluster("prod").wait("ready", for_=10).events()]
+        assert [each for each in events if each.startswith("health.")] == ["health.healthy"]
+        with staging.blocked(followers_of(staging)[0]):
+            assert Cluster("prod").health()["state"] == "healthy"
+
+
 def test_user_without_a_role_sees_the_health_and_no_file_gets_its_password(tmp_path):
     with Staging(tmp_path / "etcd") as staging, operator_of(staging, tmp_path) as home:
-        with staging.client() as client:
-            for user in ("root", "watcher"):
-                client.change_auth("UserAdd", rpc.AuthUserAddRequest(name=user, password=PASSWORD))
-            grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
-            client.change_auth("UserGrantRole", grant)
-            client.change_auth("AuthEnable", rpc.AuthEnableRequest())
-        staging.login = "root", PASSWORD
+        add_users(staging)
         home.environment["ETCDCTL_ENDPOINTS"] = staging.endpoint("a")
         assert "cannot log in" in home.document("connect", "prod", "--user", "watcher:x")["message"]
         home.environment["ETCDCTL_USER"] = f"watcher:{PASSWORD}"
@@ -86,9 +115,35 @@ def test_peers_report_on_members_behind_one_endpoint(tmp_path, entrance):
             Cluster("prod").kv.put("key", "value")
             assert Cluster("prod").save_snapshot(tmp_path / "backup.db")["keys"] == 1
             staging.run(lost, "pause")
-            until(lambda: Cluster("prod").health()["state"] == "degraded", deadline_s=30)
+            assert Cluster("prod").health()["state"] == "degraded"
+            assert home.document("health", "--endpoints", tunnel.endpoint)["state"] == "degraded"
             staging.run(lost, "kill")
-            await_health(home, "degraded", f"{lost} down")
+            await_health(home, "degraded", f"{lost} silent")
+
+
+@pytest.mark.skipif(not shutil.which("traefik"), reason="needs traefik")
+def test_load_balancer_that_chooses_a_member_for_each_request(tmp_path):
+    with ExitStack() as stack:
+        staging = stack.enter_context(Staging(tmp_path / "etcd", flags=HIDDEN))
+        home = stack.enter_context(operator_of(staging, tmp_path))
+        servers = [{"url": each.replace("http", "h2c")} for each in staging.endpoints]
+        routes = {
+            "routers": {"grpc": {"rule": "PathPrefix(`/etcdserverpb`)", "service": "etcd"}},
+            "services": {"etcd": {"loadBalancer": {"servers": servers}}},
+        }
+        (file := tmp_path / "routes.yaml").write_text(json.dumps({"http": routes}))
+        endpoint, lost = f"127.0.0.1:{free_block(1)}", followers_of(staging)[0]
+        flags = f"--entrypoints.etcd.address={endpoint}", f"--providers.file.filename={file}"
+        traefik = subprocess.Popen(["traefik", "--global.checknewversion=false", *flags])
+        stack.callback(stack.enter_context(traefik).kill)
+        until(lambda: home("health", "--endpoints", endpoint).returncode == 0, deadline_s=30)
+        home.done("connect", "prod", "--endpoints", endpoint, "--allow-maintenance")
+
+        home.done("wait", "healthy", "--for", "6s")
+        assert home("defrag", "all").returncode == 6
+        for fault in ("pause", "kill"):
+            staging.run(lost, fault)
+            assert reasons_of(Cluster("prod").health()) == {f"{lost} unseen"}
 
 
 def test_slow_links_to_the_supervisor_are_not_late_heartbeats(tmp_path):
@@ -144,6 +199,7 @@ def test_supervisor_follows_changes_of_the_members(tmp_path):
 
         added = real.add(learner=True)
         until(lambda: voters() == {"n1": True, "n2": True, "n3": True, "n4": False})
+        assert "a voter" in home.document("health", "--endpoints", real.endpoints[3])["hint"]
         added.promote()
         real.remove("n1")
         until(lambda: voters() == {"n2": True, "n3": True, "n4": True})

@@ -123,11 +123,15 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         process = self._secrets.processes.get(self.view.member(name).id)
         if process is not None and not process.reason:
             return process
-        missing = f"it was not found in {file}" if file else "that requires a target file"
+        missing = (
+            f"it had no commands in {file} at the last connect"
+            if file
+            else "that requires a target file"
+        )
         again = f"conclave connect {self._name}"
         raise BadRequest(
             f"cannot restart {name}: {process.reason if process else missing}",
-            hint=f"fix that, then {again}"
+            hint=f"check the file and the member, then {again}"
             if file
             else f"{again} --target FILE --allow-maintenance",
         )

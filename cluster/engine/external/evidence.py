@@ -62,6 +62,7 @@ class Member:
     id: int
     name: str
     learner: bool = False
+    has_started: bool = True
     advertised: tuple[str, ...] = ()
     endpoint: str = ""
     """Where it has responded last; "" = nowhere, or another member responds there now."""
@@ -130,7 +131,7 @@ class Evidence:
         }
         for each in listed:
             member = self.members[each.ID]
-            member.learner = each.isLearner
+            member.learner, member.has_started = each.isLearner, bool(each.name or each.clientURLs)
             member.advertised = tuple(filter(None, map(endpoint_of, each.clientURLs)))
             if member.name == f"{each.ID:x}" and self._is_usable(each.name):
                 member.name = each.name

@@ -56,4 +56,8 @@ def heartbeats(member: Member, leader: Member) -> Heartbeats:
     probe_s = leader.probes_s.get(member.id, member.probes_s.get(leader.id))
     is_exact = all(each.responds and each.delay_s < SLOW_LINK_S for each in (member, leader))
     probe_ms = None if is_exact or probe_s is None else probe_s * 1e3
-    return Heartbeats(answered, probe_ms=probe_ms, are_estimates=True)
+    is_hidden = not (member.responds and leader.responds)
+    doubt = (
+        "" if is_exact else f"the supervisor has {'no' if is_hidden else 'a slow'} link to an end"
+    )
+    return Heartbeats(answered, probe_ms=probe_ms, are_estimates=True, doubt=doubt)

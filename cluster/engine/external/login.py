@@ -7,6 +7,8 @@ Tokens expire, and a member that restarts may forget them.
 from __future__ import annotations
 
 import asyncio
+import time
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -17,6 +19,9 @@ from conclave.transport.grpc import Status
 AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
 NOT_ENABLED: Final = "authentication is not enabled"
 TIMEOUT_S: Final = 5.0
+SHARING_S: Final = 0.5
+REJECTED_S: Final = 30.0
+"""The pause after a wrong password."""
 
 
 class Login:
@@ -29,6 +34,9 @@ class Login:
         """There is no user, or the cluster has no authentication."""
         self.rejection = ""
         """Why etcd has rejected the user or the password; "" = it has not."""
+        self._due_s = 0.0
+        self._ended = asyncio.Event()
+        self._ended.set()
 
     @property
     def is_settled(self) -> bool:
@@ -36,7 +44,20 @@ class Login:
         return bool(self.token or self.is_needless or self.rejection)
 
     async def renew(self, endpoint: Endpoint) -> str:
-        """Log in at a member, and return the new token; "" = there is none, as without a quorum."""
+        """Replace the token of an endpoint by a login there, unless another has just done that.
+        Returns the newest token, which is the old one without a quorum."""
+        with suppress(TimeoutError):  # a member that is cut off must not delay the others
+            async with asyncio.timeout(SHARING_S):
+                await self._ended.wait()
+        if self.token == endpoint.token and time.monotonic() >= self._due_s:
+            self._ended.clear()
+            try:
+                await self._log_in(endpoint)
+            finally:
+                self._ended.set()
+        return self.token
+
+    async def _log_in(self, endpoint: Endpoint) -> None:
         request = rpc.AuthenticateRequest(name=self.user, password=self._password)
         connection = AsyncConnection(replace(endpoint, token=""))
         try:
@@ -44,15 +65,13 @@ class Login:
                 await connection.connect()
                 result = await connection.request(AUTHENTICATE, request.SerializeToString())
         except OSError:
-            return ""
+            return
         finally:
             connection.drop()
         if result.message is not None:
             self.token = rpc.AuthenticateResponse.FromString(result.message).token
             self.is_needless, self.rejection = False, ""
-            return self.token
-        if result.error.endswith(NOT_ENABLED):
+        elif result.error.endswith(NOT_ENABLED):
             self.token, self.is_needless, self.rejection = "", True, ""
         elif result.status == Status.INVALID_ARGUMENT or "authentication failed" in result.error:
-            self.rejection = result.error
-        return ""
+            self.rejection, self._due_s = result.error, time.monotonic() + REJECTED_S

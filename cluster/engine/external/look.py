@@ -19,7 +19,13 @@ from conclave.cluster.engine.external.route import Foreign, Route
 from conclave.cluster.engine.external.view import REFRESH_MS, View
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import HealthDocument, LeaderDocument, StatusDocument
-from conclave.cluster.model.errors import BadRequest, Degraded, InvariantViolated, WaitTimeout
+from conclave.cluster.model.errors import (
+    USER_NAME_EMPTY,
+    BadRequest,
+    Degraded,
+    InvariantViolated,
+    WaitTimeout,
+)
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.status import leader_document, status_document
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -28,6 +34,12 @@ NAME: Final = "etcd"
 """The name of the cluster in the results."""
 ENDPOINTS_S: Final = 1.5
 """How long a silent endpoint is awaited while others respond. It may lead to another cluster."""
+MISTAKES: Final = {
+    USER_NAME_EMPTY: "add --user NAME, and set ETCDCTL_PASSWORD",
+    "permission denied": "use a user with the role root: this etcd reports its status to no other",
+    "not supported for learner": "name the endpoint of a voter: a learner lists no members",
+}
+"""Errors of etcd that say nothing about its health, with their hints."""
 T = TypeVar("T")
 
 
@@ -52,7 +64,10 @@ class Look:
     async def leader(self) -> LeaderDocument:
         """Raises `Degraded` if no majority has confirmed a leader."""
         if not self._supervisor.nodes.has_confirmed_quorum:
-            raise Degraded(self._supervisor.with_obstacles("no leader is confirmed"))
+            raise Degraded(
+                self._supervisor.with_obstacles("no leader is confirmed"),
+                hint="run the command again after an election",
+            )
         return leader_document(self._supervisor, await self.status())
 
     async def description(self) -> ExternalCluster:
@@ -86,11 +101,10 @@ class Look:
         has_waited = time.monotonic() - self._began_s > ENDPOINTS_S
 
         def has_tried(route: Route) -> bool:
-            if isinstance(route.error, PermissionError):
-                return not login.user
             if route.member_id:
                 return login.is_settled or has_waited
-            return route.error is not None or (has_waited and bool(self._monitor.responding()))
+            is_over = route.error is not None or has_waited
+            return route.has_failed or (is_over and bool(self._monitor.responding()))
 
         return bool(login.rejection) or (bool(given) and all(map(has_tried, given)))
 
@@ -103,11 +117,12 @@ class Look:
                     f"cannot use the endpoint {route.problem}",
                     hint="name only endpoints of the members of one cluster",
                 )
-            if isinstance(route.error, PermissionError) and not login.user:
-                raise BadRequest(
-                    f"the cluster requires a user: {route.problem}",
-                    hint="add --user NAME, and set ETCDCTL_PASSWORD; the user needs no role",
-                )
+            for ending, hint in () if self._monitor.responding() else MISTAKES.items():
+                # Without a quorum, a user has no token, and etcd sees none.
+                if route.problem.endswith(ending) and not (
+                    ending == USER_NAME_EMPTY and login.user
+                ):
+                    raise BadRequest(f"cannot use the endpoint {route.problem}", hint=hint)
         if login.rejection:
             text = f"cannot log in as {login.user}: {login.rejection}"
             raise BadRequest(text, hint="check the user and the password")

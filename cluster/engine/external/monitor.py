@@ -110,7 +110,11 @@ class Monitor:
             member.error, member.is_port_closed = "it has no endpoint of its own", False
         else:
             member.error = route.problem
-            member.is_port_closed = isinstance(route.error, ConnectionRefusedError)
+            # Behind a tunnel, the advertised ports may always be closed.
+            peers = self.evidence.members.values()
+            should_be_open = member.endpoint or any(e.endpoint in e.advertised for e in peers)
+            is_closed = isinstance(route.error, ConnectionRefusedError)
+            member.is_port_closed = is_closed and bool(should_be_open)
 
     def _choose_routes(self, group: asyncio.TaskGroup) -> None:
         members, given = self.evidence.members, self.cluster.endpoints

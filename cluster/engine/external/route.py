@@ -43,6 +43,8 @@ FOREIGN_S: Final = 10.0
 ALARMS_S: Final = 3.0
 LOGIN_PAUSES_S: Final = (2.0, 60.0)
 """The first and the longest pause between two logins that do not help."""
+ATTEMPTS: Final = 3
+FIRST_TIMEOUT_S: Final = 2.0
 BALANCED_S: Final = 60.0
 LINEARIZABLE: Final = rpc.MemberListRequest(linearizable=True).SerializeToString()
 NEEDS_LOGIN: Final = (USER_NAME_EMPTY, "invalid auth token", "revision of auth store is old")
@@ -79,6 +81,7 @@ class Route:
         """Why the last poll has failed."""
         self.delay_s = 0.0
         self.answered_s = NEVER
+        self._failures = 0
         self._shared = shared
         self._evidence = shared.evidence
         self._address = Address.parse(endpoint)
@@ -115,6 +118,11 @@ class Route:
         text = os.strerror(error.errno or 0).lower() if is_system else describe_error(error)
         return f"{self.endpoint}: {text or 'the connection was closed'}"
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether another attempt is unlikely to help."""
+        return isinstance(self.error, Foreign) or self._failures >= ATTEMPTS
+
     async def run(self) -> None:
         """Poll until cancelled."""
         self._token = self._shared.login.token
@@ -123,17 +131,31 @@ class Route:
                 began_s = time.monotonic()
                 try:
                     await self._use_connection()
-                except (OSError, DecodeError) as error:
-                    is_late = isinstance(error, TimeoutError)
-                    if not is_late:
+                except DecodeError:
+                    await self._fail(Foreign("it is not etcd"))
+                except OSError as error:
+                    if not isinstance(error, TimeoutError):
                         self._cancel("metrics")
-                    if not is_late and self.answered_s > began_s + POLL_S:
-                        continue  # load balancers close connections that work
-                    self.error = error if isinstance(error, OSError) else Foreign("it is not etcd")
-                    self._shared.on_news()
-                    await asyncio.sleep(FOREIGN_S if isinstance(error, Foreign) else POLL_S)
+                    # A load balancer closes connections that work, and may choose a failed member.
+                    now_s = time.monotonic()
+                    has_worked = self.answered_s > began_s + POLL_S or self.is_balanced(now_s)
+                    if has_worked and self.responds(now_s) and not isinstance(error, Foreign):
+                        await asyncio.sleep(began_s + POLL_S / 2 - now_s)
+                    else:
+                        await self._fail(error)
         finally:
             self._cancel(*self._tasks)
+
+    async def _fail(self, error: OSError) -> None:
+        self.error, self._failures = error, min(self._failures + 1, ATTEMPTS)
+        self._shared.on_news()
+        await asyncio.sleep(FOREIGN_S if isinstance(error, Foreign) else POLL_S)
+
+    def _timeout_s(self) -> float:
+        """Short at first, because the next attempt may reach another member. It grows with each
+        failure, because the link may be slow."""
+        first_s = POLL_S if self.is_balanced(time.monotonic()) else FIRST_TIMEOUT_S
+        return first_s + 4 * self.delay_s + self._failures
 
     def _begin(self, name: str, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Start a task, unless the last one of this name still runs."""
@@ -158,31 +180,43 @@ class Route:
         connection = AsyncConnection(place)
         self._responder, self._refusal = 0, ""
         try:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(self._timeout_s()):
                 await connection.connect()
             while place.token == self._token:
                 due_s = time.monotonic() + POLL_S
                 member = await self._poll(connection)
                 await asyncio.sleep(due_s - time.monotonic())
-                read_s = max(began_s, member.reads[-1].ended_s if member.reads else NEVER)
-                if time.monotonic() - read_s > TIMEOUT_S + 4 * self.delay_s:
+                if self._are_reads_stuck(member, began_s):
                     return
+        except PermissionError:
+            if "login" in self._tasks:
+                await asyncio.wait([self._tasks["login"]])
+            if place.token == self._token:
+                raise
         finally:
             self._cancel("read")
             connection.drop()
             self._pages.close()
             self._learner_pages.close()
 
+    def _are_reads_stuck(self, member: Member, began_s: float) -> bool:
+        now_s = time.monotonic()
+        if self.is_balanced(now_s):
+            return "read" in self._tasks and not self._tasks["read"].done()
+        read_s = max(began_s, member.reads[-1].ended_s if member.reads else NEVER)
+        return now_s - read_s > TIMEOUT_S + 4 * self.delay_s
+
     async def _poll(self, connection: AsyncConnection) -> Member:
         if not self._shared.login.is_settled and self.is_given:
             self._begin("login", self._log_in)
         sent_s = time.monotonic()
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(self._timeout_s()):
             status = await self._status(connection)
             self._statuses_s.append(time.monotonic() - sent_s)
             member = await self._identify(connection, status)
         self.delay_s = member.delay_s = latency.delay_s(self._statuses_s)
         self.member_id, self.error, self.answered_s = member.id, None, time.monotonic()
+        self._failures = 0
         member.status, member.status_s = status, sent_s
         member.refusal = self._refusal if self._alarms is None else ""
         self._shared.on_news()
@@ -209,12 +243,13 @@ class Route:
 
     async def _log_in(self) -> None:
         login, now_s = self._shared.login, time.monotonic()
+        is_members = any(each.endpoint == self.endpoint for each in self._evidence.members.values())
         if login.token != self._token:
             self._token = login.token
-        elif (self.is_given or self.member_id) and now_s >= self._login_due_s:
+        elif (self.is_given or is_members) and now_s >= self._login_due_s:
             self._login_due_s = now_s + self._login_pause_s
             self._login_pause_s = min(2 * self._login_pause_s, LOGIN_PAUSES_S[1])
-            self._token = await login.renew(self._place()) or login.token
+            self._token = await login.renew(self._place())
             self._shared.on_news()
 
     async def _status(self, connection: AsyncConnection) -> rpc.StatusResponse:

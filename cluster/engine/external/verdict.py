@@ -37,7 +37,7 @@ class Verdict:
     contact_s: float = NEVER
     """Its last known contact with the leader."""
     witness: str = ""
-    """The peer that hears a member that does not respond."""
+    """What shows that a member runs although it does not respond."""
     is_pending: bool = False
     """More evidence is on its way."""
 
@@ -55,6 +55,8 @@ def verdict_of(member: Member, evidence: Evidence, now_s: float) -> Verdict:
     silence = f"does not respond ({member.error})"
     if is_blind(evidence, now_s):
         return Verdict(state=State.UNKNOWN, reason=("unreachable", silence))
+    if not member.has_started:
+        return Verdict(state=State.UNKNOWN, reason=("starting", "was added, but has not started"))
     if sum(each.endpoint == member.endpoint for each in _readings(member, member)) >= 2:
         return Verdict(reason=("silent", f"serves its metrics, but {silence}"))
     testimony = _confirmation(member, evidence, now_s) or _testimony(member, evidence, now_s)
@@ -67,7 +69,12 @@ def verdict_of(member: Member, evidence: Evidence, now_s: float) -> Verdict:
         )
     witness = testimony.witness
     if testimony.hears:
-        return Verdict(contact_s=testimony.at_s, witness=witness.name)
+        text = (
+            "it reports through another endpoint"
+            if witness is member
+            else f"{witness.name} hears it"
+        )
+        return Verdict(contact_s=testimony.at_s, witness=text)
     if testimony.is_asked_for_votes:
         return Verdict(reason=("out-of-touch", f"has no leader: it asks {witness.name} for votes"))
     return _unheard(member, witness, silence)
@@ -132,7 +139,11 @@ def _confirmation(member: Member, evidence: Evidence, now_s: float) -> Testimony
 
 
 def _own_testimony(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
-    """A load balancer may lead to a member's metrics, but not to its API."""
+    """A load balancer may lead to a member now and then, or only to its metrics."""
+    is_led = member.status is not None and member.status.leader and not member.learner
+    seen_s = max([member.status_s if is_led else NEVER, *(each.sent_s for each in member.reads)])
+    if seen_s > max(member.changed_s, now_s - WITNESS_S):
+        return Testimony(member, True, seen_s)
     for before, last in intervals(_readings(member, member))[-1:]:
         if now_s - last.asked_s < WITNESS_S and _has_sent(evidence.leader, before, last):
             return Testimony(member, True, before.asked_s)
@@ -180,7 +191,8 @@ def _testimony_of(peer: Member, member: Member, evidence: Evidence) -> Testimony
     silent = silent_peers(readings, member.id)
     if silent is None or 0 < silent < suspects:
         return None
-    return Testimony(peer, not silent, before.asked_s)
+    is_complete = silent_peers(readings[-2:], member.id) == 0
+    return Testimony(peer, not silent, (before if is_complete else readings[0]).asked_s)
 
 
 def _has_sent(sender: int, before: Metrics, after: Metrics) -> bool:

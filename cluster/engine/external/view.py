@@ -28,8 +28,8 @@ from conclave.cluster.engine.external.verdict import (
     recent_members,
     verdict_of,
 )
-from conclave.cluster.model.document import HealthReason, NodeDocument, StatusDocument
-from conclave.cluster.model.errors import WaitTimeout
+from conclave.cluster.model.document import HealthReason, NodeDocument, ReasonCode, StatusDocument
+from conclave.cluster.model.errors import NoSuchNode, WaitTimeout
 from conclave.cluster.model.hints import free_space_hint
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
@@ -58,6 +58,9 @@ class View:
         self._rows.close()
 
     def member(self, name: str) -> Member:
+        """Raises `NoSuchNode` if it has left the cluster."""
+        if name not in self._seen:
+            raise NoSuchNode(f"{name} has been removed", hint="conclave status")
         return self._seen[name][0]
 
     def description(self) -> ExternalCluster:
@@ -113,7 +116,7 @@ class View:
     # Waiting for evidence.
 
     async def refresh(self, since_s: float | None = None) -> None:
-        """Wait until each member has served a read since a moment, or has a final verdict."""
+        """Wait until each member was in contact since a moment, or is known not to be."""
         since_s = time.monotonic() if since_s is None else since_s
         with suppress(WaitTimeout):
             await self._supervisor.until(lambda: self._is_current(since_s), REFRESH_MS, "health")
@@ -122,12 +125,12 @@ class View:
         if self._updated_s < since_s:
             return False
         if self._is_blind:
-            return all(route.error for route in self.monitor.routes.values())
+            return all(route.has_failed for route in self.monitor.routes.values())
 
         def is_current(member: Member, verdict: Verdict) -> bool:
-            if not (verdict.reason or verdict.witness):
-                return verdict.contact_s >= since_s + member.delay_s
-            return not verdict.is_pending
+            if verdict.reason:
+                return not verdict.is_pending
+            return verdict.contact_s >= since_s + (0.0 if verdict.witness else member.delay_s)
 
         is_led = any(each.responds and not verdict.reason for each, verdict in self._seen.values())
         if is_led and self._supervisor.readiness.leadership.leader is None:
@@ -159,7 +162,7 @@ class View:
             link_ages_ms=ages_ms,
             access=self._access_reasons(),
             not_seen=[
-                f"{name} itself ({member.error}); {verdict.witness} reports that it is in contact"
+                f"{name} itself ({member.error}); {verdict.witness}"
                 for name, (member, verdict) in self._seen.items()
                 if verdict.witness
             ],
@@ -181,14 +184,23 @@ class View:
 
     def _access_reasons(self) -> list[HealthReason]:
         given, login = self.monitor.given(), self.monitor.login
+        reasons: list[HealthReason] = []
+        again = f"conclave connect {self._supervisor.config.name}"
+
+        def add(code: ReasonCode, text: str, hint: str) -> None:
+            reasons.append({"member": None, "code": code, "text": text, "hint": hint})
+
         if self._is_blind:
             problems = "; ".join(route.problem for route in given)
             text = f"no member responds, so the state of the cluster is unknown ({problems})"
-            return [{"member": None, "code": "unreachable", "text": text}]
-        texts = [route.problem for route in given if isinstance(route.error, Foreign)]
+            reasons.append({"member": None, "code": "unreachable", "text": text})
+        for route in given:
+            if isinstance(route.error, Foreign):
+                add("unseen", route.problem, f"{again} --endpoints URL, with its other options")
         if login.rejection:
-            texts.append(f"cannot log in as {login.user}: {login.rejection}")
-        return [{"member": None, "code": "unseen", "text": text} for text in texts]
+            text = f"cannot log in as {login.user}: {login.rejection}"
+            add("unseen", text, f"supply the new password, then {again}")
+        return reasons
 
     def status(self, status: StatusDocument) -> StatusDocument:
         """Add what the members report about themselves, and the endpoints that clients can use."""

@@ -90,10 +90,14 @@ class ConnectedMaintenance:
             text = supervisor.with_obstacles("transfer requires a quorum")
             raise Unsafe(text, hint="conclave health")
         self._check_responding([leader])
-        healthy = [each["name"] for each in health["members"] if each["state"] == "healthy"]
+        healthy = [
+            each["name"]
+            for each in health["members"]
+            if each["state"] == "healthy" and each["voter"]
+        ]
         chosen = [node.name for node in self._commands.select_nodes([params.to or "followers"])]
         if not (able := [name for name in chosen if name in healthy]):
-            text = supervisor.with_obstacles("only a healthy member can become the leader")
+            text = supervisor.with_obstacles("only a healthy voter can become the leader")
             raise Unsafe(text, hint="conclave health")
         to = ",".join(chosen) if params.to else able[0]
         return await self._usual_transfer(msgspec.structs.replace(params, to=to))
@@ -159,7 +163,7 @@ class ConnectedMaintenance:
         """An attendant runs the commands, so the member starts again if the supervisor dies."""
         order = self._engine.order_for(node.name, self._engine.process_of(node.name))
         make_folder(Path(order.log_path).parent)
-        payload = msgspec.msgpack.encode(msgspec.structs.replace(order, may_start=was_down))
+        payload = msgspec.msgpack.encode(msgspec.structs.replace(order, is_down=was_down))
         attendant = OutsideChild(await self._fork(node.name, payload), lambda: None)
         try:
             if not was_down:
@@ -169,32 +173,43 @@ class ConnectedMaintenance:
             self._supervisor.events.append("node.starting", node.name)
             attendant.begin()
             await attendant.obeyed()
+        except ClusterError as error:
+            error.hint = WRONG_MEMBER
+            raise
         finally:
             await attendant.leave()
 
     async def _stop(self, node: Node, attendant: OutsideChild) -> None:
         supervisor, member = self._supervisor, self._engine.view.member(node.name)
         began_s, restarts = time.monotonic(), member.restarts
+        others = [
+            self._engine.view.member(e.name) for e in supervisor.nodes.serving if e is not node
+        ]
         supervisor.events.append("node.stopping", node.name)
         attendant.signal(signal.SIGTERM)
         await attendant.obeyed()
         ended = asyncio.create_task(attendant.ended())
+
+        def has_left() -> bool:
+            return member.changed_s > began_s or member.restarts > restarts
+
+        def others_down() -> list[str]:
+            return [each.name for each in others if each.is_port_closed and not each.responds]
+
         try:
             # Its owner may start a new process before any `check` has seen the exit.
             await supervisor.until(
-                lambda: ended.done() or (member.responds and member.changed_s > began_s),
+                lambda: ended.done() or (member.responds and has_left()),
                 EXIT_MS,
-                "it has not exited after its 'stop' command",
+                "waiting for its exit after the 'stop' command",
             )
-            await supervisor.until(
-                lambda: member.changed_s > began_s or member.restarts > restarts,
-                NOTICE_MS,
-                "it still responds after its 'stop' command",
-            )
-        except WaitTimeout as error:
-            raise ClusterError(error.message, hint=WRONG_MEMBER) from None
         finally:
             ended.cancel()
+        with suppress(WaitTimeout):
+            await supervisor.until(lambda: has_left() or bool(others_down()), NOTICE_MS, "exit")
+        if not has_left():
+            instead = "".join(f", but {name} went down" for name in others_down())
+            raise ClusterError(f"it still responds after its 'stop' command{instead}")
 
     async def _await_return(self, rolling: Rolling, node: Node) -> None:
         """Wait until a member has served a read again. The next command needs that too, so an

@@ -18,7 +18,6 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.options.connection import connected, load_token, status_command
 from conclave.tools.cli.options.tls_options import destination
-from conclave.transport.grpc import Status
 
 
 @contextmanager
@@ -42,7 +41,7 @@ def chosen_member(session: Session, options: Mapping[str, Any]) -> Iterator[Newe
             with newest(status["endpoints"] if status else endpoints, connect, status) as member:
                 yield member
         except CallFailed as error:
-            if error.status != Status.PERMISSION_DENIED:
+            if not error.text.endswith("permission denied"):  # etcd 3.5 has no status for it
                 raise
             cause, data = "a snapshot requires the role root", {"grpc_status": error.status}
             raise Failure(error.text, cause=cause, hint=AS_ROOT, data=data) from error
