@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.directories.known_clusters import describe, is_connected
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import EVENT_SNAPSHOT
 from conclave.cluster.model.errors import NotRunning
@@ -94,7 +95,10 @@ def show_events(session: Session, client: ClusterClient) -> Mapping[str, Any]:
 def end(session: Session, client: ClusterClient, *, gently: bool) -> None:
     """Stop the cluster, or kill it. It may have ended already."""
     with contextlib.suppress(NotRunning):
-        if gently:
+        if is_connected(describe(client.name)):
+            session.note("disconnecting")
+            client.down()
+        elif gently:
             session.note("stopping the cluster; press Ctrl-C again to kill it")
             client.down(timeout_ms=10_000)
         else:

@@ -18,6 +18,7 @@ const LEGEND = { heartbeat: "heartbeats", impaired: "slow or lossy", cut: "cut" 
 export function open(place, context) {
   const headline = make("p.headline");
   const heal = make("button", { type: "button", onclick: () => act(context, "heal", {}, "Heal") }, "Heal all faults");
+  const advice = make("span", {}, "Click a link to cut it, and again to heal it. ", heal);
   const details = make("div");
   const legend = make("p.legend", {}, ["heartbeat", "impaired", "cut"].map((kind) => make("span", { "data-kind": kind }, LEGEND[kind])));
   const [ring, links, charts, events] = [makeRing(), makeLinks(context), makeCharts(context), makeEvents()];
@@ -43,7 +44,7 @@ export function open(place, context) {
     make(
       "div.beside",
       {},
-      section("links", "Links", make("p.note", {}, "Recent heartbeat round-trip times, median / p99. Click a link to cut it, and again to heal it. ", heal), links.element),
+      section("links", "Links", make("p.note", {}, "Recent heartbeat round-trip times, median / p99. ", advice), links.element),
       section("story", "Events", events.element),
     ),
     section("trend", "Last 15 minutes", charts.element),
@@ -54,6 +55,7 @@ export function open(place, context) {
     lastFault.redraw(feed);
     if (!feed.status) return;
     write(headline, sentence(feed.status));
+    advice.hidden = Boolean(feed.status.connection);
     heal.disabled = !feed.status.faults.length;
     for (const part of [ring, nodes, services, links, charts, panel]) part?.redraw(feed.status);
   });

@@ -18,12 +18,13 @@ const COMMANDS = [
   ["Make leader", "transfer", (node) => node.state === "running" && node.role === "follower", (name) => ({ to: name })],
 ];
 
-// Buttons for one node. `update(node)` shows those that fit its state.
+// Buttons for one node. `update(node)` shows those that fit its state. A member of an external etcd,
+// which has the field `reachable`, gets none.
 export function nodeButtons(name, context) {
   const buttons = COMMANDS.map(([word, method, , params]) =>
     make("button", { type: "button", "aria-label": `${word} ${name}`, onclick: () => act(context, method, params(name), `${word} ${name}`) }, word),
   );
-  const update = (node) => COMMANDS.forEach(([, , when], at) => (buttons[at].hidden = !when(node)));
+  const update = (node) => COMMANDS.forEach(([, , when], at) => (buttons[at].hidden = "reachable" in node || !when(node)));
   return { element: make("div.verbs", { role: "group", "aria-label": `Actions for ${name}` }, buttons), update };
 }
 

@@ -21,13 +21,13 @@ const FAULTS = {
 
 export function makeLastFault() {
   const element = make("p.last-fault", { role: "status" });
-  return { element, redraw: ({ events, status }) => status && write(element, tell(events, status.leader)) };
+  return { element, redraw: ({ events, status }) => status && write(element, tell(events, status)) };
 }
 
-function tell(events, leader) {
+function tell(events, { leader, connection }) {
   const run = events.slice(events.findLastIndex(({ type }) => type === "cluster.starting") + 1);
   const last = run.findLast(isFault);
-  if (!last) return "No fault yet. Kill the leader to see the impact.";
+  if (!last) return connection ? "An external etcd. This page only observes it." : "No fault yet. Kill the leader to see the impact.";
   const at = run.findIndex((event) => isFault(event) && event.t_ms > last.t_ms - TOGETHER_MS);
   const [fault, after] = [run[at], run.slice(at + 1)];
   const since = ({ t_ms }) => `after ${t_ms - fault.t_ms < 1000 ? milliseconds(t_ms - fault.t_ms) : duration(t_ms - fault.t_ms)}`;
