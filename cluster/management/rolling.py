@@ -222,7 +222,7 @@ class Rolling:
         def back() -> bool:
             nonlocal commit
             states = {each["name"]: each["state"] for each in supervisor.health.look()["members"]}
-            page = node.page.status()
+            page = node.page.status() if node.state is State.RUNNING else None
             if page is None or states.get(node.name, "unavailable") == "unavailable":
                 return node.removed
             if commit is None:

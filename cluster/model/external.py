@@ -78,3 +78,8 @@ def check_not_connected(status: StatusDocument | None, what: str) -> None:
 def refusal(what: str, cluster: str) -> BadRequest:
     text = f"{what} is not allowed: cluster {cluster!r} is an external etcd"
     return BadRequest(text, hint=DRILL_HINT)
+
+
+def replaced_hint(cluster: str) -> str:
+    """The hint if another cluster responds at the endpoints of a connected one."""
+    return f"if the cluster was replaced: conclave rm {cluster} --yes, then connect again"

@@ -45,7 +45,8 @@ class Heartbeats:
     def lateness(self, limit_ms: float) -> str:
         """How the link exceeds a limit; "" = it does not."""
         if self.probe_ms is not None and self.probe_ms > limit_ms:
-            return f"a round trip takes {_duration(self.probe_ms)}"
+            source = ", by etcd's average over the last minutes" if self.doubt else ""
+            return f"a round trip takes {_duration(self.probe_ms)}{source}"
         overdue_ns = [ns for ns in self.waiting_ns if ns > limit_ms * 1e6]
         slow_ns = [ns for _, ns in self.answered if ns > limit_ms * 1e6] + overdue_ns
         total = len(self.answered) + self.unanswered + len(overdue_ns)

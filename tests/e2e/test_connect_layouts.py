@@ -56,7 +56,10 @@ def test_tokens_expire_unnoticed_where_the_client_port_has_no_http(tmp_path):
         "--listen-metrics-urls=http://{address}:2381",
         f"--auth-token=jwt,sign-method=HS256,priv-key={tmp_path}/key,ttl=4s",
     )
-    with Staging(tmp_path / "etcd", flags=flags) as staging, operator_of(staging, tmp_path) as home:
+    with (
+        Staging(tmp_path / "etcd", 4, learner=True, flags=flags) as staging,
+        operator_of(staging, tmp_path) as home,
+    ):
         add_users(staging)
         pages = ",".join(f"{each}:2381" for each in staging.addresses.values())
         options = "--endpoints", staging.endpoint("a"), "--metrics-endpoints", pages
@@ -188,6 +191,35 @@ def test_endpoints_of_two_clusters_are_an_error(tmp_path):
 
         home.done("connect", "prod", "--endpoints", one.endpoint("a"))
         assert home("connect", "prod", "--endpoints", two.endpoint("a")).returncode == 7
+
+
+def test_hint_leads_to_a_cluster_that_has_replaced_the_connected_one(tmp_path):
+    port = free_block(3)
+    with at_home(tmp_path) as home:
+        connect = "connect", "prod", "--endpoints", f"127.0.0.1:{port}"
+        with Cluster.up(3, ephemeral=True, port_base=port):
+            home.done(*connect)
+            home.done("wait", "healthy", "--for", "8s", "-c", "prod")
+        with Cluster.up(3, ephemeral=True, port_base=port):
+            hint = until(lambda: Cluster("prod").health()["reasons"][0].get("hint"), deadline_s=30)
+
+            assert home("kv", "put", "key", "value", "-c", "prod").returncode == 6
+            assert home.document(*connect)["hint"] == hint
+            home.done(*hint.partition("conclave ")[2].partition(",")[0].split())
+            assert "healthy" in home.done(*connect)
+
+
+def test_single_member_is_restarted_only_by_force(tmp_path):
+    with Staging(tmp_path / "etcd", 1) as staging, operator_of(staging, tmp_path) as home:
+        home.done("connect", "prod", "--target", str(staging.target()), "--allow-maintenance")
+        pids = {staging.pid("a")}
+
+        assert home("restart", "all", "--rolling").returncode == 6
+        for _ in range(4):
+            home.done("restart", "all", "--rolling", "--force")
+            pids.add(staging.pid("a"))
+
+        assert len(pids) == 5
 
 
 def test_supervisor_follows_changes_of_the_members(tmp_path):

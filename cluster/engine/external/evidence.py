@@ -72,6 +72,8 @@ class Member:
     """When `responds` has changed."""
     delay_s: float = 0.0
     """A high estimate of the round trip between it and the supervisor."""
+    fastest_s: float = 0.0
+    """A low estimate of it."""
     error: str = ""
     """Why it does not respond."""
     is_port_closed: bool = False

@@ -5,7 +5,7 @@
     a read at a follower   also takes one round trip to the leader
 
 The differences give that round trip. If the way to the supervisor is slow or missing, etcd's own
-probes count too. They are up to a minute old.
+probes count too. They follow a change only after minutes.
 """
 
 from __future__ import annotations
@@ -48,12 +48,18 @@ def round_trip_s(read: Read, leader: Member) -> float:
 
 def heartbeats(member: Member, leader: Member) -> Heartbeats:
     """The recent round trips between the leader and another member."""
-    answered = [
-        SentHeartbeat(round(read.sent_s * 1e9), round(round_trip_s(read, leader) * 1e9))
+    reads = [
+        read
         for read in list(member.reads)[-RECENT_READS:]
         if member.responds and read.leader == leader.id and read.sent_s >= member.changed_s
     ]
+    answered = [
+        SentHeartbeat(round(read.sent_s * 1e9), round(round_trip_s(read, leader) * 1e9))
+        for read in reads
+    ]
     probe_s = leader.probes_s.get(member.id, member.probes_s.get(leader.id))
+    if probe_s is not None and reads:  # etcd averages its probes, so an old delay stays in them
+        probe_s = min(probe_s, median_low(e.ended_s - e.sent_s for e in reads) - member.fastest_s)
     is_exact = all(each.responds and each.delay_s < SLOW_LINK_S for each in (member, leader))
     probe_ms = None if is_exact or probe_s is None else probe_s * 1e3
     is_hidden = not (member.responds and leader.responds)

@@ -22,9 +22,12 @@ METRICS_AGE_S_MAX: Final = 10.0
 
 
 def intervals(readings: Sequence[Metrics]) -> list[tuple[Metrics, Metrics]]:
-    """The pairs of a follower's readings since the last election."""
+    """The pairs of a follower's readings since the last election. There are none for a server
+    without keep-alives, such as a node of conclave."""
     calm = [e for e in readings if e.has_leader and e.leader_changes == readings[-1].leader_changes]
-    return [pair for pair in pairwise(calm) if not pair[1].is_leader]
+    return [
+        pair for pair in pairwise(calm) if not pair[1].is_leader and 0 in pair[1].received_bytes
+    ]
 
 
 def silent_peers(readings: Sequence[Metrics], follower: int) -> int | None:

@@ -22,6 +22,7 @@ from conclave.cluster.model.document import HealthDocument, LeaderDocument, Stat
 from conclave.cluster.model.errors import (
     USER_NAME_EMPTY,
     BadRequest,
+    Conflict,
     Degraded,
     InvariantViolated,
     WaitTimeout,
@@ -74,9 +75,13 @@ class Look:
         """The cluster with its members.
 
         Raises:
+            Conflict: only another cluster responds.
             Degraded: none responds.
         """
         if not self._monitor.responding():
+            for route in self._monitor.given():
+                if isinstance(route.error, Foreign):
+                    raise Conflict(f"cannot use the endpoint {route.problem}")
             raise Degraded(
                 f"cannot connect: {'; '.join(route.problem for route in self._monitor.given())}",
                 hint="check the endpoints and the certificates; a login also needs a quorum",
@@ -125,7 +130,8 @@ class Look:
                     raise BadRequest(f"cannot use the endpoint {route.problem}", hint=hint)
         if login.rejection:
             text = f"cannot log in as {login.user}: {login.rejection}"
-            raise BadRequest(text, hint="check the user and the password")
+            file = self._monitor.cluster.password_file
+            raise BadRequest(text, hint=f"check the user and the password{file and f' in {file}'}")
 
 
 def look(cluster: ExternalCluster, password: str, ask: Callable[[Look], Awaitable[T]]) -> T:

@@ -216,7 +216,7 @@ class Route:
             member = await self._identify(connection, status)
         self.delay_s = member.delay_s = latency.delay_s(self._statuses_s)
         self.member_id, self.error, self.answered_s = member.id, None, time.monotonic()
-        self._failures = 0
+        self._failures, member.fastest_s = 0, min(self._statuses_s)
         member.status, member.status_s = status, sent_s
         member.refusal = self._refusal if self._alarms is None else ""
         self._shared.on_news()
@@ -314,8 +314,9 @@ class Route:
     ) -> None:
         evidence, sent_s, leader = self._evidence, time.monotonic(), status.leader
         if member.learner:
-            if not await self._learner_reads():
+            if (has_read := await self._learner_reads()) is False:
                 return
+            leader = leader if has_read else 0
         elif (result := await self._call(connection, MEMBER_LIST, LINEARIZABLE)).message:
             listed = rpc.MemberListResponse.FromString(result.message)
             self._check_cluster(listed.header)
@@ -333,7 +334,10 @@ class Route:
         evidence.take_read(member, read, status.raftTerm)
         self._shared.on_news()
 
-    async def _learner_reads(self) -> bool:
-        with suppress(OSError):
-            return (await self._learner_pages.get("/health?exclude=NOSPACE")).status == 200
-        return False
+    async def _learner_reads(self) -> bool | None:
+        """None = its port serves no HTTP. Only its lag can then show that it is cut off."""
+        try:
+            page = await self._learner_pages.get("/health?exclude=NOSPACE")
+        except OSError as error:
+            return False if isinstance(error, TimeoutError) else None
+        return {200: True, 503: False}.get(page.status)

@@ -183,6 +183,8 @@ def _testimony_of(peer: Member, member: Member, evidence: Evidence) -> Testimony
     before, last = readings[-2:]
     if last.is_leader or not last.has_leader or member.id == evidence.leader:
         return Testimony(peer, _has_sent(member.id, before, last), before.asked_s)
+    if not intervals(readings):
+        return None
     campaigns = any(_has_sent(member.id, *pair) for pair in intervals(readings))
     if campaigns or not is_active:
         return Testimony(peer, False, before.asked_s, campaigns and is_active)

@@ -28,8 +28,9 @@ from conclave.cluster.engine.external.verdict import (
     recent_members,
     verdict_of,
 )
-from conclave.cluster.model.document import HealthReason, NodeDocument, ReasonCode, StatusDocument
+from conclave.cluster.model.document import HealthReason, NodeDocument, StatusDocument
 from conclave.cluster.model.errors import NoSuchNode, WaitTimeout
+from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.model.hints import free_space_hint
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
@@ -185,21 +186,21 @@ class View:
     def _access_reasons(self) -> list[HealthReason]:
         given, login = self.monitor.given(), self.monitor.login
         reasons: list[HealthReason] = []
-        again = f"conclave connect {self._supervisor.config.name}"
-
-        def add(code: ReasonCode, text: str, hint: str) -> None:
-            reasons.append({"member": None, "code": code, "text": text, "hint": hint})
-
+        name = self._supervisor.config.name
+        foreign = "; ".join(route.problem for route in given if isinstance(route.error, Foreign))
         if self._is_blind:
             problems = "; ".join(route.problem for route in given)
             text = f"no member responds, so the state of the cluster is unknown ({problems})"
             reasons.append({"member": None, "code": "unreachable", "text": text})
-        for route in given:
-            if isinstance(route.error, Foreign):
-                add("unseen", route.problem, f"{again} --endpoints URL, with its other options")
+            if foreign:
+                reasons[-1]["hint"] = replaced_hint(name)
+        elif foreign:
+            hint = "connect again without that endpoint"
+            reasons.append({"member": None, "code": "unseen", "text": foreign, "hint": hint})
         if login.rejection:
             text = f"cannot log in as {login.user}: {login.rejection}"
-            add("unseen", text, f"supply the new password, then {again}")
+            hint = f"supply the new password, then conclave connect {name}"
+            reasons.append({"member": None, "code": "unseen", "text": text, "hint": hint})
         return reasons
 
     def status(self, status: StatusDocument) -> StatusDocument:

@@ -20,6 +20,7 @@ from conclave.cluster.engine.external.description import ExternalCluster, Secret
 from conclave.cluster.engine.external.look import Look, look
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import Conflict, Degraded, NotRunning
+from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.settings.config import load, other_kind
 from conclave.tools.cli.external.access import Options, described, with_stored, with_variables
 from conclave.tools.cli.framework.session import Session
@@ -107,15 +108,18 @@ class Connection:
             replace(cluster, allows_maintenance=stored.allows_maintenance)
         ):
             cluster = replace(stored, allows_maintenance=cluster.allows_maintenance)
-            with suppress(Degraded):
+            try:
                 return look(cluster, password, Look.description)
-            return cluster
+            except Degraded:
+                return cluster
+            except Conflict as error:
+                raise Conflict(error.message, hint=replaced_hint(self._name)) from None
         found = look(cluster, password, Look.description)
         if stored and found.cluster_id != stored.cluster_id:
             raise Conflict(
                 f"{self._name!r} names cluster {stored.cluster_id:x}, but the endpoints "
                 f"belong to cluster {found.cluster_id:x}",
-                hint=f"use another name, or forget it: conclave rm {self._name}",
+                hint=f"use another name; {replaced_hint(self._name)}",
             )
         return found
 
