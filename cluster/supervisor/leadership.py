@@ -80,8 +80,10 @@ def reigns(events: Iterable[Event]) -> list[Reign]:
                 rows.append(_reign(event, gap, reason))
                 began, ended, reason = event["t_ms"], None, "higher term"
             case "leader.lost":
-                _end_last_reign(rows, event, began)
-                began, ended, reason = None, event["t_ms"], event.get("cause", "unknown")
+                ago_ms = event.get("ago_ms")  # the supervisor of an external etcd notices it late
+                ended = max(began or 0, event["t_ms"] - (ago_ms if type(ago_ms) is float else 0))
+                _end_last_reign(rows, {**event, "t_ms": ended}, began)
+                began, reason = None, event.get("cause", "unknown")
     return rows
 
 

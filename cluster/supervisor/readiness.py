@@ -77,14 +77,17 @@ class Readiness:
             self._announce(change, node.name, term)
         return change is not None
 
-    def lost(self, node: Node, cause: str) -> None:
-        """Record that a node no longer leads. Does nothing if it was not the leader."""
-        if self.leadership.lost(node.name, self._events.now_ms()):
+    def lost(self, node: Node, cause: str, ago_ms: float = 0.0) -> None:
+        """Record that a node has not led for `ago_ms`. Does nothing if it was not the leader."""
+        if self.leadership.lost(node.name, self._events.now_ms() - ago_ms):
             # A stopped process explains the loss. Otherwise, name the node's injected faults.
             undisturbed = node.state is State.RUNNING and not node.kill_sent
             if undisturbed and (wrong := self._faults.summary(node.member_id)):
                 cause += f" ({wrong})"
-            self._events.append("leader.lost", node.name, term=self.leadership.term, cause=cause)
+            late = {"ago_ms": round(ago_ms, 3)} if ago_ms else {}
+            self._events.append(
+                "leader.lost", node.name, term=self.leadership.term, cause=cause, **late
+            )
 
     def update_quorum(self) -> None:
         """Update the quorum after a node was added, removed, or changed its state or vote."""

@@ -120,6 +120,8 @@ def test_health_names_the_member_with_a_fault(home, staging, role, fault, undo, 
     looked = home.document("health", "--endpoints", ",".join(staging.endpoints))
     assert (looked["state"], reasons_of(looked)) == ("degraded", {f"{name} {code}"})
     assert home.document("leader")["name"] != name
+    gaps_ms = [each["gap_ms"] for each in Cluster("prod").history()[1:]]
+    assert sum(gaps_ms) > 300 if role == "leader" else gaps_ms == []
     home.done("kv", "put", "key", "value")
     staging.run(name, undo)
     home.done("wait", "healthy")

@@ -25,9 +25,10 @@ export function makeLastFault() {
 }
 
 function tell(events, { leader, connection }) {
+  if (connection) return "An external etcd. This page only observes it.";  // its events are too late for these times
   const run = events.slice(events.findLastIndex(({ type }) => type === "cluster.starting") + 1);
   const last = run.findLast(isFault);
-  if (!last) return connection ? "An external etcd. This page only observes it." : "No fault yet. Kill the leader to see the impact.";
+  if (!last) return "No fault yet. Kill the leader to see the impact.";
   const at = run.findIndex((event) => isFault(event) && event.t_ms > last.t_ms - TOGETHER_MS);
   const [fault, after] = [run[at], run.slice(at + 1)];
   const since = ({ t_ms }) => `after ${t_ms - fault.t_ms < 1000 ? milliseconds(t_ms - fault.t_ms) : duration(t_ms - fault.t_ms)}`;

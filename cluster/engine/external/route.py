@@ -19,7 +19,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -249,8 +249,16 @@ class Route:
         elif (self.is_given or is_members) and now_s >= self._login_due_s:
             self._login_due_s = now_s + self._login_pause_s
             self._login_pause_s = min(2 * self._login_pause_s, LOGIN_PAUSES_S[1])
-            self._token = await login.renew(self._place())
+            self._token = await login.renew(self._login_place())
             self._shared.on_news()
+
+    def _login_place(self) -> Endpoint:
+        """A learner issues no token, but accepts that of a voter."""
+        members, place = self._evidence.members, self._place()
+        voters = [each.endpoint for each in members.values() if each.responds and not each.learner]
+        if voters and self.member_id in members and members[self.member_id].learner:
+            return replace(place, address=Address.parse(voters[0]))
+        return place
 
     async def _status(self, connection: AsyncConnection) -> rpc.StatusResponse:
         if not self._refusal:

@@ -94,12 +94,23 @@ class View:
         is_confirmed = now_s - self._confirmed_s < POLL_S + patience_s(slowest_s)
         before = nodes.get(readiness.leadership.leader)
         if before and (cause := self._cause_of_loss(before.name, recent)):
-            readiness.lost(before, cause)
+            readiness.lost(before, cause, self._unconfirmed_ms(before.member_id, now_s))
         if leader is not None and is_confirmed and not self._cause_of_loss(leader.name, recent):
             readiness.confirmed(nodes[leader.name], self._evidence.term)
         nodes.has_confirmed_quorum = is_confirmed and readiness.leadership.leader is not None
         if not self._is_blind:
             readiness.update_quorum()
+
+    def _unconfirmed_ms(self, leader: int, now_s: float) -> float:
+        """For how long a lost leader has failed the polls. Its loss is certain only later."""
+        members = self._evidence.members.values()
+        due_s = [
+            read.ended_s + POLL_S + 2 * member.delay_s
+            for member in members
+            for read in member.reads
+            if read.leader == leader
+        ]
+        return max(0.0, now_s - max(due_s, default=now_s)) * 1e3
 
     def _cause_of_loss(self, name: str, recent: list[Member]) -> str:
         """Why a member is no longer the leader; "" = it is, or its successor is not confirmed."""
@@ -109,10 +120,10 @@ class View:
         if verdict.state is State.EXITED:
             return f"{name} down"
         is_led = any(each.status and each.status.leader for each in recent)
-        if member.responds:
-            return "" if is_led else f"{name} stepped down"
-        is_replaced = member.id != self._evidence.leader and not verdict.witness
-        return "" if is_led and not is_replaced else f"{name} did not respond"
+        if is_led and member.id == self._evidence.leader:
+            return ""
+        runs = member.responds or verdict.witness
+        return f"{name} stepped down" if runs else f"{name} did not respond"
 
     # Waiting for evidence.
 
