@@ -104,9 +104,10 @@ $(TEST_GROUPS:%=test-%): test-%: compile
 # Most pages are in one file, and they share no cluster.
 test-pages: SPREAD = --dist worksteal
 
-## test-connect: All tests of external etcds, with another release of etcd [ETCD KUBE_BIN]
+## test-connect: The tests of connected clusters, on any etcd [ETCD KUBE_BIN]
 test-connect: compile
-	PATH="$(if $(ETCD),$(abspath $(dir $(ETCD))):)$$PATH" $(PYTEST) -n 2 tests/e2e/test_connect*.py
+	PATH="$(if $(ETCD),$(abspath $(dir $(ETCD))):)$$PATH" \
+		$(PYTEST) -n 2 tests/e2e/test_connect*.py
 
 ## test-languages: Searches of programs in Go, Java and Rust (not in CI)
 test-languages: compile
