@@ -159,6 +159,8 @@ def test_commands_name_the_alarm_and_their_hint_leads_out(
     (hint,) = {re.findall(r"try: (.*)", text)[0] for text in outputs}
     assert hint.count(f"-c {cluster.name}") == 3
     home.done("add", "--learner", *chosen)  # it refuses to defragment
+    # The learner measures its new store within a second, and may then raise an alarm of its own.
+    cluster.client.wait("ready", for_ms=1_500)
     followed = home.shell(hint)
     assert followed.returncode == 0, followed.stderr
     assert "alarm" not in [each["code"] for each in cluster.client.health()["reasons"]]
