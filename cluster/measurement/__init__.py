@@ -1,0 +1,1 @@
+"""Takes the measurements for `cluster.diagnosis`. Nothing here writes to a cluster."""
