@@ -48,6 +48,7 @@ from conclave.cluster.model.request_id import current_request_id
 if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess
     from conclave.cluster.model.backup import RestoredSnapshot, SavedSnapshot, SnapshotStatus
+    from conclave.cluster.model.diagnosis import DiagnosisDocument
     from conclave.cluster.model.document import (
         Affected,
         Alarm,
@@ -90,6 +91,8 @@ PROMISES_MS = 120_000
 """Time limit for the last test writes to a service, and for several attempts to list them."""
 SERVICE_MS = 30_000
 """Extra time for a new service, whose program is started, and ended if it does not become ready."""
+DIAGNOSIS_MS = 30_000
+"""Time limit of a diagnosis, beyond the time for which it probes."""
 OPERATION_MS = 3_600_000
 """Time limit of a recovery, which reads and writes all stores."""
 RESTORE_MS = 300_000
@@ -158,6 +161,16 @@ class ClusterClient:
     def history(self) -> HistoryDocument:
         """The leaders, when each led, and why each leadership ended."""
         return cast("HistoryDocument", self._get("/v1/history"))
+
+    def diagnose(
+        self, *, for_ms: int | None = None, since_ms: int | None = None
+    ) -> DiagnosisDocument:
+        """Why the cluster is unwell. It probes the members `for_ms`, by default for 10 s. With
+        `since_ms`, it explains the incidents of that past period instead."""
+        probing_ms = for_ms if isinstance(for_ms, int) else 10_000
+        deadline_ms = min(probing_ms + DIAGNOSIS_MS, DEADLINE_MAX_MS)
+        found = self.call("diagnose", deadline_ms=deadline_ms, for_ms=for_ms, since_ms=since_ms)
+        return cast("DiagnosisDocument", found)
 
     def token(self) -> str:
         """The token by which the nodes recognise their supervisor; it permits every request.

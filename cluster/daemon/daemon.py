@@ -45,6 +45,7 @@ from conclave.cluster.management.data.recovery_commands import RecoveryCommands
 from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.management.data.saved_states import SavedStates
 from conclave.cluster.management.data.seeding import Seeding
+from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.members.commands import MemberCommands
@@ -56,6 +57,7 @@ from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.management.trace_commands import TraceCommands
+from conclave.cluster.measurement.incidents import with_causes
 from conclave.cluster.model.document import (
     HISTORY_SCHEMA,
     HealthDocument,
@@ -109,6 +111,7 @@ from conclave.progress import Step, listening, throttled
 from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
+    from conclave.cluster.measurement.access import Access
     from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
 
@@ -198,6 +201,7 @@ class Daemon:
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
+        DiagnosisCommands(self._commands, paths, self.status, self._access)
         self._turns = Turns()
         self._requests = requests = Requests(self.supervisor, self._load_members)
         controller = Controller(self.supervisor, self._registry, paths, requests)
@@ -504,7 +508,7 @@ class Daemon:
 
     def history(self) -> HistoryDocument:
         """The leaders of all runs in the event files."""
-        rows = reigns(read_events(self._paths.events))
+        rows = with_causes(reigns(read_events(self._paths.events)), self._paths)
         return {"schema": HISTORY_SCHEMA, "cluster": self._config.name, "reigns": rows}
 
     def log_end(self, node: str) -> bytes:
@@ -555,6 +559,20 @@ class Daemon:
 
     def _token(self) -> str:
         return self._engine.token() if self._config.is_connected else self._own_token
+
+    def _access(self) -> Access:
+        """How a diagnosis reaches the members."""
+        from conclave.cluster.engine.external.description import described_in  # few need them
+        from conclave.cluster.measurement.access import Access
+
+        config = self._config
+        return Access(
+            tls=self._client_files,
+            token=self._token,
+            metrics_endpoints=described_in(config).metrics_endpoints if config.target else (),
+            name=config.name,
+            is_external=bool(config.target),
+        )
 
     def _connect(self, failures: int) -> EtcdClient:
         """A client that prefers the leader, and after each failure the next member."""

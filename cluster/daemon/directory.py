@@ -121,7 +121,7 @@ def remove_recreated_logs(paths: ClusterPaths) -> None:
     if paths.config.exists():
         return
     logs = [path for path in paths.data.glob("n*/log") if len(list(path.parent.iterdir())) == 1]
-    for path in (paths.events, paths.supervisor_log, *logs):
+    for path in (paths.events, paths.incidents, paths.supervisor_log, *logs):
         with suppress(OSError):
             path.unlink()
     for directory in (*(path.parent for path in logs), paths.data):

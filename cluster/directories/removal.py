@@ -44,6 +44,8 @@ CLUSTER_FILES = frozenset(
         "events.jsonl",
         "events.1.jsonl",
         "events.new",
+        "incidents.jsonl",
+        "incidents.1.jsonl",
     }
 )
 

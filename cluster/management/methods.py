@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from conclave.cluster.management import params
 from conclave.cluster.management.params import Params
-from conclave.cluster.model import backup, document, recovery
+from conclave.cluster.model import backup, diagnosis, document, recovery
 
 
 class Method(NamedTuple):
@@ -32,6 +32,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "health": Method(params.Health, document.HealthDocument),
         "leader": Method(Params, document.LeaderDocument, "Same as `GET /v1/leader`."),
         "history": Method(Params, document.HistoryDocument, "Same as `GET /v1/history`."),
+        "diagnose": Method(params.Diagnose, diagnosis.DiagnosisDocument),
         "ping": Method(
             Params,
             "pid uptime_ms started_monotonic_ms",

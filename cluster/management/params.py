@@ -30,6 +30,7 @@ from conclave.cluster.settings.config import NODES_MAX
 
 MILLISECONDS_MAX = 2**31 - 1
 """24 days: the longest timeout of poll(2), and so of every socket."""
+SINCE_MS_MAX = 3_650 * 86_400_000
 Milliseconds = Annotated[int, msgspec.Meta(ge=0, le=MILLISECONDS_MAX)]
 Period = Annotated[float, msgspec.Meta(ge=0, le=MILLISECONDS_MAX)]
 """Milliseconds, possibly fractional."""
@@ -204,6 +205,15 @@ class Health(Params, frozen=True):
     heartbeat_max_ms: Period | None = None
     """The cluster is degraded if heartbeats on a link take longer than this, or go unanswered.
     The response waits for the next heartbeats, at most 2 s."""
+
+
+class Diagnose(Params, frozen=True):
+    """Say why the cluster is slow or unwell, or why it was."""
+
+    for_ms: Annotated[int, msgspec.Meta(ge=1_000, le=300_000)] | None = None
+    """Probe the members for this long. The default is 10 s."""
+    since_ms: Annotated[int, msgspec.Meta(ge=1, le=SINCE_MS_MAX)] | None = None
+    """Instead, explain the incidents of this past period from the supervisor's records."""
 
 
 class Wait(Params, frozen=True):

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
+from conclave.cluster.model.diagnosis import Cause
+
 STATUS_SCHEMA = "conclave/status.v1"
 FAULTS_SCHEMA = "conclave/faults.v1"
 HISTORY_SCHEMA = "conclave/history.v1"
@@ -109,6 +111,8 @@ class HealthDocument(TypedDict):
     members: list[MemberHealth]
     heartbeat_max_ms: NotRequired[float]
     """The limit on heartbeat latency that was checked, if the request had one."""
+    causes: NotRequired[list[Cause]]
+    """Why it is not healthy, the most likely first. Absent unless a cause is known."""
 
 
 class Quorum(TypedDict):
@@ -484,6 +488,8 @@ class StatusDocument(TypedDict):
     """The path of the program, with the engine `etcd`."""
     operation: NotRequired[Operation | None]
     """The operation that is unfinished. `health` has the details."""
+    causes: NotRequired[list[Cause]]
+    """The causes that the supervisor's records of the last seconds show, the most likely first."""
 
 
 class LeaderDocument(TypedDict):
@@ -514,6 +520,8 @@ class Reign(TypedDict):
     """Time without a leader before this leadership."""
     reason: str
     """Why the previous leadership ended ("n1 killed", "transfer", "start")."""
+    cause: NotRequired[Cause | None]
+    """Why the previous leader lost its leadership; null = it was intended, or is unknown."""
 
 
 class HistoryDocument(TypedDict):

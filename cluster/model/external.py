@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 OBSERVATION: Final = frozenset(
     {"ping", "status", "health", "leader", "history", "wait", "resolve", "faults", "logs"}
-    | {"dashboard", "token", "authenticate", "down"}
+    | {"diagnose", "dashboard", "token", "authenticate", "down"}
     | {"alarm.list", "snapshot.save", "snapshot.status"}
 )
 MAINTENANCE: Final = frozenset({"compact", "defrag", "alarm.disarm", "transfer", "restart"})

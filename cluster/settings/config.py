@@ -11,6 +11,7 @@ The data directory:
     peers.json         peer ports of real etcds
     supervisor.lock    locked by the supervisor, with its pid
     supervisor.log, events.jsonl
+    incidents.jsonl    elections and periods of trouble, with their causes and measurements
     started.json       nodes that have served
     sockets/           the members' sockets, and a second management socket
     tls/               generated certificates
@@ -355,6 +356,10 @@ class ClusterPaths:
     @property
     def events(self) -> Path:
         return self.data / "events.jsonl"
+
+    @property
+    def incidents(self) -> Path:
+        return self.data / "incidents.jsonl"
 
     @property
     def dashboard(self) -> Path:

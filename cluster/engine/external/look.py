@@ -50,26 +50,34 @@ class Look:
     def __init__(self, cluster: ExternalCluster, password: str, events: EventLog) -> None:
         self._began_s = time.monotonic()
         self._monitor = Monitor(cluster, password)
-        self._supervisor = Supervisor(cluster.config(NAME), (), events, _never, _never, len)
-        self.view = View(self._monitor, self._supervisor)
+        self.supervisor = Supervisor(cluster.config(NAME), (), events, _never, _never, len)
+        self.view = View(self._monitor, self.supervisor)
+
+    @property
+    def cluster(self) -> ExternalCluster:
+        return self._monitor.cluster
+
+    def token(self) -> str:
+        """The token that the polls keep valid; "" = none."""
+        return self._monitor.login.token
 
     async def status(self) -> StatusDocument:
         credentials, nowhere = self._monitor.cluster.credentials(), ClusterPaths(Path(), Path())
         tls = credentials.document() if credentials else None
-        status = status_document(self._supervisor, nowhere, None, {}, time.monotonic_ns(), tls)
+        status = status_document(self.supervisor, nowhere, None, {}, time.monotonic_ns(), tls)
         return self.view.status({**status, "directory": ""})
 
     async def health(self, limit_ms: float | None = None) -> HealthDocument:
-        return await self._supervisor.measured_health(limit_ms, since_ns=0)
+        return await self.supervisor.measured_health(limit_ms, since_ns=0)
 
     async def leader(self) -> LeaderDocument:
         """Raises `Degraded` if no majority has confirmed a leader."""
-        if not self._supervisor.nodes.has_confirmed_quorum:
+        if not self.supervisor.nodes.has_confirmed_quorum:
             raise Degraded(
-                self._supervisor.with_obstacles("no leader is confirmed"),
+                self.supervisor.with_obstacles("no leader is confirmed"),
                 hint="run the command again after an election",
             )
-        return leader_document(self._supervisor, await self.status())
+        return leader_document(self.supervisor, await self.status())
 
     async def description(self) -> ExternalCluster:
         """The cluster with its members.
@@ -95,7 +103,7 @@ class Look:
             BadRequest: an endpoint or the user is wrong.
         """
         with suppress(WaitTimeout):
-            await self._supervisor.until(self._has_tried_all, REFRESH_MS, "endpoints")
+            await self.supervisor.until(self._has_tried_all, REFRESH_MS, "endpoints")
         self._check_access()
         if self._monitor.responding():
             await self.view.refresh(self._began_s)

@@ -11,7 +11,7 @@ from msgspec.structs import FieldInfo, fields
 
 from conclave.cluster.management.http import STATUS_BY_EXIT, Envelope
 from conclave.cluster.management.methods import METHODS, SECTIONS, Method
-from conclave.cluster.model import backup, document, errors, recovery, service_settings
+from conclave.cluster.model import backup, diagnosis, document, errors, recovery, service_settings
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
 
@@ -280,9 +280,8 @@ def reachable() -> list[type]:
 def documents_in(hint: Any) -> Iterator[type]:
     """The documents that an annotation names."""
     if isinstance(hint, type) and get_origin(hint) is None:
-        if hint.__module__.startswith(
-            (backup.__name__, document.__name__, recovery.__name__, service_settings.__name__)
-        ):
+        modules = (backup, diagnosis, document, recovery, service_settings)
+        if hint.__module__.startswith(tuple(each.__name__ for each in modules)):
             yield hint
         return
     for each in get_args(hint):

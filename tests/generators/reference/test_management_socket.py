@@ -26,6 +26,7 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("status", {}),
     ("health", {}),
     ("history", {}),
+    ("diagnose", {"since_ms": 60_000}),
     ("wait", {"condition": "ready"}),
     ("leader", {}),
     ("dashboard", {}),
