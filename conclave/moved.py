@@ -273,6 +273,7 @@ MOVED_NAMES = {
     "cluster.model.service_settings.build_settings": "tools.settings.service_declaration",
     "cluster.model.service_settings.read_check": "tools.settings.service_declaration",
     "cluster.model.service_settings.shell_command": "tools.settings.shell_command",
+    "tools.drill.view.chart.latency_text": "tools.report.drawing",
     "tools.explore.properties.schema.Edit": "tools.explore.properties.schema.fields",
     "tools.explore.properties.schema.Field": "tools.explore.properties.schema.fields",
     "tools.explore.properties.schema.fields_in": "tools.explore.properties.schema.fields",

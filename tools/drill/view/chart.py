@@ -13,150 +13,49 @@ has rows, called *lanes*, with causes above effects:
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
-from itertools import pairwise
-from math import ceil, floor, log10
-from typing import Final, NamedTuple
+from collections.abc import Sequence
+from math import floor
+from typing import TYPE_CHECKING, Final
 
 from conclave.tools.drill.report.document import FAILOVER, Report
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, Stretch, course, faults, leaderships, moment
-from conclave.tools.report.markup import Html, element, join
+from conclave.tools.report.drawing import (
+    AXIS,
+    COLOURS,
+    LANE,
+    LEFT,
+    LEGEND,
+    NAME_MAX,
+    POINTS_MAX,
+    WIDTH,
+    Bar,
+    Colours,
+    Lane,
+    Pen,
+    lane,
+    latency_scale,
+    path_through,
+    round_step,
+    svg,
+)
+from conclave.tools.report.markup import Html, element
 from conclave.tools.report.word import short
-from conclave.tools.terminal.view.table import printable
 
-Colours = Mapping[str, str]
-COLOURS: Final[Colours] = {
-    "paper": "#ffffff",
-    "ink": "#20252e",
-    "muted": "#667081",
-    "line": "#dce0e6",
-    "fault": "#d08a1d",
-    "gap": "#c9443e",
-    "load": "#3b74ad",
-    "late": "#7b5ea7",
-    "reign": "#8fb3a1",
-}
-"""The colours of stand-alone SVG files. `reign` is the time in which one node or replica leads."""
-OF_PAGE: Final[Colours] = {name: f"var(--{name})" for name in COLOURS}
-"""Variables of the page, so that drawings follow its light and dark mode."""
-
-WIDTH: Final = 960
-"""This and the following sizes are in pixels. `LEFT` is the room for the names of lanes. `LANE` to
-`LEGEND` are heights."""
-NARROW: Final = 380
-"""The width for a phone, on which the letters of a wide drawing would be too small."""
-LEFT: Final = 120
-MARGIN: Final = 12
-LANE: Final = 24
 LOAD: Final = 110
 LATENCY: Final = 140
-AXIS: Final = 22
-LEGEND: Final = 18
-BAR_MIN: Final = 1.2
-"""Shorter bars are widened, so that they stay visible."""
-LETTER: Final = 7
-"""The width of one character."""
-POINTS_MAX: Final = 600
-BARS_MAX: Final = 400
-"""In one lane. If there are more, the longest are drawn."""
-NAME_MAX: Final = 16
-LABELS_MAX: Final = 40
+"""Heights in pixels."""
 CLIENTS_MAX: Final = 12
-TICK: Final = 82
-"""The smallest distance of ticks on the time axis."""
-LATENCY_MIN_MS: Final = 0.01
 LOOPBACK: Final = "127.0.0.1"
-
-
-class Bar(NamedTuple):
-    """A bar in a lane, in milliseconds, with its text."""
-
-    began_ms: float
-    length_ms: float
-    text: str = ""
-
-
-class Lane(NamedTuple):
-    """One row of the timeline."""
-
-    name: str
-    colour: str
-    bars: Sequence[Bar]
-
-
-class Pen:
-    """Draws on one time axis, in the colours of a file or of the page."""
-
-    def __init__(self, duration_ms: float, colours: Colours, width: int = WIDTH) -> None:
-        self.right = width - MARGIN
-        self._scale = (self.right - LEFT) / max(duration_ms, 1.0)
-        self._duration_ms = duration_ms
-        self._colours = colours
-
-    def x(self, at_ms: float) -> float:
-        """Return the place of a moment."""
-        return round(LEFT + min(max(at_ms, 0.0), self._duration_ms) * self._scale, 1)
-
-    def style(self, **colours: str) -> str:
-        """Return a style such as `fill:#c9443e` from names of colours."""
-        return ";".join(f"{what}:{self._colours[name]}" for what, name in colours.items())
-
-    def text(
-        self, x: float, y: float, words: str, anchor: str = "start", ink: str = "muted"
-    ) -> Html:
-        """Return a text whose baseline is at `y`."""
-        shown = printable(words)
-        return element(
-            "text", shown, x=x, y=round(y, 1), text_anchor=anchor, style=self.style(fill=ink)
-        )
-
-    def area(self, x: float, y: float, wide: float, high: float, colour: str) -> Html:
-        """Return a filled rectangle."""
-        size = {"width": round(wide, 1), "height": round(high, 1)}
-        return element("rect", x=x, y=round(y, 1), **size, style=self.style(fill=colour))
-
-    def line(
-        self, ends: tuple[float, float, float, float], colour: str, dashes: str = "none"
-    ) -> Html:
-        """Return a thin line from (x, y) to (x, y)."""
-        x1, y1, x2, y2 = (round(end, 1) for end in ends)
-        style = f"{self.style(stroke=colour)};stroke-dasharray:{dashes}"
-        return element("line", x1=x1, y1=y1, x2=x2, y2=y2, style=style)
-
-    def seconds(self, top: float, bottom: float, shown: Sequence[Fault]) -> list[Html]:
-        """Return the time axis below a drawing, and a line where each fault began."""
-        step = round_step(self._duration_ms / 1e3 / ((self.right - LEFT) // TICK))
-        count = floor(self._duration_ms / 1e3 / step + 1e-9)
-        at = [self.x(fault.injection.at_ms) for fault in shown[:BARS_MAX]]
-        return [
-            *(self.line((x, top, x, bottom), "fault", "2 2") for x in at),
-            self.line((LEFT, bottom, self.right, bottom), "line"),
-            *(
-                self.text(self.x(place * step * 1e3), bottom + 15, f"{place * step:g} s", "middle")
-                for place in range(count + 1)
-            ),
-        ]
-
-    def legend(self, y: float, entries: Sequence[tuple[str, str]]) -> list[Html]:
-        """Return names with their colours, aligned to the right."""
-        found: list[Html] = []
-        x = float(self.right)
-        for name, colour in reversed(entries):
-            found.append(self.text(x, y, name, "end"))
-            x -= len(name) * LETTER + 14
-            found.append(self.area(x, y - 8, 10, 8, colour))
-            x -= 14
-        return found
 
 
 def service_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> str:
     """Return the faults above what they have done to services."""
     pen, rows = Pen(report.duration_ms, colours, width), service_lanes(report)
-    parts = [part for place, row in enumerate(rows) for part in _lane(pen, place * LANE, row)]
-    parts += pen.seconds(0, LANE * len(rows), faults(report))
+    parts = [part for place, row in enumerate(rows) for part in lane(pen, place * LANE, row)]
+    parts += pen.seconds(0, LANE * len(rows), _marks(report))
     title = "Timeline of faults and of service leaders, outages and stale data"
-    return _svg(width, LANE * len(rows) + AXIS, title, parts, colours)
+    return svg(width, LANE * len(rows) + AXIS, title, parts, colours)
 
 
 def service_lanes(report: Report) -> list[Lane]:
@@ -191,12 +90,12 @@ def timeline_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH)
     """Return faults, leaders, campaigns and outages above the load, on one time axis."""
     pen, rows = Pen(report.duration_ms, colours, width), lanes(report)
     top = LANE * len(rows) + LEGEND
-    parts = [part for place, row in enumerate(rows) for part in _lane(pen, place * LANE, row)]
+    parts = [part for place, row in enumerate(rows) for part in lane(pen, place * LANE, row)]
     parts += _load(pen, top, course(report, POINTS_MAX))
-    parts += pen.seconds(top, top + LOAD, faults(report))
+    parts += pen.seconds(top, top + LOAD, _marks(report))
     parts += pen.legend(top - 5, [("acked/s", "load"), ("failed/s", "gap")])
     title = "Timeline of faults, leaders, elections, client outages and throughput"
-    return _svg(width, top + LOAD + AXIS, title, parts, colours)
+    return svg(width, top + LOAD + AXIS, title, parts, colours)
 
 
 def latency_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> str:
@@ -206,30 +105,19 @@ def latency_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) 
         ("p50", "load", [one.p50_ms for one in intervals]),
         ("p99", "late", [one.p99_ms for one in intervals]),
     )
-    known = [max(x, LATENCY_MIN_MS) for *_, values in lines for x in values if x is not None]
-    low, high = floor(log10(min(known, default=1.0))), ceil(log10(max(known, default=1.0)))
-    high = max(high, low + 1)
+    known = [x for *_, values in lines for x in values if x is not None]
     bottom = LEGEND + LATENCY
-
-    def y(milliseconds: float) -> float:
-        share = (log10(max(milliseconds, LATENCY_MIN_MS)) - low) / (high - low)
-        return round(bottom - share * LATENCY, 1)
-
-    parts: list[Html] = []
-    for power in range(low, high + 1):
-        level = y(10.0**power)
-        parts.append(pen.line((LEFT, level, pen.right, level), "line"))
-        parts.append(pen.text(LEFT - 8, level + 4, latency_text(10.0**power), "end"))
+    y, parts = latency_scale(pen, bottom, LATENCY, known)
     for _, colour, values in lines:
         points = [
             None if value is None else (pen.x(one.at_ms + one.length_ms / 2), y(value))
             for one, value in zip(intervals, values, strict=True)
         ]
         style = f"{pen.style(stroke=colour)};fill:none;stroke-width:1.5"
-        parts.append(element("path", d=_path(points), style=style))
-    parts += pen.seconds(LEGEND, bottom, faults(report))
+        parts.append(element("path", d=path_through(points), style=style))
+    parts += pen.seconds(LEGEND, bottom, _marks(report))
     parts += pen.legend(LEGEND - 5, [(name, colour) for name, colour, _ in lines])
-    return _svg(width, bottom + AXIS, "Latency over time, p50 and p99", parts, colours)
+    return svg(width, bottom + AXIS, "Latency over time, p50 and p99", parts, colours)
 
 
 def lanes(report: Report) -> list[Lane]:
@@ -270,15 +158,8 @@ def lanes(report: Report) -> list[Lane]:
     return [row for row in rows if row.bars]
 
 
-def round_step(least: float) -> float:
-    """Return the next larger distance of ticks: 1, 2 or 5 times a power of ten."""
-    power = 10.0 ** floor(log10(max(least, 1e-3)))
-    return next(factor * power for factor in (1, 2, 5, 10) if factor * power >= least - 1e-9)
-
-
-def latency_text(milliseconds: float) -> str:
-    """Return a latency as an axis label: `10 ms`, `1 s`."""
-    return f"{milliseconds / 1e3:g} s" if milliseconds >= 1e3 else f"{milliseconds:g} ms"
+def _marks(report: Report) -> list[float]:
+    return [fault.injection.at_ms for fault in faults(report)]
 
 
 def _fault_lane(report: Report) -> Lane:
@@ -291,20 +172,6 @@ def _fault_bar(report: Report, place: int, fault: Fault) -> Bar:
     return Bar(began, (report.duration_ms if ended is None else ended) - began, str(place))
 
 
-def _lane(pen: Pen, y: float, row: Lane) -> list[Html]:
-    """Return the name of a lane, its longest bars, and the texts that fit into them."""
-    parts = [pen.text(LEFT - 8, y + LANE / 2 + 4, row.name[:NAME_MAX], "end")]
-    labels = LABELS_MAX
-    for bar in sorted(sorted(row.bars, key=lambda bar: -bar.length_ms)[:BARS_MAX]):
-        left, right = pen.x(bar.began_ms), pen.x(bar.began_ms + bar.length_ms)
-        parts.append(pen.area(left, y + 4, max(right - left, BAR_MIN), LANE - 8, row.colour))
-        if bar.text and labels and right - left > LETTER * len(bar.text):
-            labels -= 1
-            middle = round((left + right) / 2, 1)
-            parts.append(pen.text(middle, y + LANE / 2 + 4, bar.text, "middle", "ink"))
-    return parts
-
-
 def _load(pen: Pen, top: float, intervals: Sequence[Stretch]) -> list[Html]:
     """Return the failures above the answers, as two filled steps."""
     acked = [one.per_second(one.acked) for one in intervals]
@@ -314,8 +181,7 @@ def _load(pen: Pen, top: float, intervals: Sequence[Stretch]) -> list[Html]:
     parts: list[Html] = []
     for place in range(1, floor(highest / step + 1e-9) + 1):
         level = top + LOAD * (1 - place * step / highest)
-        parts.append(pen.line((LEFT, level, pen.right, level), "line"))
-        parts.append(pen.text(LEFT - 8, level + 4, f"{place * step:g}", "end"))
+        parts += pen.level(level, f"{place * step:g}")
     for rates, colour in ((asked, "gap"), (acked, "load")):
         path = [f"M{LEFT} {top + LOAD}"]
         for one, rate in zip(intervals, rates, strict=True):
@@ -326,25 +192,10 @@ def _load(pen: Pen, top: float, intervals: Sequence[Stretch]) -> list[Html]:
     return parts
 
 
-def _path(points: Sequence[tuple[float, float] | None]) -> str:
-    """Return a line through the known points, with a gap where one is not known."""
-    steps: list[str] = []
-    for before, point in pairwise([None, *points]):
-        if point is not None:
-            steps.append(f"{'M' if before is None else 'L'}{point[0]} {point[1]}")
-    return "".join(steps)
+if not TYPE_CHECKING:  # which would accept any name
 
+    def __getattr__(name: str) -> object:
+        """Serve the names that earlier releases had in this module."""
+        from conclave.old_names import moved_name
 
-def _svg(width: int, height: float, title: str, parts: Sequence[Html], colours: Colours) -> str:
-    paper = element("rect", width="100%", height="100%", style=f"fill:{colours['paper']}")
-    return element(
-        "svg",
-        paper,
-        join(parts, "\n"),
-        xmlns="http://www.w3.org/2000/svg",
-        viewBox=f"0 0 {width} {height:g}",
-        font_family="system-ui, sans-serif",
-        font_size=12,
-        role="img",
-        aria_label=title,
-    )
+        return moved_name(__name__, name)

@@ -26,10 +26,6 @@ from conclave.tools.drill.view.block import (
     few_logs,
 )
 from conclave.tools.drill.view.chart import (
-    NARROW,
-    OF_PAGE,
-    WIDTH,
-    Colours,
     latency_svg,
     service_lanes,
     service_svg,
@@ -37,6 +33,7 @@ from conclave.tools.drill.view.chart import (
 )
 from conclave.tools.drill.view.content import load_summary, sections, verdict
 from conclave.tools.drill.view.lanes import lanes_html
+from conclave.tools.report.drawing import NARROW, OF_PAGE, WIDTH, Colours
 from conclave.tools.report.markup import Html, details, element, join, note, section, table
 from conclave.tools.report.page import FINDINGS_MAX, badge, header, tiles, whole_page
 from conclave.tools.report.word import clipped, first

@@ -10,13 +10,11 @@ import pytest
 
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.chart import (
-    COLOURS,
-    OF_PAGE,
     lanes,
     latency_svg,
-    round_step,
     timeline_svg,
 )
+from conclave.tools.report.drawing import COLOURS, OF_PAGE, round_step
 from tests.support import drill_report
 
 
