@@ -17,7 +17,7 @@ FREE_SPACE_HINT = f"{FREE_SPACE}  # discards old revisions, keeps current values
 VERBS = (
     "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait|status"
     "|compact|defrag|alarm disarm|snapshot save FILE|snapshot restore (?:FILE|/[^\\s,;]+)"
-    "|kill|logs|health|kube up|kube down"
+    "|kill|logs|health|diagnose|kube up|kube down"
 )
 ARGUMENT = (
     r"n\d+|all|down|paused|healthy|leader|followers|learners|supervisor"

@@ -77,6 +77,9 @@ CODES = {
     "FOUND": Exit.BUDGET,
 }
 NEEDS = re.compile(r"<!-- needs (.+?) -->")
+DIAGNOSING = re.compile(r"\bconclave (health|history)\b")
+DIAGNOSED = re.compile(r"  cause: |  try: conclave diagnose|cause of term ")
+"""Lines that these commands may add on a busy machine. They count only if the page shows one."""
 LOOP = r"""
 exec 3<&0 </dev/null 2>&1
 while IFS= read -r -d '' -u 3 line; do eval "$line"; printf '\0%s\0' $?; done
@@ -185,6 +188,8 @@ def stumbles(typed: Typed, code: int, lines: list[str]) -> list[str]:
     if all(line.strip() in ("", "…") for line in typed.output):
         stopped = code == ENDED_BY_TIMEOUT and typed.command.startswith("timeout ")
         return [] if code == Exit.DONE or stopped else whole
+    if not any(map(DIAGNOSED.match, typed.output)) and DIAGNOSING.search(typed.command):
+        lines = [line for line in lines if not DIAGNOSED.match(line)]
     return difference(typed.output, lines) if code in codes_shown(typed.output) else whole
 
 

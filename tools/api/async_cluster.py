@@ -144,6 +144,7 @@ class AsyncCluster:
 
     status = _async_method(Cluster.status)
     health = _async_method(Cluster.health)
+    diagnose = _async_method(Cluster.diagnose)
     env = _async_method(Cluster.env)
     events = _async_method(Cluster.events)
     leadership = _async_method(Cluster.leadership)

@@ -29,6 +29,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.backup import RestoredSnapshot, SavedSnapshot, SnapshotStatus
+from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.document import (
     Alarm,
     Event,
@@ -281,6 +282,34 @@ class Cluster(Nodes):
         """The cluster's health: `state` is healthy, degraded or unavailable, with `reasons`.
         It is degraded if heartbeats take longer than `heartbeat_max`, or go unanswered."""
         return self.client.health(heartbeat_max_ms=_limit_ms(heartbeat_max))
+
+    def diagnose(
+        self,
+        *,
+        for_: Duration | None = None,
+        since: Duration | None = None,
+        report: str | os.PathLike[str] | None = None,
+    ) -> DiagnosisDocument:
+        """Why the cluster is slow or unwell, as `conclave diagnose`. `causes` has the most likely
+        one first, and is empty if none is found.
+
+        It observes the members `for_` 1 s to 5 min, by default 10 s. With `since`, it instead
+        explains the `incidents` of that past time. `report` is the path of an HTML page to write.
+
+        Raises:
+            BadRequest: a duration is out of range, both are given, or `report` cannot be written.
+            Conflict: `report` exists, and is not an earlier report.
+        """
+        from conclave.tools.diagnosis.file import check_report, write_report  # few programs need it
+
+        if report is not None:
+            check_report(Path(report))
+        document = self.client.diagnose(
+            for_ms=maybe_milliseconds(for_), since_ms=maybe_milliseconds(since)
+        )
+        if report is not None:
+            write_report(Path(report), document)
+        return document
 
     def events(self, since: int = 0) -> list[Event]:
         """The events with a sequence number greater than `since`."""

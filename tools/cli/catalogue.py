@@ -56,6 +56,7 @@ SECTIONS = {
         "check": "Check that the cluster's responses are consistent.",
     },
     "Observability": {
+        "diagnose": "Find out why the cluster is slow or unwell.",
         "logs": "Print the nodes' logs, merged by time.",
         "trace": "Print the requests that services send.",
         "events": "Print events, such as exits and elections.",

@@ -11,6 +11,7 @@ from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import read_events
 from conclave.cluster.host.places import runtime_root
 from conclave.cluster.model.document import Event
+from conclave.cluster.settings.config import ClusterPaths
 from conclave.tools.cli.framework.exit import Exit, Failure
 
 
@@ -30,6 +31,11 @@ def directory_of(name: str) -> Path:
         cause=f"its supervisor exited: {ended}" if ended else "",
         hint="conclave up, conclave ls",
     )
+
+
+def paths_of(name: str) -> ClusterPaths:
+    """The files of a cluster, running or not. Raises as `directory_of`."""
+    return ClusterPaths(directory_of(name), runtime_root() / name)
 
 
 def moment_before(since_ms: float | None) -> datetime | None:

@@ -1,4 +1,4 @@
-"""The output formats that the reports of drills and searches share: HTML, Markdown and JUnit XML.
+"""The output formats that the reports share: HTML, SVG, Markdown and JUnit XML.
 
-The content comes from `tools.drill.view` and `tools.explore.report.view`.
+The content comes from `tools.drill.view`, `tools.explore.report.view` and `tools.diagnosis`.
 """

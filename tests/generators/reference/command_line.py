@@ -10,6 +10,7 @@ import click
 from msgspec.structs import fields
 
 from conclave.cluster.model import document
+from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.recovery import Recovery, Replaced
 from conclave.cluster.model.trace import Record
 from conclave.tools.bench.report import Report as BenchReport
@@ -148,6 +149,7 @@ DOCUMENTS = (
     Document("trace", "trace", f"ts {keys_of(Record)}"),
     Document("trace --close", "trace-close", "closed"),
     Document("history", "history", keys_of(document.HistoryDocument)),
+    Document("diagnose", "diagnosis", keys_of(DiagnosisDocument)),
     Document("metrics", "metrics", "samples"),
     Document("dashboard", "dashboard", "url? closed?"),
     Document("doctor", "doctor", "fit findings"),

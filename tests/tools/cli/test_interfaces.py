@@ -29,7 +29,7 @@ FILES = Why("it reads or writes files, and acts on no cluster")
 OWN_PROGRAM = Why("it is a program of its own, which scripts start with --json")
 SAME = ("start", "stop", "restart", "kill", "pause", "resume", "transfer", "defrag", "add")
 SAME += ("promote", "remove", "replace", "partition", "link", "slow", "failpoint", "heal", "faults")
-SAME += ("down", "status", "health", "wait", "history", "logs", "recover", "compact")
+SAME += ("down", "status", "health", "wait", "history", "logs", "recover", "compact", "diagnose")
 COMMANDS = {
     **{name: (name, f"Cluster.{name}") for name in SAME},
     "up": (NO_SUPERVISOR, "Cluster.up"),

@@ -1,16 +1,17 @@
-"""`status`, `health` and `leader` for `--endpoints`, without a supervisor."""
+"""`status`, `health`, `leader` and `diagnose` for `--endpoints`, without a supervisor."""
 
 from __future__ import annotations
 
 import click
 
 from conclave.cluster.engine.external.look import Look, look
+from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.document import HealthDocument, LeaderDocument, StatusDocument
 from conclave.tools.cli.external.access import Options, described, with_variables
 
 
 class SingleLook:
-    """Has these three methods of `ClusterClient`."""
+    """Has these methods of `ClusterClient`."""
 
     def __init__(self, options: Options) -> None:
         if not options["endpoints"]:
@@ -27,3 +28,8 @@ class SingleLook:
 
     def leader(self) -> LeaderDocument:
         return look(*self._access, Look.leader)
+
+    def diagnose(self, *, for_ms: int) -> DiagnosisDocument:
+        from conclave.cluster.measurement.live import diagnose_external  # the others start faster
+
+        return diagnose_external(*self._access, for_ms / 1_000)

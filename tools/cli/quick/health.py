@@ -8,7 +8,7 @@ from typing import Any
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.quick.source import source_of
-from conclave.tools.terminal.view.health_view import health_lines
+from conclave.tools.terminal.view.health_view import cause_notes, health_lines
 
 EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit.DEGRADED}
 
@@ -16,5 +16,13 @@ EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit
 def health(session: Session, options: Mapping[str, Any]) -> Exit:
     """Print the health, and return the exit code."""
     document = source_of(session, options).health(heartbeat_max_ms=options["heartbeat_max"])
-    session.done(document, health_lines(document, session.out))
+    notes = cause_notes(document, diagnosis_command(session.chosen))
+    session.done(document, [*health_lines(document, session.out), *notes])
     return EXITS[document["state"]]
+
+
+def diagnosis_command(cluster: str) -> str:
+    """The command that diagnoses a cluster; "" = the one at `--endpoints`."""
+    if not cluster:
+        return "conclave diagnose, with the same --endpoints"
+    return "conclave diagnose" if cluster == "default" else f"conclave diagnose -c {cluster}"

@@ -1,4 +1,4 @@
-"""Chooses where `status`, `health` and `leader` get their result."""
+"""Chooses where `status`, `health`, `leader` and `diagnose` get their result."""
 
 from __future__ import annotations
 

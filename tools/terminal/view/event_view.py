@@ -110,7 +110,17 @@ def history_lines(reigns: Sequence[Reign], paint: Paint = PLAIN) -> list[str]:
     titles = ("LEADER", "TERM", "SINCE", "DURATION", "LEADERLESS BEFORE", "REASON")
     *past, last = reigns
     rows = [*(leadership_row(each, NONE) for each in past), leadership_row(last)]
-    return titled_table(titles, rows, paint)
+    causes = [line for each in reigns if (line := election_cause(each))]
+    return [*titled_table(titles, rows, paint), *causes]
+
+
+def election_cause(reign: Reign) -> str:
+    """`cause of term 3: n1: its disk is slow`; "" if it is unknown, or if the reason has already
+    said that the leader went down."""
+    cause = reign.get("cause")
+    if not cause or (cause["cause"] == "down" and reign["reason"].startswith(f"{cause['node']} ")):
+        return ""
+    return printable(f"cause of term {reign['term']}: {cause['summary']}")
 
 
 def leadership_row(leadership: Mapping[str, object], unended: str = "ongoing") -> list[str]:

@@ -13,6 +13,9 @@ if TYPE_CHECKING:
 
 HEALTH_COLOURS: Mapping[str, str] = {"healthy": "green", "degraded": "yellow", "unavailable": "red"}
 
+SYMPTOMS = frozenset({"late", "behind", "silent", "stalled", "out-of-touch", "cut", "no-commit"})
+"""The reasons that do not tell their cause."""
+
 
 def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
     """The output of `conclave health`."""
@@ -20,6 +23,20 @@ def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
     hints = dict.fromkeys(reason["hint"] for reason in health["reasons"] if "hint" in reason)
     repairs = [f"  try: {printable(hint)}" for hint in hints]
     return [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health), *repairs]
+
+
+def cause_notes(health: HealthDocument, command: str) -> list[str]:
+    """The known causes, or else the `command` that finds the cause of a symptom. A member that is
+    down or paused is among the reasons already."""
+    named = {each["member"] for each in health["reasons"] if each["code"] in ("down", "paused")}
+    causes = [
+        f"  cause: {printable(each['summary'])}"
+        for each in health.get("causes", ())
+        if each["cause"] != "undecided" and not (each["cause"] == "down" and each["node"] in named)
+    ]
+    if causes or not any(each["code"] in SYMPTOMS for each in health["reasons"]):
+        return causes
+    return [f"  try: {command}"]
 
 
 def verdict(health: HealthDocument) -> str:

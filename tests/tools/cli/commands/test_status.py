@@ -59,7 +59,8 @@ def test_status_of_an_unready_cluster_exits_6(
         (
             health_document(n3={"behind_ms": 4_000}),
             5,
-            "default  degraded, tolerates no failures\n  n3 is 4.0 s behind the leader's log\n",
+            "default  degraded, tolerates no failures\n  n3 is 4.0 s behind the leader's log\n"
+            "  try: conclave diagnose\n",
         ),
         (health_document(leader=None), 6, "default  unavailable\n  no leader is available\n"),
     ],

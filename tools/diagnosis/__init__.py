@@ -1,0 +1,1 @@
+"""The report of `conclave diagnose`: one HTML page to attach to a ticket."""

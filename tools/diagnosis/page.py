@@ -1,0 +1,160 @@
+"""Writes a diagnosis as one HTML page, in the frame of `tools.report.page`. Pure.
+
+The page shows only what the document has, so it contains no value of a key and no secret.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any, Final
+
+import msgspec
+
+from conclave.cluster.diagnosis.sample import Sample
+from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, Cause, DiagnosisDocument, Incident
+from conclave.tools.diagnosis.timeline import Timeline
+from conclave.tools.report.markup import Html, details, element, join, note, section, table
+from conclave.tools.report.page import badge, whole_page
+from conclave.tools.report.verdict import Tone, Verdict
+from conclave.tools.report.word import NONE, clipped, first, plural
+from conclave.tools.terminal.view.diagnosis_view import length_of, nothing_found
+from conclave.tools.terminal.view.event_view import parse_time
+
+CAUSES_MAX: Final = 20
+INCIDENTS_MAX: Final = 100
+TIMELINES_MAX: Final = 10
+"""Only the latest incidents are shown, and fewer of them have plots."""
+JSON: Final = "conclave diagnose --json"
+
+
+def html_page(document: DiagnosisDocument, versions: Mapping[str, object]) -> str:
+    """Return the page. `versions` is the result of `tools.version.version_document`."""
+    found = Verdict(f"Diagnosis of {document['cluster']}", "", _tone(document), "", (), (), ())
+    parts = {
+        "Causes": _causes(document["causes"], with_evidence=True),
+        "Not seen": _items(document["not_seen"]),
+        "Timeline": _timeline(document["samples"]),
+        "Incidents": _incidents(document["incidents"] or []),
+        "Versions": _versions(document, versions),
+        "Settings": table("Settings", ("setting", "value"), document["settings"].items()),
+    }
+    shown = {title.lower().replace(" ", "-"): title for title, part in parts.items() if part}
+    content = join(section(name, title, parts[title]) for name, title in shown.items())
+    top = _header(found, document)
+    return whole_page(found, top, list(shown.items()), content, JSON, DIAGNOSIS_SCHEMA)
+
+
+def _tone(document: DiagnosisDocument) -> Tone:
+    kinds = [cause["cause"] for cause in document["causes"]]
+    if not kinds:
+        return Tone("No cause found", "✓", "green")
+    if decided := [kind for kind in kinds if kind != "undecided"]:
+        return Tone(plural(len(decided), "cause"), "✗", "red")
+    return Tone("Undecided", "?", "yellow")
+
+
+def _header(found: Verdict, document: DiagnosisDocument) -> Html:
+    summaries = [cause["summary"] for cause in document["causes"][:CAUSES_MAX]]
+    is_quiet = not summaries and not document["incidents"]
+    source = "observed" if document["incidents"] is None else "the supervisor's records"
+    return element(
+        "header",
+        element("h1", clipped(found.name, 120), " ", badge(found.tone)),
+        _items(summaries, class_=f"reasons {found.tone.colour}"),
+        element("p", f"{nothing_found(document).capitalize()}.") if is_quiet else "",
+        element(
+            "p",
+            f"{source} from {_utc(parse_time(document['began']))} "
+            f"to {_utc(parse_time(document['ended']))}",
+            class_="facts",
+        ),
+    )
+
+
+def _items(texts: Sequence[str], **attributes: object) -> Html:
+    items = [element("li", clipped(text)) for text in texts]
+    return element("ul", *items, **attributes) if items else Html("")
+
+
+def _causes(causes: Sequence[Cause], *, with_evidence: bool) -> Html:
+    chosen, more = first(causes, CAUSES_MAX, JSON)
+    return join([*(_cause(each, with_evidence) for each in chosen), note(more)])
+
+
+def _cause(cause: Cause, with_evidence: bool) -> Html:
+    """Without `with_evidence`, the numbers are collapsed."""
+    facts = {**cause["evidence"], **cause["details"]}
+    rows = [(element("code", name), clipped(_fact(value))) for name, value in facts.items()]
+    evidence = table("Evidence", ("evidence", "value"), rows)
+    return join(
+        [
+            element("h3", clipped(cause["summary"]), class_="finding"),
+            element("p", clipped(cause["text"])),
+            element("p", element("b", "Next: "), clipped(cause["next"])) if cause["next"] else "",
+            evidence if with_evidence else details("Evidence", evidence),
+        ]
+    )
+
+
+def _fact(value: object) -> str:
+    """Return a value of JSON as text."""
+    if isinstance(value, dict):
+        return ", ".join(f"{name}: {_fact(each)}" for name, each in value.items())
+    if isinstance(value, list):
+        return "; ".join(map(_fact, value))
+    if isinstance(value, float):
+        return f"{value:.0f}" if abs(value) >= 100 else f"{value:.3g}"
+    return NONE if value is None else str(value)
+
+
+def _timeline(samples: list[dict[str, Any]], mark: datetime | None = None) -> Html:
+    if not samples:
+        return Html("")
+    try:
+        decoded = msgspec.convert(samples, list[Sample])
+    except msgspec.ValidationError:
+        return note("There are no plots, because another version of conclave took the samples.")
+    timeline = Timeline(decoded, mark.timestamp() if mark else None)
+    legend = f"0 s is {_utc(datetime.fromtimestamp(timeline.began, UTC))}."
+    if mark:
+        legend += " The dotted line marks the beginning of the incident."
+    legend += " A gap in a line means that nothing was measured."
+    return join([note(legend), timeline.html()])
+
+
+def _incidents(incidents: Sequence[Incident]) -> Html:
+    """Return the latest incidents, the latest first."""
+    chosen, more = first(incidents[::-1], INCIDENTS_MAX, JSON)
+    drawn = [place for place, each in enumerate(chosen) if each["samples"]][:TIMELINES_MAX]
+    parts = [_incident(each, place in drawn, place == 0) for place, each in enumerate(chosen)]
+    if any(each["samples"] for place, each in enumerate(chosen) if place not in drawn):
+        more = f"Only the latest {TIMELINES_MAX} timelines are shown. {more}".rstrip()
+    return join([*parts, note(more)])
+
+
+def _incident(incident: Incident, is_drawn: bool, is_open: bool) -> Html:
+    began = parse_time(incident["began"])
+    facts = (_utc(began), length_of(incident["began"], incident["ended"]), incident["state"])
+    timeline = _timeline(incident["samples"], began) if is_drawn else Html("")
+    return element(
+        "article",
+        element("h3", clipped(incident["summary"]), class_="finding"),
+        element("p", " · ".join(facts), class_="facts"),
+        element("div", _causes(incident["causes"], with_evidence=False), class_="part"),
+        timeline if is_open else details("Timeline", timeline),
+        class_="incident",
+    )
+
+
+def _versions(document: DiagnosisDocument, versions: Mapping[str, object]) -> Html:
+    members = [
+        (each["name"], each["role"] or NONE, each["version"] or "unknown")
+        for each in document["members"]
+    ]
+    own = f"conclave {versions['conclave']}, Python {versions['python']}, {versions['platform']}"
+    return join([element("p", own), table("Members", ("member", "role", "version"), members)])
+
+
+def _utc(moment: datetime | None) -> str:
+    return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC" if moment else NONE
