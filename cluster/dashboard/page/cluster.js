@@ -1,5 +1,6 @@
-// The view "Cluster": the health, the last fault, nodes, links, events and charts.
+// The view "Cluster": the health and its causes, the last fault, nodes, links, events and charts.
 
+import { makeCauses } from "./causes.js";
 import { makeCharts } from "./charts.js";
 import { make, section, write } from "./dom.js";
 import { makeEvents } from "./events.js";
@@ -23,6 +24,7 @@ export function open(place, context) {
   const legend = make("p.legend", {}, ["heartbeat", "impaired", "cut"].map((kind) => make("span", { "data-kind": kind }, LEGEND[kind])));
   const [ring, links, charts, events] = [makeRing(), makeLinks(context), makeCharts(context), makeEvents()];
   const health = makeHealth();
+  const causes = makeCauses();
   const lastFault = makeLastFault();
   const nodes = makeNodes(context, select);
   const services = makeServices(context);
@@ -37,6 +39,7 @@ export function open(place, context) {
 
   place.append(
     health.element,
+    causes.element,
     headline,
     lastFault.element,
     make("div.overview", {}, make("div", {}, ring.element, legend), make("div", {}, section("nodes-now", "Nodes", nodes.element), services.element)),
@@ -52,6 +55,7 @@ export function open(place, context) {
   const unsubscribe = context.feed.subscribe((feed) => {
     events.redraw(feed);
     health.redraw(feed);
+    causes.redraw(feed);
     lastFault.redraw(feed);
     if (!feed.status) return;
     write(headline, sentence(feed.status));
