@@ -10,8 +10,9 @@ from typing import Literal
 
 from msgspec import Struct
 
-Presence = Literal["running", "starting", "paused", "down", "silent", "hidden"]
-"""`silent`: neither the observer nor its peers hear it. `hidden`: only the observer does not."""
+Presence = Literal["running", "starting", "paused", "down", "silent", "hidden", "unseen"]
+"""The observer cannot reach a member in the last three cases. Its peers do not hear a `silent` one
+either, they hear a `hidden` one, and they do not tell about an `unseen` one."""
 
 
 class Durations(Struct, frozen=True, array_like=True):

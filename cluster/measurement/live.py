@@ -1,0 +1,95 @@
+"""Observes a cluster for some seconds, and applies the rules to the samples.
+
+Each member gets about 16 small requests a second: the probes, and one for its metrics.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any, Final
+
+import msgspec
+
+from conclave.cluster.diagnosis.rules import diagnose
+from conclave.cluster.diagnosis.sample import Durations, Measurements, Sample
+from conclave.cluster.engine.external.description import ExternalCluster
+from conclave.cluster.engine.external.look import Look, look
+from conclave.cluster.engine.observer import Tls
+from conclave.cluster.host.event import rfc3339
+from conclave.cluster.measurement.access import Access
+from conclave.cluster.measurement.machine import Machine, Neighbours
+from conclave.cluster.measurement.members import basic_sample
+from conclave.cluster.measurement.observed import ObservedMembers
+from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.transport.tls import ClientFiles
+
+TICK_S: Final = 0.02
+"""The interval of the timer that shows the observer's own lateness."""
+
+
+async def diagnose_live(
+    supervisor: Supervisor, access: Access, seconds: float, settings: Mapping[str, Any]
+) -> DiagnosisDocument:
+    """Diagnose the cluster of a supervisor."""
+    members = ObservedMembers(supervisor, access, Tls(access.tls or ClientFiles()))
+    neighbours = await asyncio.to_thread(Neighbours)
+    async with members.observing():
+        samples = await _take_samples(supervisor, members, seconds)
+    measured = Measurements(cluster=access.name, is_external=access.is_external, samples=samples)
+    if any(sample.machine_busy is not None for sample in samples):
+        measured.busy_processes = await asyncio.to_thread(neighbours.busiest, members.pids())
+    causes, not_seen = diagnose(measured)
+    return {
+        "schema": DIAGNOSIS_SCHEMA,
+        "cluster": supervisor.config.name,
+        "began": rfc3339(datetime.fromtimestamp(samples[0].at - samples[0].seconds, UTC)),
+        "ended": rfc3339(datetime.fromtimestamp(samples[-1].at, UTC)),
+        "causes": causes,
+        "not_seen": not_seen,
+        "incidents": None,
+        "members": members.documents(),
+        "settings": dict(settings),
+        "samples": msgspec.to_builtins(samples),
+    }
+
+
+def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -> DiagnosisDocument:
+    """Diagnose an external etcd without a supervisor. Raises as `look`."""
+
+    async def ask(found: Look) -> DiagnosisDocument:
+        login = found.view.monitor.login
+        access = Access(cluster.tls, lambda: login.token, cluster.metrics_endpoints, "", True)
+        return await diagnose_live(found._supervisor, access, seconds, {})
+
+    return look(cluster, password, ask)
+
+
+async def _take_samples(
+    supervisor: Supervisor, members: ObservedMembers, seconds: float
+) -> list[Sample]:
+    machine, samples, count = Machine(), [], max(1, round(seconds))
+    basic_sample(supervisor, supervisor.health.look(), machine, 0.0, members.places)
+    began_s = ended_s = time.monotonic()
+    for number in range(1, count + 1):
+        lateness = await _tick_until(began_s + seconds * number / count)
+        await members.read_metrics(is_last=number == count)
+        previous_s, ended_s = ended_s, time.monotonic()
+        health = supervisor.health.look()
+        sample = basic_sample(supervisor, health, machine, ended_s - previous_s, members.places)
+        sample.own_lateness = lateness
+        await members.fill(sample, is_last=number == count)
+        samples.append(sample)
+    return samples
+
+
+async def _tick_until(end_s: float) -> Durations:
+    """Wait, and return how late the timers were."""
+    count, late_s = 0, 0.0
+    while (now_s := time.monotonic()) < end_s:
+        await asyncio.sleep(pause_s := min(TICK_S, end_s - now_s))
+        count, late_s = count + 1, late_s + max(0.0, time.monotonic() - now_s - pause_s)
+    return Durations(count, round(late_s * 1e3, 1))

@@ -1,0 +1,165 @@
+"""Probes the members of a cluster, and reads their metrics, during one diagnosis."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from conclave.cluster.diagnosis.sample import MemberSample, Sample
+from conclave.cluster.engine.external.metrics import RESTART_S
+from conclave.cluster.engine.external.pages import Pages
+from conclave.cluster.engine.observer import Tls
+from conclave.cluster.measurement.access import Access
+from conclave.cluster.measurement.machine import find_member
+from conclave.cluster.measurement.metrics import Reading, fill
+from conclave.cluster.measurement.probes import Prober, accepts_connections
+from conclave.cluster.model.diagnosis import DiagnosedMember
+from conclave.cluster.model.state import State
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
+from conclave.node.client.async_connection import Endpoint
+from conclave.node.client.connection import Address
+
+METRICS_S: Final = 0.25
+"""How long a sample waits for metrics. Later ones count for the next sample."""
+OUTER_METRICS_S: Final = 2.0
+"""The same for the first and the last reading."""
+
+
+class ObservedMembers:
+    def __init__(self, supervisor: Supervisor, access: Access, tls: Tls) -> None:
+        self._supervisor = supervisor
+        self._nodes = supervisor.nodes
+        self._access = access
+        self.tls = tls
+        self._probers: dict[str, Prober] = {}
+        self._probing: list[asyncio.Task[None]] = []
+        self._pages: dict[str, Pages] = {}
+        self._reading: dict[str, asyncio.Task[None]] = {}
+        self._verified: dict[str, str] = {}
+        """The endpoint at which each member has been seen. No other gets the token."""
+        self.readings: dict[str, Reading] = {}
+        """The last metrics of each member."""
+        self._sampled: dict[str, Reading] = {}
+        """Those that the samples include."""
+        self._waits_since_s: dict[str, float] = {}
+        """Since when a node has had writes for its disk, without any sync."""
+        self.places: dict[str, tuple[int, Path | None]] = {}
+        """As `members.Places`."""
+
+    @asynccontextmanager
+    async def observing(self) -> AsyncIterator[None]:
+        """Take the first metrics, and probe during the block."""
+        try:
+            await self.read_metrics(is_last=True)
+            for name, reading in list(self.readings.items()) if self._access.is_external else ():
+                if (place := self.endpoint(name)) is not None and (
+                    found := await asyncio.to_thread(
+                        find_member, place.address.port, reading.started_at
+                    )
+                ):
+                    self.places[name] = found
+            self._follow_members()
+            yield
+        finally:
+            tasks = [*self._probing, *self._reading.values()]
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+            for pages in self._pages.values():
+                pages.close()
+
+    async def read_metrics(self, *, is_last: bool) -> None:
+        seen = filter(None, map(self._verified_endpoint, self._nodes))
+        for endpoint in {*seen, *self._access.metrics_endpoints}:
+            if endpoint not in self._reading or self._reading[endpoint].done():
+                self._reading[endpoint] = asyncio.create_task(self._read(endpoint))
+        if self._reading:
+            timeout_s = OUTER_METRICS_S if is_last else METRICS_S
+            await asyncio.wait(self._reading.values(), timeout=timeout_s)
+
+    async def fill(self, sample: Sample, *, is_last: bool) -> None:
+        """Add the probes and the metrics since the previous sample."""
+        self._follow_members()
+        names = {f"{node.member_id:x}": node.name for node in self._nodes}
+        for name, member in sample.members.items():
+            self._probers[name].take(member, is_last=is_last)
+            if (now := self.readings.get(name)) is not (before := self._sampled.get(name)):
+                assert now is not None
+                if before is not None and abs(now.started_at - before.started_at) < RESTART_S:
+                    fill(member, before, now, names)
+                    self._follow_disk(name, member, now)
+                self._sampled[name] = now
+        for name, member in sample.members.items() if is_last else ():
+            if member.pings_failed and (place := self.endpoint(name)) is not None:
+                member.accepts_connections = await accepts_connections(place)
+
+    def endpoint(self, name: str) -> Endpoint | None:
+        """Where a member is probed; None = nowhere."""
+        node = self._nodes.get(name)
+        if node is None:
+            return None
+        verified = self._verified_endpoint(node)
+        if not (url := verified or (node.endpoint if node.state is State.UNKNOWN else "")):
+            return None
+        address = Address.parse(url)
+        context = self.tls.grpc if address.secure else None
+        return Endpoint(address, context, self._access.token() if verified else "")
+
+    def pids(self) -> set[int | None]:
+        """The processes of the members on this machine."""
+        return {*(node.pid for node in self._nodes), *(pid for pid, _ in self.places.values())}
+
+    def documents(self) -> list[DiagnosedMember]:
+        leader, nothing = self._supervisor.readiness.leadership.leader, Reading({})
+        return [
+            {
+                "name": node.name,
+                "role": "leader"
+                if node.name == leader
+                else "learner"
+                if node.learner
+                else "follower",
+                "version": self.readings.get(node.name, nothing).label("etcd_server_version"),
+            }
+            for node in self._nodes
+        ]
+
+    def _verified_endpoint(self, node: Node) -> str:
+        if not self._access.is_external:
+            return node.direct_endpoint
+        if node.state is State.RUNNING and not node.hidden_endpoint:
+            self._verified[node.name] = node.endpoint
+        return self._verified.get(node.name, "")
+
+    def _follow_members(self) -> None:
+        for node in self._nodes:
+            if node.name not in self._probers:
+                place, may_read = partial(self.endpoint, node.name), partial(self._may_read, node)
+                prober = self._probers[node.name] = Prober(node.member_id, place, may_read)
+                self._probing.append(asyncio.create_task(prober.run()))
+
+    def _may_read(self, node: Node) -> bool:
+        return not node.learner and bool(self._verified_endpoint(node))
+
+    async def _read(self, endpoint: str) -> None:
+        """A page counts for the member whose ID it has."""
+        pages = self._pages.setdefault(endpoint, Pages(endpoint, self.tls))
+        with suppress(OSError, ValueError):
+            reading = Reading.parse((await pages.get("/metrics")).body)
+            if name := self._nodes.name_of(int(reading.label("etcd_server_id"), 16)):
+                self.readings[name] = reading
+                self._sampled.setdefault(name, reading)
+
+    def _follow_disk(self, name: str, member: MemberSample, now: Reading) -> None:
+        """A sync that never ends is in no histogram."""
+        if now.waits_for_disk and not member.syncs.count:
+            since_s = self._waits_since_s.setdefault(name, time.monotonic())
+            member.disk_wait_ms = round((time.monotonic() - since_s) * 1e3)
+        else:
+            self._waits_since_s.pop(name, None)
