@@ -1,11 +1,21 @@
-"""Applies the rule of each cause."""
+"""Applies the rule of each cause.
+
+One fault has many symptoms: a slow leader delays the reads of all members. So each rule gets the
+findings of the earlier ones, and reports only what they do not explain. The rules with the most
+direct evidence come first.
+"""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from conclave.cluster.diagnosis import cpu, disk, down, load, network, space, undecided
+from conclave.cluster.diagnosis.finding import Finding
 from conclave.cluster.diagnosis.sample import Measurements
+from conclave.cluster.diagnosis.signals import Signals
 from conclave.cluster.model.diagnosis import Cause
+
+RULES: Final = (down.find, space.find, load.find, disk.find, cpu.find, network.find, undecided.find)
 
 
 class Diagnosis(NamedTuple):
@@ -15,4 +25,13 @@ class Diagnosis(NamedTuple):
 
 
 def diagnose(measured: Measurements) -> Diagnosis:
-    return Diagnosis([], [])
+    if not measured.samples:
+        return Diagnosis([], ["everything: there are no measurements"])
+    seen = Signals(measured)
+    findings: list[Finding] = []
+    for rule in RULES:
+        findings += list(rule(seen, findings))
+    findings.sort(key=lambda each: -each.weight_ms)
+    return Diagnosis(
+        [each.document() for each in findings], [*disk.not_seen(seen), *undecided.not_seen(seen)]
+    )

@@ -43,6 +43,9 @@ async def diagnose_live(
     if any(sample.machine_busy is not None for sample in samples):
         measured.busy_processes = await asyncio.to_thread(neighbours.busiest, members.pids())
     causes, not_seen = diagnose(measured)
+    if access.is_external:  # it reports no other setting
+        quotas = [each.quota_bytes for sample in samples for each in sample.members.values()]
+        settings = {"quota-backend-bytes": min(filter(None, quotas))} if any(quotas) else {}
     return {
         "schema": DIAGNOSIS_SCHEMA,
         "cluster": supervisor.config.name,
@@ -61,9 +64,8 @@ def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -
     """Diagnose an external etcd without a supervisor. Raises as `look`."""
 
     async def ask(found: Look) -> DiagnosisDocument:
-        login = found.view.monitor.login
-        access = Access(cluster.tls, lambda: login.token, cluster.metrics_endpoints, "", True)
-        return await diagnose_live(found._supervisor, access, seconds, {})
+        access = Access(cluster.tls, found.token, cluster.metrics_endpoints, is_external=True)
+        return await diagnose_live(found.supervisor, access, seconds, {})
 
     return look(cluster, password, ask)
 

@@ -1,0 +1,125 @@
+"""`cpu`: the process of a member waits before it runs.
+
+Slow pings can also come from the link to the observer. A process that has just responded is
+running, so its echoes are fast. On a bad link, they are as slow as the pings.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from conclave.cluster.diagnosis.finding import (
+    Finding,
+    beside,
+    duration,
+    found_at,
+    listed,
+    moving_leader,
+    percent,
+)
+from conclave.cluster.diagnosis.signals import Member, Signals
+
+STALL_MS: Final = 5.0
+ALL_STALL_MS: Final = 15.0
+SILENCE_MS: Final = 400.0
+"""One pause of this length counts. It is about an election timeout."""
+SLOW_PINGS_MIN: Final = 3
+OUTLIER: Final = 3.0
+ECHO_RATIO: Final = 0.4
+THROTTLED: Final = 0.05
+QUEUED: Final = 0.2
+MACHINE_BUSY: Final = 0.85
+
+
+def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
+    members = [each for each in seen.running if not found_at(earlier, each.name, "down")]
+    starved = [each for each in members if stalls(each) and _is_starved(each, earlier)]
+    if outliers := [each for each in starved if _is_outlier(seen, each)]:
+        yield from (_starved(seen, each, is_shared=False) for each in outliers)
+    elif len(starved) > len(members) / 2 and not any(each.cause == "load" for each in earlier):
+        worst = max(starved, key=lambda each: each.stall_ms)
+        if worst.stall_ms >= ALL_STALL_MS:
+            yield _starved(seen, worst, is_shared=True)
+
+
+def stalls(member: Member) -> bool:
+    """Whether its responses are late, for whatever reason."""
+    is_repeated = member.slow_pings >= SLOW_PINGS_MIN or not member.pings_ms
+    is_silent = member.silence_ms - member.link_ms >= SILENCE_MS
+    return is_silent or (is_repeated and member.stall_ms >= STALL_MS)
+
+
+def _is_outlier(seen: Signals, member: Member) -> bool:
+    if not seen.others(member):
+        return member.stall_ms >= ALL_STALL_MS or member.silence_ms >= SILENCE_MS
+    usual_silence_ms = seen.usual(lambda each: each.silence_ms, member)
+    if member.silence_ms >= max(SILENCE_MS, OUTLIER * usual_silence_ms):
+        return True
+    return member.stall_ms >= OUTLIER * seen.usual(lambda each: each.stall_ms, member)
+
+
+def _is_starved(member: Member, earlier: Sequence[Finding]) -> bool:
+    if member.was_stopped or member.throttled >= THROTTLED:
+        return True
+    if found_at(earlier, member.name, "load"):
+        return False
+    if member.last.lateness_includes_disk and found_at(earlier, member.name, "disk"):
+        return False
+    if not member.pings_ms:  # only a member on this machine has no link that could be slow
+        return bool(member.processes)
+    if member.queued >= QUEUED:
+        return True
+    is_lossy = member.count(lambda each: each.retransmissions) >= member.slow_pings
+    has_fast_echoes = member.wait_ms(member.echoes_ms) < ECHO_RATIO * member.stall_ms
+    return bool(member.echoes_ms) and has_fast_echoes and not is_lossy
+
+
+def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
+    others = {each.name: each.stall_ms for each in seen.others(member)}
+    evidence = {
+        "wait_ms": member.stall_ms,
+        "longest_wait_ms": member.silence_ms,
+        "other_wait_ms": max(others.values(), default=0.0),
+        "cpu_percent": 100 * member.cpu,
+    }
+    if member.processes:
+        evidence.update(
+            throttled_percent=100 * member.throttled, queued_percent=100 * member.queued
+        )
+    why, step, details = _reason(seen, member)
+    node = None if is_shared else member.name
+    return Finding(
+        cause="cpu",
+        node=node,
+        summary="all members lack CPU time" if is_shared else "it lacks CPU time",
+        text=f"Requests wait {duration(member.stall_ms)} for the process of {member.name}"
+        f"{beside(others)}, and at worst {duration(member.silence_ms)}. {why}",
+        evidence=evidence,
+        details=details,
+        next=step + moving_leader(seen.measured, node),
+        weight_ms=max(member.stall_ms, member.silence_ms / 10),
+    )
+
+
+def _reason(seen: Signals, member: Member) -> tuple[str, str, dict[str, Any]]:
+    """What the kernel shows: a sentence, the next step, and the details."""
+    if member.throttled >= THROTTLED:
+        text = f"Its cgroup is throttled {percent(member.throttled)} of the time."
+        return text, "raise the CPU limit of its cgroup or container", {"kind": "throttled"}
+    if member.was_stopped:
+        step = "end the program or the CPU limit that sends it SIGSTOP"
+        return "A signal stops it again and again.", step, {"kind": "stopped"}
+    busy = [each.machine_busy for each in seen.samples if each.machine_busy is not None]
+    is_machine_busy = member.processes and busy and sum(busy) / len(busy) >= MACHINE_BUSY
+    if member.queued >= QUEUED or is_machine_busy:
+        processes = seen.measured.busy_processes
+        names = [f"{e.name} (pid {e.pid}, {e.cpu_percent:.0f} % of a core)" for e in processes]
+        text = f"It waits for a CPU {percent(member.queued)} of the time."
+        text += f" The busiest other processes are {listed(names)}." * bool(names)
+        details = {"kind": "busy", "processes": msgspec.to_builtins(processes)}
+        return text, "give the other processes less CPU time, or another machine", details
+    step = f"look for a CPU limit, busy processes, swapping or steal time where {member.name} runs"
+    return f"It uses {percent(member.cpu)} of a core.", step, {}

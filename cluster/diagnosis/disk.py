@@ -1,0 +1,161 @@
+"""`disk`: the syncs of a member are slow or do not end, or its disk is full or has failed.
+
+A pause of the process also lengthens the sync that it interrupts, but only that one. A heavy load
+slows the syncs of all members alike.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from conclave.cluster.diagnosis.finding import (
+    OUTAGE_MS,
+    Finding,
+    beside,
+    command,
+    duration,
+    found_at,
+    listed,
+    moving_leader,
+    size,
+)
+from conclave.cluster.diagnosis.signals import Member, Signals
+
+SLOW_MS: Final = 20.0
+"""Twice the 99th percentile that etcd's FAQ recommends."""
+COMMIT_SYNCS: Final = 2.5
+"""A commit of etcd's database writes its pages, and syncs twice."""
+UNDER_LOAD_MS: Final = 100.0
+STALL_MS: Final = 1_000.0
+SYNCS_MIN: Final = 3
+OUTLIER: Final = 4.0
+FULL_BYTES: Final = 4 << 20
+FAILURES: Final = {"no space left": "is full", "input/output error": "has failed"}
+
+
+def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
+    broken = [each for each in seen.members.values() if has_failed(each) or _is_full(each)]
+    if broken:
+        is_shared = len(broken) > 1 and all(map(_is_full, broken))
+        yield from (_broken(seen, each) for each in ([broken] if is_shared else zip(broken)))
+    members = [m for m in seen.running if m not in broken and not found_at(earlier, m.name, "down")]
+    slow = [each for each in members if _is_slow(seen, each, earlier)]
+    if len(slow) == len(members) > 1 and not any(_is_outlier(seen, each) for each in slow):
+        yield _slow(seen, max(slow, key=_sync_ms), is_shared=True)
+    else:
+        outliers = [each for each in slow if _is_outlier(seen, each)]
+        yield from (_slow(seen, each, is_shared=False) for each in outliers or slow)
+
+
+def not_seen(seen: Signals) -> Iterator[str]:
+    if idle := [each.name for each in seen.running if not each.syncs.count]:
+        yield f"the disk{'s' * (len(idle) > 1)} of {listed(idle)}: nothing was synced meanwhile"
+
+
+def has_failed(member: Member) -> str:
+    """What the exit of a member says about its disk; "" = nothing."""
+    exits = " ".join(each.exit for each in member.samples).lower()
+    return next((words for error, words in FAILURES.items() if error in exits), "")
+
+
+def _is_full(member: Member) -> bool:
+    free = member.processes[-1].disk_free_bytes if member.processes else None
+    return free is not None and free < FULL_BYTES
+
+
+def _sync_ms(member: Member) -> float:
+    return max(member.syncs.mean_ms, member.commits.mean_ms / COMMIT_SYNCS)
+
+
+def _stall_ms(member: Member) -> float:
+    """The longest wait for one write."""
+    return max(max(e.disk_wait_ms, e.syncs.mean_ms, e.commits.mean_ms / 2) for e in member.samples)
+
+
+def _is_outlier(seen: Signals, member: Member) -> bool:
+    return _sync_ms(member) >= OUTLIER * seen.usual(_sync_ms, member)
+
+
+def _is_slow(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
+    is_held = member.was_stopped or member.throttled > 0.1
+    pauses = is_held or not member.last.lateness_includes_disk
+    if _stall_ms(member) >= max(STALL_MS, 2 * member.silence_ms * pauses) or _hangs(seen, member):
+        return True
+    sync_ms = _sync_ms(member)
+    if sync_ms < SLOW_MS or member.syncs.count < SYNCS_MIN:
+        return False
+    if sync_ms < (2 if pauses else 0.5) * member.stall_ms:
+        return False
+    has_load = any(each.cause == "load" for each in earlier)
+    return not has_load or sync_ms >= UNDER_LOAD_MS or _is_outlier(seen, member)
+
+
+def _hangs(seen: Signals, member: Member) -> bool:
+    """etcd counts a sync only at its end, and serves no read until then. The leader's entries still
+    arrive, which shows that the link works."""
+    seconds = 0.0
+    for sample in seen.samples:
+        own, leader = sample.members.get(member.name), sample.members.get(sample.leader or "")
+        if own and leader and own.syncs.count == 0 and own.peer_bytes.get(sample.leader or ""):
+            is_stuck = own.reads_failed or not own.has_contact
+            seconds += sample.seconds if is_stuck and leader.entries else 0.0
+    return seconds >= STALL_MS / 1e3 and not member.syncs.count and member.stall_ms < SLOW_MS
+
+
+def _slow(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
+    sync_ms, stall_ms = _sync_ms(member), _stall_ms(member)
+    others = {each.name: each.syncs.mean_ms for each in seen.others(member) if each.syncs.count}
+    evidence = {"sync_ms": member.syncs.mean_ms, "syncs_count": member.syncs.count}
+    if sync_ms >= SLOW_MS:
+        kind, text = "slow", f"Syncs take {duration(member.syncs.mean_ms)}{beside(others)}."
+    elif stall_ms >= STALL_MS:
+        kind, text = "stalled", f"A write waited {duration(stall_ms)} for the disk."
+        evidence["disk_wait_ms"] = stall_ms
+    else:
+        kind, text = "stalled", "It receives the leader's entries, but completes no sync."
+    if member.commits.mean_ms / COMMIT_SYNCS >= SLOW_MS:
+        evidence["commit_ms"] = member.commits.mean_ms
+        text += f" Commits of the database take {duration(member.commits.mean_ms)}."
+    if others:
+        evidence["other_sync_ms"] = max(others.values())
+    if member.reads_ms:
+        evidence["read_ms"] = read_ms = member.wait_ms(member.reads_ms)
+        text += f" Reads at {member.name} take {duration(read_ms)}." * (read_ms >= SLOW_MS)
+    node = None if is_shared else member.name
+    where = "the members' disks" if is_shared else f"the disk of {node}"
+    return Finding(
+        cause="disk",
+        node=node,
+        summary=f"the disks of all members are {kind}" if is_shared else f"its disk is {kind}",
+        text=text,
+        evidence=evidence,
+        details={"kind": kind},
+        next=f"check {where} with iostat -x 1, and move other writers or the data to another disk"
+        + moving_leader(seen.measured, node),
+        weight_ms=sync_ms if kind == "slow" else max(stall_ms, STALL_MS),
+    )
+
+
+def _broken(seen: Signals, members: Sequence[Member]) -> Finding:
+    member, names = members[0], [each.name for each in members]
+    words = "is full" if _is_full(member) else has_failed(member)
+    ending = next((e.exit for each in members for e in reversed(each.samples) if e.exit), "")
+    free = member.processes[-1].disk_free_bytes if member.processes else None
+    sentences = [f"It has {size(free)} left." * (words == "is full")] if free is not None else []
+    sentences += [f"A process ended with {ending}."] if ending else []
+    step = "free space there" if words == "is full" else "read the kernel's log with dmesg"
+    if ending:
+        step += f", then {command(seen.measured, 'status')} says how to start {listed(names)}"
+    return Finding(
+        cause="disk",
+        node=member.name if len(members) == 1 else None,
+        summary=f"its disk {words}"
+        if len(members) == 1
+        else f"the disk of {listed(names)} {words}",
+        text=" ".join(filter(None, sentences)),
+        evidence={} if free is None else {"free_bytes": free},
+        details={"kind": words.split()[-1], **({"exit": ending} if ending else {})},
+        next=step,
+        weight_ms=2 * OUTAGE_MS,
+    )

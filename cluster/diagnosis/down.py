@@ -1,0 +1,104 @@
+"""`down`: the process of a member has exited, or has not run for seconds."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from conclave.cluster.diagnosis.disk import has_failed
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, duration
+from conclave.cluster.diagnosis.signals import Member, Signals
+
+PAUSE_MS: Final = 2_900.0
+"""The timeout of a ping. A process with shorter pauses runs, but lacks CPU time."""
+HARMLESS_EXITS: Final = ("SIGKILL", "SIGTERM", "exit code 0")
+
+
+def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
+    for member in seen.members.values():
+        presences = {each.presence for each in member.samples}
+        if "down" in presences:
+            if not has_failed(member):
+                yield _exited(seen, member)
+        elif "paused" in presences or _is_frozen(member):
+            yield _paused(seen, member)
+        elif presences == {"starting"}:
+            yield _starting(seen, member)
+
+
+def _is_frozen(member: Member) -> bool:
+    """Its machine is up, but its process does not respond. A busy or throttled process runs."""
+    if member.processes:
+        return member.silence_ms >= PAUSE_MS and member.was_stopped
+    is_silent = member.last.presence in ("silent", "unseen")
+    return is_silent and member.last.accepts_connections
+
+
+def _exited(seen: Signals, member: Member) -> Finding:
+    measured, name, is_down = seen.measured, member.name, member.last.presence == "down"
+    ending = next((each.exit for each in reversed(member.samples) if each.exit), "")
+    if measured.is_external:
+        step = f"read the log of {name} on its machine" + ", then start it" * is_down
+    elif is_down and ending.startswith(HARMLESS_EXITS):
+        step = command(measured, f"start {name}")
+    else:
+        step = command(measured, f"logs {name}")
+    return Finding(
+        cause="down",
+        node=name,
+        summary="it is down" if is_down else "it was down",
+        text=f"Its process ended with {ending}."
+        if ending
+        else "Its port was closed, and its peers did not hear it. How it ended is not known."
+        if measured.is_external
+        else "Its process does not run.",
+        evidence={"down_s": _seconds(member, "down")},
+        details={"kind": "exited", **({"exit": ending} if ending else {})},
+        next=step,
+        weight_ms=OUTAGE_MS,
+    )
+
+
+def _paused(seen: Signals, member: Member) -> Finding:
+    measured, name, last = seen.measured, member.name, member.last
+    silence_ms = max(member.silence_ms, 1e3 * _seconds(member, "paused"))
+    lasts = last.presence != "running" or last.pings_failed > 0 or last.silence_ms >= PAUSE_MS
+    is_known = member.was_stopped or _seconds(member, "paused") > 0
+    if last.presence == "paused":
+        step = command(measured, f"resume {name}")
+    elif is_known:
+        step = "find the program that has stopped it" + "; kill -CONT resumes it" * lasts
+    else:
+        step = f"check the process of {name} on its machine. Restart it if it hangs"
+    why = "A signal stopped its process" if is_known else "Its machine accepts connections"
+    return Finding(
+        cause="down",
+        node=name,
+        summary=f"it {'is' if lasts else 'was'} paused{'' if is_known else ', or hangs'}",
+        text=f"{why}. It did not respond for at least {duration(silence_ms)}.",
+        evidence={"silence_ms": silence_ms},
+        details={"kind": "paused"},
+        next=step,
+        weight_ms=OUTAGE_MS,
+    )
+
+
+def _starting(seen: Signals, member: Member) -> Finding:
+    measured, name = seen.measured, member.name
+    own_step = command(measured, f"logs {name}")
+    return Finding(
+        cause="down",
+        node=name,
+        summary="it has not started yet",
+        text=f"It is a member, but did not serve for {duration(1e3 * member.seconds)}.",
+        evidence={"down_s": member.seconds},
+        details={"kind": "starting"},
+        next=f"start {name}, or read its log" if measured.is_external else own_step,
+        weight_ms=OUTAGE_MS / 2,
+    )
+
+
+def _seconds(member: Member, presence: str) -> float:
+    return (
+        member.seconds * sum(e.presence == presence for e in member.samples) / len(member.samples)
+    )

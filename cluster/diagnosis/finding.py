@@ -1,0 +1,91 @@
+"""The result of a rule, and the words that all rules use."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from conclave.cluster.diagnosis.sample import Measurements
+from conclave.cluster.model.diagnosis import Cause, CauseKind
+
+OUTAGE_MS: Final = 10_000.0
+"""The weight of a cause that stops a member or all writes."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Finding:
+    """A `Cause`, with what the later rules need to know."""
+
+    cause: CauseKind
+    node: str | None
+    summary: str
+    text: str
+    next: str
+    weight_ms: float
+    """About how long it delays a request. The heaviest finding is the most likely cause."""
+    evidence: Mapping[str, float] = field(default_factory=dict)
+    details: Mapping[str, Any] = field(default_factory=dict)
+
+    def document(self) -> Cause:
+        return {
+            "cause": self.cause,
+            "node": self.node,
+            "summary": f"{self.node}: {self.summary}" if self.node else self.summary,
+            "text": self.text,
+            "evidence": {name: round(number, 2) for name, number in self.evidence.items()},
+            "details": dict(self.details),
+            "next": self.next,
+        }
+
+
+def found_at(findings: Iterable[Finding], node: str | None, *causes: CauseKind) -> list[Finding]:
+    """The findings of some kinds that concern a member, alone or with all others."""
+    return [each for each in findings if each.cause in causes and each.node in (node, None)]
+
+
+def command(measured: Measurements, words: str) -> str:
+    """A command for the diagnosed cluster, and for no other."""
+    if measured.cluster:
+        return f"conclave {words} -c {measured.cluster}"
+    return f"conclave {words} --endpoints URL"
+
+
+def moving_leader(measured: Measurements, node: str | None) -> str:
+    """The end of a next step, if a slow member is the leader."""
+    last = measured.samples[-1]
+    if node is None or node != last.leader or len(last.members) == 1:
+        return ""
+    how = "etcdctl move-leader" if measured.is_external else command(measured, "transfer")
+    return f". Until then, let another member lead: {how}"
+
+
+def listed(names: Sequence[str]) -> str:
+    """Such as `n1, n2 and n3`."""
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+
+
+def duration(ms: float) -> str:
+    if ms >= 120_000:
+        return f"{ms / 60_000:.0f} min" if ms < 7_200_000 else f"{ms / 3_600_000:.0f} h"
+    return f"{ms / 1e3:.1f} s" if ms >= 1_000 else f"{ms:.0f} ms" if ms >= 1 else "under 1 ms"
+
+
+def size(count: float) -> str:
+    for unit, scale in (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)):
+        if count >= scale:
+            return f"{count / scale:.1f} {unit}"
+    return f"{count:.0f} bytes"
+
+
+def percent(fraction: float) -> str:
+    return f"{100 * fraction:.0f} %"
+
+
+def beside(values_ms: Mapping[str, float]) -> str:
+    """The same signal of other members, such as ` (n1 and n3: up to 2 ms)`."""
+    if not values_ms:
+        return ""
+    worst = duration(max(values_ms.values()))
+    bound = "up to " if len(values_ms) > 1 and worst[0].isdigit() else ""
+    return f" ({listed(list(values_ms))}: {bound}{worst})"

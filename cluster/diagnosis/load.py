@@ -1,0 +1,127 @@
+"""`load`: clients keep a member busy, and other requests wait.
+
+A cluster that serves much, and quickly, is well. So there must be both work and a delay.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from conclave.cluster.diagnosis.finding import Finding, duration, percent, size
+from conclave.cluster.diagnosis.signals import Member, Signals, total
+
+HEAVY_REQUESTS: Final = 600.0
+HEAVY_EVENTS: Final = 3_000.0
+HEAVY_BYTES: Final = 4e6
+"""Each of these, in a second, is one unit of *traffic*."""
+BUSY_CPU: Final = 0.15
+"""With a unit of traffic, a member must use this much of a core."""
+EXPENSIVE_CPU: Final = 0.5
+"""Without it, for example for ranges that only count."""
+DELAY_MS: Final = 5.0
+UNEVEN: Final = 2.0
+"""One member is named if it has so many times the traffic of each other."""
+
+
+def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
+    members = seen.running
+    for member in members:
+        if any(each.is_defragmenting for each in member.samples):
+            yield _defragmentation(member)
+            return
+    delay_ms = max((_delay_ms(each) for each in members), default=0.0)
+    if delay_ms < DELAY_MS:
+        return
+    is_heavy = sum(map(_traffic, members)) >= 1 and max(e.cpu for e in members) >= BUSY_CPU
+    measure = _traffic if is_heavy else lambda each: each.cpu
+    busiest = max(members, key=measure)
+    if is_heavy or (busiest.cpu >= EXPENSIVE_CPU and busiest.requests):
+        is_alone = all(measure(busiest) >= UNEVEN * measure(e) for e in seen.others(busiest))
+        yield _overload(seen, [busiest] if is_alone else members, busiest, delay_ms)
+
+
+def _traffic(member: Member) -> float:
+    return (
+        member.requests.total() / member.seconds / HEAVY_REQUESTS
+        + member.rate(lambda each: each.watch_events) / HEAVY_EVENTS
+        + member.rate(lambda each: each.sent_bytes + each.received_bytes) / HEAVY_BYTES
+    )
+
+
+def _delay_ms(member: Member) -> float:
+    trips = total(each for sample in member.samples for each in sample.round_trips.values())
+    return max(
+        member.stall_ms, member.wait_ms(member.reads_ms) if member.reads_ms else trips.mean_ms
+    )
+
+
+def _overload(seen: Signals, members: list[Member], busiest: Member, delay_ms: float) -> Finding:
+    requests = sum(each.requests.total() / each.seconds for each in members)
+    events = sum(each.rate(lambda sample: sample.watch_events) for each in members)
+    sent = sum(each.rate(lambda sample: sample.sent_bytes) for each in members)
+    received = sum(each.rate(lambda sample: sample.received_bytes) for each in members)
+    details: dict[str, Any] = {"request": _main_request(busiest)}
+    text = (
+        f"Each second, clients send {requests:.0f} requests with {size(received)}, and get "
+        f"{size(sent)}{f' with {events:.0f} watch events' if events >= 1 else ''}. "
+        f"{busiest.name} uses {percent(busiest.cpu)} of a core, and other requests wait "
+        f"{duration(delay_ms)}."
+    )
+    step = f"find the clients of {busiest.name}, for example with ss -tp, and slow them down"
+    for caller in seen.measured.callers.get(busiest.name, [])[:1]:
+        details = {"request": caller.request, "client": caller.client, "prefix": caller.prefix}
+        keys = f" on {caller.prefix!r}" if caller.prefix else ""
+        text += (
+            f" {caller.client} causes {percent(caller.share)} of that, by {caller.request}{keys}."
+        )
+        step = f"slow down {caller.client}"
+    advice = {
+        "Range": ". Ranges cost less with a limit, and a watch can replace repeated ones",
+        "Watch": ". Watchers can share one watch, or watch fewer keys",
+    }
+    subject = "it" if len(members) == 1 else "the cluster"
+    return Finding(
+        cause="load",
+        node=busiest.name if len(members) == 1 else None,
+        summary=f"{subject} is overloaded by {details['request']} requests",
+        text=text,
+        evidence={
+            "requests_per_s": requests,
+            "watch_events_per_s": events,
+            "sent_bytes_per_s": sent,
+            "received_bytes_per_s": received,
+            "cpu_percent": 100 * busiest.cpu,
+            "wait_ms": delay_ms,
+        },
+        details=details,
+        next=step + advice.get(details["request"], ""),
+        weight_ms=delay_ms,
+    )
+
+
+def _main_request(member: Member) -> str:
+    """The metrics count the bytes of all methods together. Only ranges have large responses."""
+    requests = member.requests
+    events = member.count(lambda each: each.watch_events)
+    if events / HEAVY_EVENTS > requests.total() / HEAVY_REQUESTS:
+        return "Watch"
+    sent = member.count(lambda each: each.sent_bytes)
+    is_by_size = sent / HEAVY_BYTES > requests.total() / HEAVY_REQUESTS or _traffic(member) < 1
+    if is_by_size and requests["Range"]:
+        return "Range"
+    return next((name for name, _ in requests.most_common(1)), "Watch" if events else "Snapshot")
+
+
+def _defragmentation(member: Member) -> Finding:
+    wait_ms = _delay_ms(member)
+    return Finding(
+        cause="load",
+        node=member.name,
+        summary="it is being defragmented",
+        text=f"It rewrites its database. Other requests wait {duration(wait_ms)}.",
+        evidence={"wait_ms": wait_ms, "database_bytes": member.last.database_bytes},
+        details={"request": "Defragment"},
+        next="wait until that ends. Defragment one member at a time, and the leader last",
+        weight_ms=wait_ms,
+    )

@@ -1,0 +1,122 @@
+"""Reduces the samples to a few numbers for each member, its *signals*.
+
+They are means, because one slow request decides a high percentile on any busy machine.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property
+from statistics import fmean, median
+from typing import Final
+
+from conclave.cluster.diagnosis.sample import Durations, Measurements, MemberSample, Process, Sample
+
+SLOW_PING_MS: Final = 10.0
+
+
+class Member:
+    """The signals of one member."""
+
+    def __init__(self, name: str, samples: Sequence[Sample]) -> None:
+        self.name = name
+        self.samples = [each.members[name] for each in samples if name in each.members]
+        self.last = self.samples[-1]
+        self.seconds = sum(each.seconds for each in samples if name in each.members) or 1.0
+        self._own_lateness_ms = total(each.own_lateness for each in samples).mean_ms
+        self.pings_ms = [ms for each in self.samples for ms in each.pings_ms]
+        self.echoes_ms = [ms for each in self.samples for ms in each.echoes_ms]
+        self.reads_ms = [ms for each in self.samples for ms in each.reads_ms]
+        self.syncs = total(each.syncs for each in self.samples)
+        self.commits = total(each.commits for each in self.samples)
+        self.processes: list[Process] = [each.process for each in self.samples if each.process]
+        """Empty unless it runs on the observer's machine."""
+
+    def count(self, number: Callable[[MemberSample], float]) -> float:
+        return sum(map(number, self.samples))
+
+    def rate(self, number: Callable[[MemberSample], float]) -> float:
+        """For each second."""
+        return self.count(number) / self.seconds
+
+    @cached_property
+    def link_ms(self) -> float:
+        """The round trip between it and the observer. Even a starved member is sometimes fast."""
+        return min((*self.pings_ms, *self.echoes_ms), default=0.0)
+
+    def wait_ms(self, durations_ms: Sequence[float]) -> float:
+        """The mean of some probes, without the link and the observer's own lateness."""
+        if not durations_ms:
+            return 0.0
+        return max(0.0, fmean(durations_ms) - self.link_ms - self._own_lateness_ms)
+
+    @cached_property
+    def stall_ms(self) -> float:
+        """For how long a request waits for its process, on average."""
+        if self.pings_ms:
+            return self.wait_ms(self.pings_ms)
+        return total(each.lateness for each in self.samples).mean_ms
+
+    @cached_property
+    def slow_pings(self) -> int:
+        return sum(ms - self.link_ms >= SLOW_PING_MS for ms in self.pings_ms)
+
+    @cached_property
+    def silence_ms(self) -> float:
+        """The longest time in which it did not respond."""
+        longest_ms = (max(each.silence_ms, each.lateness.mean_ms) for each in self.samples)
+        return max((*self.pings_ms, *longest_ms))
+
+    @cached_property
+    def cpu(self) -> float:
+        """Its CPU time as a fraction of one core."""
+        return self.rate(lambda each: each.cpu_ms or 0.0) / 1e3
+
+    @cached_property
+    def throttled(self) -> float:
+        """The fraction of the time in which its cgroup was at its CPU limit."""
+        return min(1.0, sum(each.throttled_ms for each in self.processes) / self.seconds / 1e3)
+
+    @cached_property
+    def queued(self) -> float:
+        """The fraction of the time in which it waited for a CPU."""
+        return min(1.0, sum(each.queued_ms for each in self.processes) / self.seconds / 1e3)
+
+    @cached_property
+    def was_stopped(self) -> bool:
+        return any(each.is_stopped for each in self.processes)
+
+    @cached_property
+    def requests(self) -> Counter[str]:
+        return sum((Counter(each.requests) for each in self.samples), Counter())
+
+
+class Signals:
+    """The signals of all members that are still in the cluster."""
+
+    def __init__(self, measured: Measurements) -> None:
+        self.measured = measured
+        self.samples = samples = measured.samples
+        names = samples[-1].members if samples else ()
+        self.members = {name: Member(name, samples) for name in names}
+        self.leader = samples[-1].leader if samples else None
+        self.own_lateness_ms = total(each.own_lateness for each in samples).mean_ms
+
+    @property
+    def running(self) -> list[Member]:
+        """The members that the observer has seen to run."""
+        members = self.members.values()
+        return [m for m in members if any(each.presence == "running" for each in m.samples)]
+
+    def others(self, member: Member) -> list[Member]:
+        return [each for each in self.running if each is not member]
+
+    def usual(self, signal: Callable[[Member], float], besides: Member) -> float:
+        """A signal of the better half of the other members."""
+        values = sorted(map(signal, self.others(besides)))
+        return median(values[: len(values) // 2 + len(values) % 2]) if values else 0.0
+
+
+def total(durations: Iterable[Durations]) -> Durations:
+    return sum(durations, Durations())

@@ -1,0 +1,112 @@
+"""`space`: the database has reached its quota, or soon will. All members hold the same keys."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, duration, listed, percent, size
+from conclave.cluster.diagnosis.sample import Measurements, MemberSample
+from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
+
+NEARLY_FULL: Final = 0.8
+HALF_FULL: Final = 0.5
+SOON_S: Final = 600.0
+"""A database that is half full counts if it reaches the quota within this time."""
+KEY_OVERHEAD_BYTES: Final = 100
+PREFIXES_MAX: Final = 3
+
+
+def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
+    members = [each for each in seen.members.values() if _sized(each)]
+    has_alarm = any("NOSPACE" in s.alarms for m in seen.members.values() for s in m.samples)
+    if not members:
+        if has_alarm:
+            yield _finding(seen, "The NOSPACE alarm is active.", {}, {}, has_alarm=True)
+        return
+    member = max(members, key=lambda each: _fullness(_sized(each)[-1]))
+    sized = _sized(member)
+    first, last = sized[0], max(reversed(sized), key=_fullness)
+    growth = (last.database_bytes - first.database_bytes) / member.seconds
+    left_s = max(0, last.quota_bytes - last.database_bytes) / growth if growth > 0 else None
+    is_soon = left_s is not None and left_s < SOON_S and _fullness(last) >= HALF_FULL
+    if not (has_alarm or is_soon or _fullness(last) >= NEARLY_FULL):
+        return
+    evidence: dict[str, float] = {
+        "database_bytes": last.database_bytes,
+        "in_use_bytes": last.in_use_bytes,
+        "quota_bytes": last.quota_bytes,
+        "growth_bytes_per_s": growth,
+    }
+    text = (
+        f"The database of {member.name} has {size(last.database_bytes)}, "
+        f"{percent(_fullness(last))} of the quota."
+    )
+    if has_alarm:
+        text += " The NOSPACE alarm rejects puts."
+    elif left_s is None:
+        text += " It did not grow meanwhile."
+    else:
+        evidence["quota_reached_in_s"] = left_s
+        text += f" It grows by {size(growth)} a second, and is full in {duration(1e3 * left_s)}."
+    contents, details = _contents(seen.measured, last, evidence)
+    yield _finding(seen, f"{text} {contents}", evidence, details, has_alarm=has_alarm)
+
+
+def _sized(member: Member) -> list[MemberSample]:
+    return [each for each in member.samples if each.quota_bytes and each.database_bytes]
+
+
+def _fullness(sample: MemberSample) -> float:
+    return sample.database_bytes / sample.quota_bytes
+
+
+def _contents(
+    measured: Measurements, last: MemberSample, evidence: dict[str, float]
+) -> tuple[str, dict[str, Any]]:
+    """Which of the keys, their history and the free pages is the largest part."""
+    keyspace, free = measured.keyspace, max(0, last.database_bytes - last.in_use_bytes)
+    if last.in_use_bytes and free > last.in_use_bytes:
+        return f"{size(free)} of it are free, but not returned yet.", {"kind": "fragmentation"}
+    if keyspace is None:
+        return "Its keys were not read.", {}
+    history = max(
+        0, last.database_bytes - free - keyspace.bytes - KEY_OVERHEAD_BYTES * keyspace.keys
+    )
+    evidence.update(keys_count=keyspace.keys, keys_bytes=keyspace.bytes, history_bytes=history)
+    about = "about " if keyspace.is_estimate else ""
+    keys = f"{keyspace.keys} keys hold {about}{size(keyspace.bytes)}"
+    details: dict[str, Any] = {"prefixes": keyspace.prefixes}
+    if history > 2 * keyspace.bytes:  # etcd's pages can be half empty
+        text = f"{keys}. About {size(history)} are old revisions that were not compacted."
+        return text, {"kind": "history", **details}
+    largest = [f"{size(n)} in {name!r}" for name, n in keyspace.prefixes.items()][:PREFIXES_MAX]
+    return f"{keys}{': ' * bool(largest)}{listed(largest)}.", {"kind": "keys", **details}
+
+
+def _finding(
+    seen: Signals,
+    text: str,
+    evidence: dict[str, float],
+    details: dict[str, Any],
+    *,
+    has_alarm: bool,
+) -> Finding:
+    measured = seen.measured
+    if measured.is_external:
+        step = "compact and defragment, as in 'Maintenance' in etcd's operations guide"
+    else:
+        step = for_cluster(measured.cluster, FREE_SPACE_HINT, others_run=True)
+    if details.get("kind") == "keys":
+        step = f"raise --quota-backend-bytes, or delete keys that are not needed. Then: {step}"
+    return Finding(
+        cause="space",
+        node=None,
+        summary="the database is full" if has_alarm else "the database is nearly full",
+        text=text,
+        evidence=evidence,
+        details=details,
+        next=step,
+        weight_ms=OUTAGE_MS if has_alarm else 1.0,
+    )

@@ -1,0 +1,123 @@
+"""`undecided`: a symptom that no rule has explained. Its next step says what would decide."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from conclave.cluster.diagnosis.cpu import ALL_STALL_MS, stalls
+from conclave.cluster.diagnosis.finding import Finding, command, duration, found_at, listed
+from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.model.diagnosis import CauseKind
+
+OWN_LATENESS_MS: Final = 10.0
+EXPLANATIONS: Final[tuple[CauseKind, ...]] = ("down", "disk", "cpu", "network", "load")
+
+
+def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
+    members = seen.members.values()
+    unexplained = [each for each in members if not found_at(earlier, each.name, *EXPLANATIONS)]
+    silent = [each for each in unexplained if _is_silent(each)]
+    if len(silent) == len(members):
+        yield _finding(
+            None,
+            "no member responds",
+            "The members are down, or the observer cannot reach them.",
+            "run the diagnosis on the machine of a member",
+            ["down", "network"],
+        )
+        return
+    yield from map(_silent, silent)
+    if any("CORRUPT" in each.last.alarms for each in members):
+        step = f"{command(seen.measured, 'health')} names the member"
+        yield _finding(None, "the CORRUPT alarm is active", "The members' data differs.", step, [])
+    if silent or any(each.cause in EXPLANATIONS for each in earlier):
+        return
+    if seen.leader is None or any(each.last.reads_failed for each in members):
+        yield _no_quorum(seen)
+    else:
+        yield from (_late(each) for each in seen.running if _is_late(seen, each))
+
+
+def not_seen(seen: Signals) -> Iterator[str]:
+    if hidden := [each.name for each in seen.members.values() if each.last.presence == "hidden"]:
+        yield f"{listed(hidden)}: the peers hear it, but the observer needs an endpoint of its own"
+    probed = [each for each in seen.running if each.pings_ms]
+    if blind := [e.name for e in probed if not any(sample.quota_bytes for sample in e.samples)]:
+        yield f"the load and the database of {listed(blind)}: no metrics; see --metrics-endpoints"
+    if uneven := [e.name for e in probed if _has_uneven_link(e) and not _is_late(seen, e)]:
+        yield f"short delays at {listed(uneven)}: the link from the observer is too uneven"
+    if seen.own_lateness_ms >= OWN_LATENESS_MS:
+        yield f"short delays: the observer itself was {duration(seen.own_lateness_ms)} late"
+
+
+def _is_silent(member: Member) -> bool:
+    return sum(each.presence in ("silent", "unseen") for each in member.samples) > 0
+
+
+def _has_uneven_link(member: Member) -> bool:
+    """Echoes are as late as pings, and a read adds little."""
+    reads_ms, echoes_ms = member.wait_ms(member.reads_ms), member.wait_ms(member.echoes_ms)
+    return stalls(member) and echoes_ms > member.stall_ms / 2 and reads_ms < 2 * member.stall_ms
+
+
+def _is_late(seen: Signals, member: Member) -> bool:
+    if not (stalls(member) and member.stall_ms >= ALL_STALL_MS and member.pings_ms):
+        return False
+    is_lossy = member.count(lambda each: each.retransmissions) > 0
+    return not _has_uneven_link(member) or (is_lossy and not all(map(stalls, seen.running)))
+
+
+def _silent(member: Member) -> Finding:
+    is_heard = all(each.presence != "silent" for each in member.samples)
+    peers = "No peer's metrics tell about it" if is_heard else "Its peers did not hear it either"
+    return _finding(
+        member.name,
+        "it does not respond" if member.last.presence != "running" else "it did not respond",
+        f"{peers}. It may be paused, its machine may be gone, or its network may be cut.",
+        f"check on the machine of {member.name} whether its process runs, and reaches its peers",
+        ["down", "network"],
+        silent_samples_count=sum(each.presence != "running" for each in member.samples),
+    )
+
+
+def _late(member: Member) -> Finding:
+    return _finding(
+        member.name,
+        "its responses are late",
+        f"Requests that need no other member wait {duration(member.stall_ms)}. Its process, its "
+        "network or only the link from the observer may be slow.",
+        f"run the diagnosis on the machine of {member.name}",
+        ["cpu", "network"],
+        wait_ms=member.stall_ms,
+        read_ms=member.wait_ms(member.reads_ms),
+        retransmissions_count=member.count(lambda each: each.retransmissions),
+    )
+
+
+def _no_quorum(seen: Signals) -> Finding:
+    failed = sum(each.count(lambda sample: sample.reads_failed) for each in seen.members.values())
+    return _finding(
+        None,
+        "there is no leader" if seen.leader is None else "linearizable reads fail",
+        "The members respond, but do not form a quorum. Their links may be cut, or their disks may "
+        "hang.",
+        "check whether the members reach each other's peer URLs, and read their logs",
+        ["network", "disk"],
+        failed_reads_count=failed,
+    )
+
+
+def _finding(
+    node: str | None, what: str, text: str, step: str, candidates: list[CauseKind], **numbers: float
+) -> Finding:
+    return Finding(
+        cause="undecided",
+        node=node,
+        summary=f"{what}, and the evidence does not show why",
+        text=text,
+        evidence=numbers,
+        details={"candidates": candidates},
+        next=step,
+        weight_ms=0.0,
+    )
