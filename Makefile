@@ -116,7 +116,7 @@ test-languages: compile
 
 ##@ Search for bugs in conclave
 .PHONY: sim sim-coverage sim-determinism sim-mutants
-.PHONY: differential drills busy-kills operations recoveries stalls fuzz
+.PHONY: differential drills busy-kills operations recoveries stalls blind-test fuzz
 
 # The argument is the default number of seeds.
 SEED_RANGE = --seeds $(or $(SEEDS),$1) --first $(or $(FIRST),0)
@@ -170,6 +170,12 @@ recoveries: compile
 stalls: compile
 	$(MODULE) tests.stalls $(if $(SEED),--seed $(SEED),$(call SEED_RANGE,80)) \
 		$(if $(SCALE),--scale $(SCALE))
+
+## blind-test: Score diagnose on hidden faults [GROUP SEED ETCD BENCHMARK KEEP]
+blind-test: compile
+	$(MODULE) tests.blind $(GROUP:%=--group %) $(SEED:%=--seed %) $(SEEDS:%=--seeds %) \
+		$(FIRST:%=--first %) $(METHOD:%=--method %) $(ETCD:%=--etcd %) \
+		$(BENCHMARK:%=--benchmark %) $(KEEP:%=--keep %) $(REPLAY:%=--replay %)
 
 ## fuzz: Give each decoder random input [TARGET SECONDS]
 fuzz: .venv/installed

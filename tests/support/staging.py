@@ -102,6 +102,8 @@ class Staging:
     Args:
         learner: the last member is a learner.
         flags: for each etcd. `{address}` stands for that of its machine.
+        program: the server; "" = search for an etcd.
+        ssh: the machines have an sshd.
     """
 
     def __init__(
@@ -112,6 +114,8 @@ class Staging:
         tls: bool = False,
         learner: bool = False,
         flags: Sequence[str] = (NO_LOSS,),
+        program: str = "",
+        ssh: bool = True,
     ) -> None:
         self.folder = folder
         self.names = NAMES[:size]
@@ -121,6 +125,8 @@ class Staging:
         self.login: tuple[str, str] | None = None
         """The user of `client`, once a test has turned authentication on."""
         self._flags = flags
+        self._program = program
+        self._logins = self.names if ssh else ()
         self._sshds: list[subprocess.Popen[bytes]] = []
 
     def host(self, name: str) -> str:
@@ -138,7 +144,9 @@ class Staging:
         return [self.endpoint(name) for name in self.names]
 
     def __enter__(self) -> Staging:
-        self._make_keys()
+        self.folder.mkdir(parents=True, exist_ok=True)
+        if self._logins:
+            self._make_keys()
         self._add_bridge()
         try:
             if self.certificates is not None:
@@ -146,13 +154,14 @@ class Staging:
             for name in self.names:
                 self._add_machine(name)
                 self._write_service(name)
+            for name in self._logins:
                 self._start_sshd(name)
             for name in self.voters:
                 self.run(name, "start")
             self.await_service(self.voters)
             for name in self.names[len(self.voters) :]:
                 self._add_learner(name)
-            for name in self.names:
+            for name in self._logins:
                 self._await_sshd(name)
         except BaseException:
             self._remove()
@@ -340,7 +349,7 @@ class Staging:
         first = self.voters if name in self.voters else self.names
         members = ",".join(f"{each}=http://{self.addresses[each]}:2380" for each in first)
         etcd = [
-            find_etcd(""),
+            self._program or find_etcd(""),
             f"--name={name}",
             f"--data-dir={folder}/data",
             f"--listen-client-urls={self.endpoint(name)}",
