@@ -67,6 +67,22 @@ class Right(Enum):
     """A user with the role root."""
 
 
+class Meter(Protocol):
+    """Attributes work to calls; see `node.api.callers`."""
+
+    def received(self, call: Call | StreamCall, message: bytes) -> None:
+        """A handler gets a request."""
+
+    def replied(self, call: Call, size: int) -> None:
+        """A unary call ends with a response of `size` bytes."""
+
+    def streamed(self, call: StreamCall, message: bytes) -> None:
+        """A stream sends a message."""
+
+    def worked(self, call: Call | StreamCall, seconds: float) -> None:
+        """A step of a read has taken this CPU time."""
+
+
 class Method:
     """A method of a service, with its counters.
 
@@ -82,6 +98,7 @@ class Method:
         "handled",
         "kind",
         "learner",
+        "meter",
         "name",
         "received",
         "right",
@@ -123,6 +140,8 @@ class Method:
         """Finished calls by gRPC status."""
         self.durations = Histogram(DURATION_BOUNDS_SECONDS)
         """Duration of calls, if it is measured; see `node.api.timed_call`."""
+        self.meter: Meter | None = None
+        """None = no client waits for /debug/callers."""
 
     @property
     def messages_received(self) -> int:
@@ -202,7 +221,15 @@ class ClientConnection(Scheduler, Protocol):
 class Call:
     """A unary call. `deadline` is in the member's monotonic seconds."""
 
-    __slots__ = ("call_id", "connection", "credential", "deadline", "method", "over")
+    __slots__ = (
+        "call_id",
+        "connection",
+        "credential",
+        "deadline",
+        "method",
+        "over",
+        "request_head",
+    )
 
     def __init__(self, connection: ClientConnection, call_id: int, method: Method) -> None:
         self.connection = connection
@@ -213,6 +240,8 @@ class Call:
         self.over = False
         self.credential: Credential | None = None
         """The authenticated client; see `node.api.identity`."""
+        self.request_head = b""
+        """The beginning of the request, if a `Meter` has seen it."""
 
     def done(self, outcome: Outcome) -> None:
         """End the call with the outcome of the state machine."""
@@ -235,6 +264,8 @@ class Call:
         method = self.method
         method.handled[0] += 1
         method.bytes_sent += len(message)
+        if method.meter is not None:
+            method.meter.replied(self, len(message))
         connection = self.connection
         connection.unwritten += len(message)
         connection.grpc.reply(self.call_id, message)
@@ -249,6 +280,8 @@ class Call:
             self.over = True
             self.method.handled[0] += 1
             self.method.bytes_sent += size
+            if self.method.meter is not None:
+                self.method.meter.replied(self, size)
             self.connection.send_parts(self, parts, size)
 
     def respond(self, response: Message, revision: int | None = None) -> None:
@@ -330,6 +363,7 @@ class StreamCall:
         "method",
         "over",
         "paused",
+        "request_head",
         "stream",
     )
 
@@ -347,14 +381,18 @@ class StreamCall:
         """The client has sent a message."""
         self.paused = False
         self.credential: Credential | None = None
+        self.request_head = b""
         self.stream: Stream | None = None
 
     def send(self, message: bytes) -> None:
         """Send one encoded response."""
         if self.over:
             return
-        self.method.sent += 1
-        self.method.bytes_sent += len(message)
+        method = self.method
+        method.sent += 1
+        method.bytes_sent += len(message)
+        if method.meter is not None:
+            method.meter.streamed(self, message)
         connection = self.connection
         connection.grpc.send(self.call_id, message)
         connection.request_flush()

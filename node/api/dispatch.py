@@ -67,6 +67,8 @@ class OpenStreams:
 
 def run_handler(handler: UnaryHandler, call: Call, message: bytes) -> None:
     """Pass the request of a unary call to its handler."""
+    if call.method.meter is not None:
+        call.method.meter.received(call, message)
     try:
         handler(call, message)
     except Exception as error:
@@ -81,6 +83,8 @@ def receive(call: StreamCall, message: bytes) -> Steps[None] | None:
     call.asked = True
     call.method.received += 1
     call.method.bytes_received += len(message)
+    if call.method.meter is not None:
+        call.method.meter.received(call, message)
     try:
         steps = call.stream.received(message)
     except Exception as error:

@@ -4,6 +4,7 @@
     /version                 the server's version, by which clients choose features
     /metrics                 Prometheus text
     /debug/vars              figures as JSON, see `node.api.debug`
+    /debug/callers           the clients that cause the member's work, see `node.api.callers`
     /v3/…                    see `node.api.gateway`
 
 Preflight requests of browsers (OPTIONS) are answered for any path. In a cluster of `conclave up`,
@@ -25,7 +26,7 @@ from typing import Final
 
 import msgspec
 
-from conclave.node.api import debug
+from conclave.node.api import callers, debug
 from conclave.node.api.browser import PageRules, host_of
 from conclave.node.api.gateway import PREFIX, Gateway
 from conclave.node.api.identity import token_of
@@ -153,6 +154,7 @@ class HttpEndpoints:
         probes = Probes(member)
         self._metrics = Metrics(member, port.services.methods, port, probes, KeyTotal(member, port))
         self._gateway = Gateway(port)
+        self._callers = callers.CallersPage(port)
         self._origins = frozenset(items_of(member.limits.cors) or (ANY_ORIGIN,))
         self._limits = Limits(
             body_bytes_max=BASE64_GROWTH * member.limits.message_bytes_max,
@@ -256,6 +258,8 @@ class HttpEndpoints:
             redirect(request, responder, location)
         elif gateway:
             self._gateway.handle(request, responder)
+        elif request.path == callers.PATH and request.method == "GET":
+            self._callers.serve(request, responder, common_name)
         elif request.path not in self._endpoints:
             responder.respond(*PAGE_NOT_FOUND)
         elif request.method != "GET" and request.path != "/metrics":  # accepts any method in etcd

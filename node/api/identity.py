@@ -64,6 +64,7 @@ def authenticate_or_fail(call: StreamCall, then: Callable[[Credential | None], N
         if isinstance(credential, Refusal):
             call.refuse(credential)
         elif not call.over:
+            call.credential = credential
             then(credential)
 
     _look_up(call.connection, call.metadata, found)

@@ -12,11 +12,13 @@ Source: etcd (3.7) server/etcdserver/v3_server.go, server/etcdserver/api/v3rpc/k
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from conclave.node.api.call import Stream, StreamCall
 from conclave.node.api.errors import NO_FILTERED_STREAM, NO_SORTED_STREAM, GrpcError, error_of
 from conclave.node.api.identity import authenticate_or_fail
 from conclave.node.api.member import Member
+from conclave.node.api.reading import metered
 from conclave.node.api.steps import WAIT_SECONDS
 from conclave.node.machine.envelope import Credential
 from conclave.node.machine.errors import Refusal
@@ -112,7 +114,7 @@ class RangeStream(Stream):
             if self._member.scans_wait:
                 self._call.connection.later(WAIT_SECONDS, lambda: self._schedule(step, paging))
             else:
-                step(paging)
+                metered(self._call, partial(step, paging))
 
         self._call.connection.schedule(callback)
 

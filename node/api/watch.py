@@ -64,6 +64,7 @@ class WatchStream(Stream):
         if isinstance(found, Refusal):
             refusal: Refusal | None = found
         else:
+            self._call.credential = found
             refusal = self._member.machine.access.watch(found, create)
         if refusal is None or create.start_revision < 0:  # etcd checks the revision first
             self._member.watch_request(self._id, request)
