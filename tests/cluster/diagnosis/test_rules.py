@@ -1,0 +1,205 @@
+"""Each row changes some signals of a calm cluster with 20 puts a second, in which n1 leads."""
+
+import pytest
+
+from conclave.cluster.diagnosis.rules import diagnose
+from conclave.cluster.diagnosis.sample import (
+    BusyProcess,
+    Caller,
+    Durations,
+    Keyspace,
+    Measurements,
+    MemberSample,
+    Process,
+    Sample,
+)
+
+MIB = 1 << 20
+CALM = {
+    "pings_ms": [0.5, 0.6, 0.5, 2.0, 0.7],
+    "echoes_ms": [0.3, 0.4, 0.3, 0.3, 0.4],
+    "reads_ms": [1.5, 2.0, 4.0, 1.8, 2.2],
+    "syncs": Durations(20, 40),
+    "entries": 20,
+    "cpu_ms": 50,
+    "requests": {"Put": 7},
+    "database_bytes": MIB,
+    "in_use_bytes": MIB,
+    "quota_bytes": 100 * MIB,
+}
+RECORDED = {"pings_ms": [], "echoes_ms": [], "reads_ms": [], "process": Process()}
+"""The supervisor's records have no probes."""
+STARVED = {"pings_ms": [0.5, 60, 190, 20, 120], "reads_ms": [2, 70, 180, 30, 130]}
+UNEVEN = {**STARVED, "echoes_ms": [110, 0.4, 30, 170, 70]}
+LOSSY = {"reads_ms": [1.5, 2, 205, 2, 2]}
+GONE = {**RECORDED, "syncs": Durations(), "requests": {}, "cpu_ms": None, "process": None}
+SILENT = {**GONE, "presence": "silent", "pings_ms": [3000], "pings_failed": 1}
+NO_READS = {"reads_ms": [3000] * 5, "reads_failed": 5, "has_contact": False}
+RANGES = {"requests": {"Range": 50, "Put": 70}, "sent_bytes": 52 * MIB, "cpu_ms": 700}
+FULL = {"database_bytes": 90 * MIB, "in_use_bytes": 90 * MIB}
+
+
+def reads(ms):
+    return {"reads_ms": [ms * factor for factor in (0.9, 1.0, 1.1, 1.0, 1.2)]}
+
+
+def syncs(ms):
+    return {"syncs": Durations(5, 5 * ms)}
+
+
+def samples(count=10, *, size=3, leader="n1", term=2, everyone={}, **changes):  # noqa: B006
+    names = [f"n{number + 1}" for number in range(size)]
+    members = {
+        name: MemberSample(**{**CALM, **everyone, **changes.get(name, {})}) for name in names
+    }
+    return [Sample(at=0, seconds=1, leader=leader, term=term, members=members)] * count
+
+
+def causes(found, **more):
+    return diagnose(Measurements(cluster="demo", samples=found, **more)).causes
+
+
+WELL = {
+    "calm": samples(),
+    "one member": samples(size=1),
+    "idle": samples(everyone={"syncs": Durations(), "entries": 0, "requests": {}}),
+    "much load, served quickly": samples(everyone={"requests": {"Put": 5000}, "cpu_ms": 800}),
+    "one slow moment": samples(9)
+    + samples(1, everyone={**reads(250), "syncs": Durations(20, 300)}),
+    "a distant observer": samples(n2={**reads(92), "pings_ms": [90] * 5, "echoes_ms": [90] * 5}),
+    "an uneven link to the observer": samples(n2=UNEVEN),
+    "uneven links to all": samples(everyone=UNEVEN),
+    "a member that only its peers hear": samples(n3={**SILENT, "presence": "hidden"}),
+    "a transfer": samples(5) + samples(5, leader="n2", term=3),
+}
+
+
+@pytest.mark.parametrize("case", WELL)
+def test_cluster_has_no_cause(case):
+    assert causes(WELL[case]) == []
+
+
+UNWELL = {
+    "disk n2 slow": [samples(n2={**syncs(183), **reads(878)})],
+    "disk n1 slow": [
+        samples(everyone=reads(680), n1={**syncs(183), **reads(513)}),
+        samples(
+            everyone=RECORDED,
+            n1={**syncs(183), "lateness": Durations(4, 1100), "lateness_includes_disk": True},
+        ),
+    ],
+    "disk None slow": [samples(everyone={**syncs(60), **reads(150)})],
+    "disk n2 stalled": [
+        samples(n2={"syncs": Durations(), "disk_wait_ms": 4000}),
+        samples(n2={"syncs": Durations(), "peer_bytes": {"n1": 900}, **NO_READS}),
+    ],
+    "disk n2 full": [
+        samples(n2={**GONE, "presence": "down", "exit": "exit code 74: No space left on device"}),
+        samples(n2={"process": Process(disk_free_bytes=0)}),
+    ],
+    "cpu n3 None": [samples(n3={**STARVED, **syncs(25)})],
+    "cpu n1 None": [samples(everyone=reads(210), n1=STARVED)],
+    "cpu n2 throttled": [samples(n2={**UNEVEN, "process": Process(throttled_ms=800)})],
+    "cpu n2 stopped": [
+        samples(
+            everyone=RECORDED,
+            n2={"lateness": Durations(9, 400), "process": Process(is_stopped=True)},
+        )
+    ],
+    "cpu None busy": [samples(everyone={**STARVED, "process": Process(queued_ms=700)})],
+    "network n2 delay": [
+        samples(n2=reads(140)),
+        samples(
+            everyone=RECORDED, n1={"round_trips": {"n2": Durations(5, 700), "n3": Durations(5, 5)}}
+        ),
+    ],
+    "network n1 delay": [
+        samples(everyone=reads(280), n1=reads(140)),
+        samples(size=5, everyone=reads(60)),
+    ],
+    "network n3 loss": [
+        samples(n3=LOSSY),
+        samples(
+            everyone=RECORDED,
+            n1={"round_trips": {"n3": Durations(3, 3)}, "unanswered": {"n3": 0.3}},
+        ),
+    ],
+    "network n1 loss": [samples(n2=LOSSY, n3=LOSSY)],
+    "network n2 cut": [samples(n2={**NO_READS, "syncs": Durations()})],
+    "network n1 cut": [
+        samples(2) + samples(1, leader=None) + samples(7, leader="n2", term=3, n1=NO_READS)
+    ],
+    "load n3 None": [
+        samples(everyone=reads(17), n3={**RANGES, **reads(30), "pings_ms": [1, 20] * 3})
+    ],
+    "load None None": [samples(everyone={**RANGES, **reads(30), **syncs(25)})],
+    "space None None": [samples(everyone=FULL), samples(everyone={"alarms": ["NOSPACE"]})],
+    "space None fragmentation": [samples(everyone={"database_bytes": 90 * MIB})],
+    "down n1 exited": [
+        samples(2, leader=None, everyone=NO_READS, n1={**GONE, "presence": "down"})
+        + samples(8, leader="n2", term=3, n1={**GONE, "presence": "down"})
+    ],
+    "down n2 paused": [
+        samples(n2={**SILENT, "accepts_connections": True}),
+        samples(n2={**GONE, "silence_ms": 5000, "process": Process(is_stopped=True)}),
+    ],
+    "undecided n2 None": [samples(n2=SILENT), samples(n2={**UNEVEN, "retransmissions": 4})],
+    "undecided None None": [samples(leader=None, everyone=NO_READS), samples(everyone=SILENT)],
+    "down n3 exited, disk n2 slow": [
+        samples(everyone=reads(200), n2=syncs(100), n3={**GONE, "presence": "down"})
+    ],
+    "network n3 delay, cpu n2 None": [samples(size=5, n2=STARVED, n3=reads(300))],
+}
+
+
+@pytest.mark.parametrize(
+    ("expected", "found"), [(name, each) for name, rows in UNWELL.items() for each in rows]
+)
+def test_cause_is_reported_once_at_its_member(expected, found):
+    named = [f"{e['cause']} {e['node']} {e['details'].get('kind')}" for e in causes(found)]
+
+    assert ", ".join(named) == expected
+
+
+def test_idle_disks_are_not_judged():
+    not_seen = diagnose(Measurements(samples=WELL["idle"])).not_seen
+
+    assert not_seen == ["the disks of n1, n2 and n3: nothing was synced meanwhile"]
+
+
+def test_slow_leader_is_told_to_hand_over_in_its_own_cluster():
+    (cause,) = causes(UNWELL["disk n1 slow"][0])
+
+    assert cause["text"].startswith("Syncs take 183 ms (n2 and n3: up to 2 ms).")
+    assert cause["next"].endswith("conclave transfer -c demo")
+
+
+def test_load_names_the_request_and_its_client():
+    caller = Caller(client="sync (pid 7)", request="Range", prefix="/jobs/", share=0.9)
+    found = UNWELL["load n3 None"][0]
+
+    assert causes(found)[0]["details"] == {"request": "Range"}
+    assert causes(found, callers={"n3": [caller]})[0]["details"] == {
+        "request": "Range",
+        "client": "sync (pid 7)",
+        "prefix": "/jobs/",
+    }
+
+
+def test_busy_machine_names_the_other_processes():
+    busy = [BusyProcess(pid=7, name="make", cpu_percent=180)]
+
+    assert "make (pid 7" in causes(UNWELL["cpu None busy"][0], busy_processes=busy)[0]["text"]
+
+
+@pytest.mark.parametrize(("live_mib", "kind"), [(70, "keys"), (5, "history")])
+def test_space_names_what_holds_the_bytes(live_mib, kind):
+    keyspace = Keyspace(keys=1000, bytes=live_mib * MIB, prefixes={"/logs/": live_mib * MIB})
+
+    assert causes(samples(everyone=FULL), keyspace=keyspace)[0]["details"]["kind"] == kind
+
+
+def test_growth_predicts_when_the_quota_is_reached():
+    half = [samples(1, everyone={"database_bytes": mib * MIB})[0] for mib in range(51, 61)]
+
+    assert causes(half)[0]["evidence"]["quota_reached_in_s"] == pytest.approx(40, rel=0.15)
