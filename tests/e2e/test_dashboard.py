@@ -83,6 +83,19 @@ def test_page_shows_the_health_first_and_none_without_contact(
     expect(health).to_contain_text("degraded")
 
 
+@pytest.mark.long
+def test_page_shows_the_present_cause_until_it_ends(page: Page, cluster: LiveCluster) -> None:
+    follower = cluster.followers[0]
+    cause = page.locator(".health + .causes li[data-cause=down]")
+
+    cluster.client.kill([follower])
+    expect(cause.locator("strong")).to_contain_text(follower)
+    expect(cause).to_contain_text("next: conclave")
+
+    cluster.client.start([follower])
+    expect(cause).to_have_count(0)
+
+
 def test_buttons_do_what_they_say(page: Page, cluster: LiveCluster) -> None:
     follower = cluster.followers[0]
 

@@ -13,6 +13,7 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.settings.tls import ClusterTls
 from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit
+from conclave.tools.diagnosis.timeline import LANES
 from conclave.transport.tls import ClientFiles
 from tests.support.api_client import ApiClient
 from tests.support.auth_client import AUTH, AuthClient, authenticate, enable, grant_role
@@ -67,12 +68,13 @@ def test_async_diagnosis_writes_a_page_that_a_browser_shows(tmp_path: Path) -> N
                 await cluster.diagnose(for_="1s", since="1h")
             assert (await cluster.diagnose(since="1h"))["incidents"] is not None
             await cluster.kill("n3")
-            assert (await cluster.diagnose(for_="2s", report=page))["incidents"] is None
+            found = await cluster.diagnose(for_="2s", report=page)
+            assert ("down", "n3") in [(each["cause"], each["node"]) for each in found["causes"]]
 
     with at_home(tmp_path):
         asyncio.run(work())
 
     with running_browser() as browser, visit(browser) as guest:
         guest.page.goto(page.as_uri())
-        lanes = guest.page.get_by_role("img", name="Leaders and members")
-        assert "n3\ndown" in "\n".join(lanes.locator("text").all_text_contents())
+        lanes = guest.page.get_by_role("img", name=LANES)
+        assert {"n3", "down"} <= set(lanes.locator("text").all_text_contents())

@@ -12,11 +12,13 @@ from itertools import cycle, groupby
 from math import ceil
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from conclave.cluster.diagnosis.sample import Durations, MemberSample, Sample
 from conclave.tools.report.drawing import (
     AXIS,
     LANE,
-    LEGEND,
+    MARGIN,
     NAME_MAX,
     NARROW,
     OF_PAGE,
@@ -36,6 +38,7 @@ from conclave.tools.report.word import short
 
 HEIGHT: Final = 90
 """Of one plot, in pixels."""
+LANES: Final = "Leaders, and members that are down or out of touch"
 MEMBERS_MAX: Final = 12
 COLOURS: Final = {**OF_PAGE, "green": "var(--green)"}
 STROKES: Final = [
@@ -73,7 +76,7 @@ SIGNALS: Final = (
     Signal("Response time of pings, mean", "ms", lambda m: _mean(m.pings_ms)),
     Signal("Lateness of the process, mean", "ms", lambda m: _mean_ms(m.lateness)),
     Signal("Linearizable reads, mean", "ms", lambda m: _mean(m.reads_ms)),
-    Signal("Round trips to peers, mean", "ms", lambda m: _mean_ms(*m.round_trips.values())),
+    Signal("Round trips to each member, mean", "ms", lambda m: _mean_ms(*m.round_trips.values())),
     Signal("Disk syncs, mean", "ms", lambda m: _mean_ms(m.syncs)),
     Signal("Age of the oldest write that is not on disk", "ms", lambda m: m.disk_wait_ms or None),
     Signal("CPU, of one core", "%", lambda m: None if m.cpu_ms is None else m.cpu_ms / 10, True),
@@ -90,7 +93,7 @@ class Timeline:
 
     def __init__(self, samples: Sequence[Sample], mark: float | None = None) -> None:
         """`samples` is not empty. `mark` gets a vertical line; it is in seconds since the epoch."""
-        self._samples = samples[-POINTS_MAX:]
+        self._samples = [_with_incoming_trips(each) for each in samples[-POINTS_MAX:]]
         self.began = self._samples[0].at - self._samples[0].seconds
         self._marks_ms = [] if mark is None else [self._ms(mark)]
         names = sorted({name for each in self._samples for name in each.members})
@@ -98,10 +101,10 @@ class Timeline:
 
     def html(self) -> Html:
         """Return each drawing in two widths. The style shows the one that fits the screen."""
-        parts = [self._figure("Leaders and members", self._lanes)]
+        parts = [self._figure(LANES, self._lanes)]
         for signal in SIGNALS:
             if lines := self.lines(signal):
-                parts.append(self._figure(signal.title, partial(self._plot, signal, lines)))
+                parts.append(self._figure(signal.title, partial(self._plot, signal, lines), lines))
         return join(parts)
 
     def lines(self, signal: Signal) -> Lines:
@@ -122,7 +125,7 @@ class Timeline:
         for name in self._strokes:
             states = (_absence(each.members.get(name)) for each in self._samples)
             if bars := list(self._bars(states)):
-                rows.append(Lane(name, "gap", bars))
+                rows.append(Lane(name[-NAME_MAX:], "fault", bars))
         return rows
 
     def _ms(self, at: float) -> float:
@@ -136,8 +139,17 @@ class Timeline:
             if text:
                 yield Bar(began_ms, self._ms(run[-1].at) - began_ms, text)
 
-    def _figure(self, title: str, draw: Callable[[Pen], tuple[float, list[Html]]]) -> Html:
-        drawings = [element("h3", title)]
+    def _legend(self, name: str) -> Html:
+        colour, dashes = self._strokes[name]
+        sign = element("b", "━" if dashes == "none" else "╍", style=f"color:{COLOURS[colour]}")
+        return element("span", sign, " ", short(name, 64))
+
+    def _figure(
+        self, title: str, draw: Callable[[Pen], tuple[float, list[Html]]], names: Iterable[str] = ()
+    ) -> Html:
+        """The legend is not a part of the drawing, so that long names can wrap."""
+        legend = map(self._legend, names)
+        drawings = [element("div", element("h3", title), *legend, class_="caption")]
         for name, width in (("wide", WIDTH), ("narrow", NARROW)):
             pen = Pen(self._ms(self._samples[-1].at), COLOURS, width)
             bottom, parts = draw(pen)
@@ -154,7 +166,7 @@ class Timeline:
         return LANE * len(rows), parts
 
     def _plot(self, signal: Signal, lines: Lines, pen: Pen) -> tuple[float, list[Html]]:
-        bottom = LEGEND + HEIGHT
+        bottom = MARGIN + HEIGHT
         known = [value for values in lines.values() for value in values if value is not None]
         if signal.unit == "ms":
             y, parts = latency_scale(pen, bottom, HEIGHT, known)
@@ -171,14 +183,25 @@ class Timeline:
             )
             if dots := _dots(points):
                 parts.append(element("path", d=dots, style=f"{stroke};stroke-width:4"))
-        entries = [(short(name, NAME_MAX), self._strokes[name][0]) for name in lines]
-        return bottom, [*parts, *pen.legend(LEGEND - 5, entries)]
+        return bottom, parts
+
+
+def _with_incoming_trips(sample: Sample) -> Sample:
+    """Give each member the round trips that its peers have measured to it. The mean of a leader's
+    own would hide which follower is slow."""
+    members = {}
+    for name, member in sample.members.items():
+        trips = {peer: each.round_trips.get(name) for peer, each in sample.members.items()}
+        members[name] = replace(member, round_trips={p: trip for p, trip in trips.items() if trip})
+    return replace(sample, members=members)
 
 
 def _value(signal: Signal, sample: Sample, name: str) -> float | None:
     member = sample.members.get(name)
-    value = None if member is None else signal.read(member)
-    if member is None or value is None or not signal.is_sum:
+    if member is None or member.presence == "down":
+        return None
+    value = signal.read(member)
+    if value is None or not signal.is_sum:
         return value
     if sample.seconds <= 0 or (not value and member.presence != "running"):
         return None

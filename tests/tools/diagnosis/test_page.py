@@ -7,7 +7,7 @@ from typing import Any
 
 from conclave.cluster.diagnosis.sample import Durations, MemberSample
 from conclave.tools.diagnosis.page import INCIDENTS_MAX, TIMELINES_MAX, html_page
-from conclave.tools.diagnosis.timeline import SIGNALS, Timeline
+from conclave.tools.diagnosis.timeline import LANES, SIGNALS, Timeline
 from conclave.tools.report.drawing import Bar
 from conclave.tools.version import version_document
 from tests.support.diagnosis_document import (
@@ -64,7 +64,7 @@ def test_foreign_text_stays_text() -> None:
 def test_only_measured_signals_have_a_plot() -> None:
     titles = re.findall(r"<h3>(.*?)</h3>", page_of())
 
-    assert titles == ["Leaders and members", "Response time of pings, mean", "Disk syncs, mean"]
+    assert titles == [LANES, "Response time of pings, mean", "Disk syncs, mean"]
 
 
 def test_missing_measurement_is_a_gap_and_no_request_is_zero() -> None:
@@ -74,6 +74,13 @@ def test_missing_measurement_is_a_gap_and_no_request_is_zero() -> None:
 
     assert lines_of(timeline, "Disk syncs") == {"n1": [3.0, None, None]}
     assert lines_of(timeline, "Requests") == {"n1": [5.0, 0.0, None]}
+
+
+def test_round_trips_are_drawn_for_the_member_that_responds() -> None:
+    leader = MemberSample(round_trips={"n2": Durations(2, 2.0), "n3": Durations(1, 90.0)})
+    timeline = Timeline([sample(0, n1=leader, n2=MemberSample(), n3=MemberSample())])
+
+    assert lines_of(timeline, "Round trips") == {"n2": [1.0], "n3": [90.0]}
 
 
 def test_lanes_show_the_leaders_and_the_members_that_are_down() -> None:
@@ -94,7 +101,7 @@ def test_many_incidents_make_a_bounded_page() -> None:
 
     page = page_of(incidents=incidents, samples=[])
 
-    assert page.count("<h3>Leaders and members") == TIMELINES_MAX
+    assert page.count(f"<h3>{LANES}") == TIMELINES_MAX
     assert "incident 5." in page
     assert "incident 4." not in page
     assert "5 more are in" in page
