@@ -7,6 +7,7 @@ running, so its echoes are fast. On a bad link, they are as slow as the pings.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from statistics import median_high
 from typing import Any, Final
 
 import msgspec
@@ -20,16 +21,16 @@ from conclave.cluster.diagnosis.finding import (
     moving_leader,
     percent,
 )
-from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.diagnosis.signals import THROTTLED, Member, Signals
 
 STALL_MS: Final = 5.0
 ALL_STALL_MS: Final = 15.0
+CLEAR_STALL_MS: Final = 40.0
 SILENCE_MS: Final = 400.0
 """One pause of this length counts. It is about an election timeout."""
 SLOW_PINGS_MIN: Final = 3
 OUTLIER: Final = 3.0
 ECHO_RATIO: Final = 0.4
-THROTTLED: Final = 0.05
 QUEUED: Final = 0.2
 MACHINE_BUSY: Final = 0.85
 
@@ -58,11 +59,17 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
     usual_silence_ms = seen.usual(lambda each: each.silence_ms, member)
     if member.silence_ms >= max(SILENCE_MS, OUTLIER * usual_silence_ms):
         return True
-    return member.stall_ms >= OUTLIER * seen.usual(lambda each: each.stall_ms, member)
+    if member.is_held:
+        return not all(each.is_held for each in seen.others(member))
+    # A busy machine delays all its processes, and by chance one more than another.
+    others_ms = [each.stall_ms for each in seen.others(member) if not each.is_held]
+    is_clear = member.stall_ms >= CLEAR_STALL_MS
+    usual_ms = min(others_ms or [0.0]) if is_clear else median_high(others_ms or [0.0])
+    return member.stall_ms >= OUTLIER * (usual_ms + seen.own_lateness_ms)
 
 
 def _is_starved(member: Member, earlier: Sequence[Finding]) -> bool:
-    if member.was_stopped or member.throttled >= THROTTLED:
+    if member.is_held:
         return True
     if found_at(earlier, member.name, "load"):
         return False
@@ -111,7 +118,7 @@ def _reason(seen: Signals, member: Member) -> tuple[str, str, dict[str, Any]]:
         return text, "raise the CPU limit of its cgroup or container", {"kind": "throttled"}
     if member.was_stopped:
         step = "end the program or the CPU limit that sends it SIGSTOP"
-        return "A signal stops it again and again.", step, {"kind": "stopped"}
+        return "A signal has stopped it.", step, {"kind": "stopped"}
     busy = [each.machine_busy for each in seen.samples if each.machine_busy is not None]
     is_machine_busy = member.processes and busy and sum(busy) / len(busy) >= MACHINE_BUSY
     if member.queued >= QUEUED or is_machine_busy:

@@ -78,8 +78,7 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
 
 
 def _is_slow(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
-    is_held = member.was_stopped or member.throttled > 0.1
-    pauses = is_held or not member.last.lateness_includes_disk
+    pauses = member.is_held or not member.last.lateness_includes_disk
     if _stall_ms(member) >= max(STALL_MS, 2 * member.silence_ms * pauses) or _hangs(seen, member):
         return True
     sync_ms = _sync_ms(member)

@@ -40,6 +40,13 @@ SLOW_SAMPLES_MIN: Final = 3
 """A link must be slow in so many samples, or in half of them."""
 WAITS: Final = 3.0
 """A read can wait this many times for each pause or sync at the ends of its link."""
+RETRANSMISSION_MS: Final = 150.0
+"""Linux sends a lost segment again after 200 ms, or a little earlier if more segments follow."""
+STEADY: Final = 3.0
+"""With a plain delay, the median is at most so many times the fastest."""
+LONG_WAIT_MS: Final = 400.0
+"""A process or a disk that waits so long loses contact by itself."""
+EFFECTS: Final = {"cut": "blocks", "loss": "loses", "delay": "delays", "uneven": "delays or loses"}
 ALIKE: Final = 0.25
 """A link with this fraction of the worst delay is affected too."""
 
@@ -52,25 +59,27 @@ class Link:
     delays_ms: list[list[float]]
     """By sample: the follower's reads without the way to the observer, or else round trips."""
     explained_ms: float
+    """The part of their mean that the ends of the link may cause."""
+    always_explained_ms: float
+    """The same for the fastest ones. A busy machine delays most requests, but not all."""
     unanswered: float
     is_cut: bool
 
     @property
     def all_ms(self) -> list[float]:
-        return [ms for each in self.delays_ms for ms in each]
-
-    @property
-    def mean_ms(self) -> float:
-        return fmean(self.all_ms or [0.0])
+        """The fastest first."""
+        return sorted(ms for each in self.delays_ms for ms in each) or [0.0]
 
     @property
     def excess_ms(self) -> float:
-        return OUTAGE_MS if self.is_cut else max(self.mean_ms - self.explained_ms, 0.0)
+        """The delay that only the network explains."""
+        all_ms = self.all_ms
+        steady_ms = all_ms[len(all_ms) // 10] - self.always_explained_ms
+        return OUTAGE_MS if self.is_cut else max(fmean(all_ms) - self.explained_ms, steady_ms, 0.0)
 
     @property
     def is_slow(self) -> bool:
-        limit_ms = DELAY_MS + self.explained_ms
-        slow = sum(max(each) >= limit_ms for each in self.delays_ms)
+        slow = sum(max(each) >= max(DELAY_MS, fmean(self.all_ms) / 2) for each in self.delays_ms)
         lasts = slow >= min(SLOW_SAMPLES_MIN, len(self.delays_ms) / 2)
         return self.is_cut or self.is_lossy or (lasts and self.excess_ms >= DELAY_MS)
 
@@ -129,69 +138,70 @@ def _link(
         unanswered.append(led.unanswered.get(member.name, 0.0))
         cut += not own.has_contact or 0 < own.reads_failed == len(own.reads_ms)
     ends = member, leader
-    explained_ms = WAITS * sum(each.syncs.mean_ms + _pause_ms(each, earlier) for each in ends)
-    if loads := [each.weight_ms for each in earlier if each.cause == "load"]:
-        usual_ms = seen.usual(lambda each: each.wait_ms(each.reads_ms), member)
-        is_loaded = found_at(earlier, member.name, "load") or found_at(earlier, leader.name, "load")
-        explained_ms += WAITS * (max(loads) if is_loaded or not member.reads_ms else usual_ms)
-    if found_at(earlier, member.name, "disk") or found_at(earlier, leader.name, "disk"):
-        explained_ms *= WAITS  # a slow disk builds up a queue
-    pauses = any(found_at(earlier, each.name, "cpu", "disk", "load") for each in ends)
-    if pauses and (explained_ms > 500 or max(each.silence_ms for each in ends) > 400):
+    syncs_ms = sum(each.syncs.mean_ms for each in ends)
+    troubles_ms = sum(_trouble_ms(seen, each, member, earlier) for each in ends)
+    # The pings of a remote member may wait for the observer's link, which only its own reads pass.
+    stalls_ms = member.stall_ms + sum(each.stall_ms for each in ends if each.processes)
+    if troubles_ms >= LONG_WAIT_MS or any(
+        found_at(earlier, e.name, "cpu") for e in ends if _paused(e)
+    ):
         cut, unanswered = 0, []
+    cut_min = max(1, min(SLOW_SAMPLES_MIN, len(samples) // 2)) if member.pings_ms else 1
     return Link(
         member.name,
         delays_ms,
-        explained_ms + member.stall_ms + seen.own_lateness_ms,
+        WAITS * syncs_ms + troubles_ms + 2 * stalls_ms + seen.own_lateness_ms,
+        syncs_ms + troubles_ms,
         fmean(unanswered or [0.0]),
-        cut >= max(1, min(SLOW_SAMPLES_MIN, len(samples) // 2))
-        or (cut > 0 and not member.pings_ms),
+        cut >= cut_min,
     )
 
 
-def _pause_ms(member: Member, earlier: Sequence[Finding]) -> float:
-    """The pings of a member that is not starved wait for the observer's link."""
-    return member.stall_ms if found_at(earlier, member.name, "cpu") or member.processes else 0.0
+def _paused(member: Member) -> bool:
+    return member.silence_ms >= LONG_WAIT_MS
+
+
+def _trouble_ms(seen: Signals, end: Member, follower: Member, earlier: Sequence[Finding]) -> float:
+    """The delay of a follower's reads that the findings at one end of its link can cause."""
+    found_ms = sum(each.weight_ms for each in found_at(earlier, end.name, "cpu", "load"))
+    # A slow disk builds up a queue.
+    found_ms += 2 * sum(each.weight_ms for each in found_at(earlier, end.name, "disk"))
+    if any(each.cause == "load" for each in earlier):  # it may slow all members
+        found_ms += seen.usual(lambda each: each.wait_ms(each.reads_ms) or each.stall_ms, follower)
+    return WAITS * found_ms
 
 
 def _finding(seen: Signals, node: str, leader: str, slow: list[Link], links: list[Link]) -> Finding:
     worst = max(slow, key=lambda each: each.excess_ms)
-    all_ms = sorted(worst.all_ms) or [0.0]
-    others = {each.follower: each.mean_ms for each in links if each not in slow and each.all_ms}
-    what = "Reads at" if seen.members[worst.follower].reads_ms else "Round trips to"
-    peers = listed([each.follower for each in slow]) if node == leader else f"the leader {leader}"
-    evidence = {"mean_ms": worst.mean_ms, "fastest_ms": all_ms[0], "slowest_ms": all_ms[-1]}
+    all_ms, member = worst.all_ms, seen.members[worst.follower]
+    others = {e.follower: median(e.all_ms) for e in links if e not in slow and e.delays_ms}
+    what = f"{'Reads at' if member.reads_ms else 'Round trips to'} {member.name}"
+    evidence = {"median_ms": median(all_ms), "fastest_ms": all_ms[0], "slowest_ms": all_ms[-1]}
     late = sum(ms - all_ms[0] >= LOST_MS for ms in all_ms) / len(all_ms)
     if worst.is_cut:
-        kind, summary = "cut", f"it is cut off from {peers}"
-        text = f"{worst.follower} runs, but had no contact with the leader {leader}."
-        evidence["failed_reads_count"] = seen.members[worst.follower].count(
-            lambda e: e.reads_failed
-        )
+        kind, text = "cut", f"{member.name} runs, but had no contact with the leader {leader}."
+        evidence = {"failed_reads_count": member.count(lambda each: each.reads_failed)}
     elif worst.is_lossy and all_ms[0] < DELAY_MS:
-        kind, summary = "loss", f"messages between it and {peers} are lost"
-        text = f"{percent(worst.unanswered)} of the heartbeats to {worst.follower} get no response."
+        kind = "loss"
+        text = f"{percent(worst.unanswered)} of the heartbeats to {member.name} get no response."
         evidence["unanswered_percent"] = 100 * worst.unanswered
-    elif all_ms[len(all_ms) // 10] < DELAY_MS and late:
-        kind, summary = "loss", f"messages between it and {peers} are lost"
-        text = (
-            f"{what} {worst.follower} take {duration(all_ms[0])} at best, but {percent(late)} of "
-            f"them take up to {duration(all_ms[-1])}, as after a retransmission."
-        )
-        evidence["late_percent"] = 100 * late
+    elif all_ms[0] >= median(all_ms) / STEADY and all_ms[0] >= DELAY_MS / 2:
+        kind, text = "delay", f"{what} take {duration(median(all_ms))}{beside(others)}."
     else:
-        kind, summary = "delay", f"messages between it and {peers} are delayed"
-        text = f"{what} {worst.follower} take {duration(median(all_ms))}{beside(others)}."
+        kind = "loss" if all_ms[0] < DELAY_MS and all_ms[-1] >= RETRANSMISSION_MS else "uneven"
+        text = f"{what} take {duration(all_ms[0])} at best, but up to {duration(all_ms[-1])}."
+        evidence["late_percent"] = 100 * late
     if others:
-        evidence["other_mean_ms"] = max(others.values())
+        evidence["other_median_ms"] = max(others.values())
+    peers = listed([each.follower for each in slow]) if node == leader else f"the leader {leader}"
     return Finding(
         cause="network",
         node=node,
-        summary=summary,
+        summary=f"the network {EFFECTS[kind]} its messages to and from {peers}",
         text=f"{text} The processes and disks at both ends do not explain that.",
         evidence=evidence,
         details={"kind": kind, **({} if node == leader else {"link": f"{leader}-{node}"})},
-        next=f"check the network between {node} and {peers}, for example with mtr"
+        next=f"check the network from {node} to {peers}, for example with mtr"
         + moving_leader(seen.measured, node),
         weight_ms=max(worst.excess_ms, DELAY_MS),
     )

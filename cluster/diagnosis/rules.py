@@ -33,5 +33,6 @@ def diagnose(measured: Measurements) -> Diagnosis:
         findings += list(rule(seen, findings))
     findings.sort(key=lambda each: -each.weight_ms)
     return Diagnosis(
-        [each.document() for each in findings], [*disk.not_seen(seen), *undecided.not_seen(seen)]
+        [each.document() for each in findings],
+        [*disk.not_seen(seen), *undecided.not_seen(seen, findings)],
     )

@@ -33,7 +33,7 @@ class Process(Struct, kw_only=True, omit_defaults=True):
     """What the kernel reports about a member on this machine."""
 
     is_stopped: bool = False
-    """A signal had stopped it at the end of the sample."""
+    """A signal had stopped it at some moment of the sample."""
     queued_ms: float = 0.0
     """The longest time that one of its threads has waited for a CPU."""
     throttled_ms: float = 0.0

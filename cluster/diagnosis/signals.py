@@ -14,6 +14,7 @@ from typing import Final
 from conclave.cluster.diagnosis.sample import Durations, Measurements, MemberSample, Process, Sample
 
 SLOW_PING_MS: Final = 10.0
+THROTTLED: Final = 0.05
 
 
 class Member:
@@ -86,6 +87,11 @@ class Member:
     @cached_property
     def was_stopped(self) -> bool:
         return any(each.is_stopped for each in self.processes)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the kernel shows that a signal or a CPU limit keeps it from running."""
+        return self.was_stopped or self.throttled >= THROTTLED
 
     @cached_property
     def requests(self) -> Counter[str]:

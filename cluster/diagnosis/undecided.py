@@ -39,13 +39,14 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         yield from (_late(each) for each in seen.running if _is_late(seen, each))
 
 
-def not_seen(seen: Signals) -> Iterator[str]:
+def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
     if hidden := [each.name for each in seen.members.values() if each.last.presence == "hidden"]:
         yield f"{listed(hidden)}: the peers hear it, but the observer needs an endpoint of its own"
     probed = [each for each in seen.running if each.pings_ms]
     if blind := [e.name for e in probed if not any(sample.quota_bytes for sample in e.samples)]:
         yield f"the load and the database of {listed(blind)}: no metrics; see --metrics-endpoints"
-    if uneven := [e.name for e in probed if _has_uneven_link(e) and not _is_late(seen, e)]:
+    well = [e for e in probed if not found_at(findings, e.name, *EXPLANATIONS, "undecided")]
+    if uneven := [each.name for each in well if _has_uneven_link(each) and not each.processes]:
         yield f"short delays at {listed(uneven)}: the link from the observer is too uneven"
     if seen.own_lateness_ms >= OWN_LATENESS_MS:
         yield f"short delays: the observer itself was {duration(seen.own_lateness_ms)} late"

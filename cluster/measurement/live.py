@@ -77,7 +77,7 @@ async def _take_samples(
     basic_sample(supervisor, supervisor.health.look(), machine, 0.0, members.places)
     began_s = ended_s = time.monotonic()
     for number in range(1, count + 1):
-        lateness = await _tick_until(began_s + seconds * number / count)
+        lateness = await _tick_until(began_s + seconds * number / count, machine)
         await members.read_metrics(is_last=number == count)
         previous_s, ended_s = ended_s, time.monotonic()
         health = supervisor.health.look()
@@ -88,10 +88,11 @@ async def _take_samples(
     return samples
 
 
-async def _tick_until(end_s: float) -> Durations:
+async def _tick_until(end_s: float, machine: Machine) -> Durations:
     """Wait, and return how late the timers were."""
     count, late_s = 0, 0.0
     while (now_s := time.monotonic()) < end_s:
         await asyncio.sleep(pause_s := min(TICK_S, end_s - now_s))
         count, late_s = count + 1, late_s + max(0.0, time.monotonic() - now_s - pause_s)
+        machine.glance()
     return Durations(count, round(late_s * 1e3, 1))

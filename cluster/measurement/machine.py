@@ -44,6 +44,12 @@ class Machine:
     def __init__(self) -> None:
         self._totals: dict[int, Totals] = {}
         self._cpu_times = _cpu_times()
+        self._stopped: set[int] = set()
+
+    def glance(self) -> None:
+        """Look for stopped members between two measurements. The kernel does not add up the time
+        for which a signal has stopped a process."""
+        self._stopped.update(pid for pid in self._totals if _stat(pid)[:1] == ["T"])
 
     def busy(self) -> float | None:
         """The fraction of the CPUs that was in use, or taken by the hypervisor."""
@@ -59,8 +65,9 @@ class Machine:
                 disk = os.statvfs(store)
                 found.disk_free_bytes = disk.f_bavail * disk.f_frsize
                 found.disk_bytes = disk.f_blocks * disk.f_frsize
-        if pid is not None and (stat := _read(f"/proc/{pid}/stat").rpartition(")")[2].split()):
-            found.is_stopped = stat[0] == "T"
+        if pid is not None and (stat := _stat(pid)):
+            found.is_stopped = stat[0] == "T" or pid in self._stopped
+            self._stopped.discard(pid)
             now = Totals((int(stat[11]) + int(stat[12])) * TICK_MS, _queued(pid), _throttled(pid))
             before, self._totals[pid] = self._totals.get(pid), now
             if before is not None:
@@ -114,6 +121,11 @@ def _processes() -> Iterator[tuple[int, str, float]]:
         if stat := rest.split():
             name = "".join(c if c.isprintable() else "?" for c in head.partition("(")[2])
             yield pid, name, (int(stat[11]) + int(stat[12])) * TICK_MS / 1e3
+
+
+def _stat(pid: int) -> list[str]:
+    """The fields after its name."""
+    return _read(f"/proc/{pid}/stat").rpartition(")")[2].split()
 
 
 def _cpu_times() -> tuple[int, int]:
