@@ -138,7 +138,8 @@ def _link(
         unanswered.append(led.unanswered.get(member.name, 0.0))
         cut += not own.has_contact or 0 < own.reads_failed == len(own.reads_ms)
     ends = member, leader
-    syncs_ms = sum(each.syncs.mean_ms for each in ends)
+    # A slow link to the observer can pass the larger response of a read in two round trips.
+    syncs_ms = sum(each.syncs.mean_ms for each in ends) + member.link_ms
     troubles_ms = sum(_trouble_ms(seen, each, member, earlier) for each in ends)
     # The pings of a remote member may wait for the observer's link, which only its own reads pass.
     stalls_ms = member.stall_ms + sum(each.stall_ms for each in ends if each.processes)

@@ -79,7 +79,8 @@ def _contents(
     keys = f"{keyspace.keys} keys hold {about}{size(keyspace.bytes)}"
     details: dict[str, Any] = {"prefixes": keyspace.prefixes}
     if history > 2 * keyspace.bytes:  # etcd's pages can be half empty
-        text = f"{keys}. About {size(history)} are old revisions that were not compacted."
+        count = f"{keyspace.revisions} old" if keyspace.revisions else "old"
+        text = f"{keys}. About {size(history)} are {count} revisions that were not compacted."
         return text, {"kind": "history", **details}
     largest = [f"{size(n)} in {name!r}" for name, n in keyspace.prefixes.items()][:PREFIXES_MAX]
     return f"{keys}{': ' * bool(largest)}{listed(largest)}.", {"kind": "keys", **details}

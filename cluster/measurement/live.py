@@ -1,6 +1,7 @@
 """Observes a cluster for some seconds, and applies the rules to the samples.
 
-Each member gets about 16 small requests a second: the probes, and one for its metrics.
+Each member gets about 16 small requests a second: the probes, and one for its metrics. Keys are
+read only if space is short.
 """
 
 from __future__ import annotations
@@ -38,10 +39,16 @@ async def diagnose_live(
     members = ObservedMembers(supervisor, access, Tls(access.tls or ClientFiles()))
     neighbours = await asyncio.to_thread(Neighbours)
     async with members.observing():
-        samples = await _take_samples(supervisor, members, seconds)
-    measured = Measurements(cluster=access.name, is_external=access.is_external, samples=samples)
+        samples, callers = await asyncio.gather(
+            _take_samples(supervisor, members, seconds), members.callers(seconds)
+        )
+    measured = Measurements(
+        cluster=access.name, is_external=access.is_external, samples=samples, callers=callers
+    )
     if any(sample.machine_busy is not None for sample in samples):
         measured.busy_processes = await asyncio.to_thread(neighbours.busiest, members.pids())
+    if any(each["cause"] == "space" for each in diagnose(measured).causes):
+        measured.keyspace = await members.keyspace()
     causes, not_seen = diagnose(measured)
     if access.is_external:  # it reports no other setting
         quotas = [each.quota_bytes for sample in samples for each in sample.members.values()]

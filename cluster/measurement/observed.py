@@ -10,11 +10,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.diagnosis.sample import MemberSample, Sample
+from conclave.cluster.diagnosis.sample import Caller, Keyspace, MemberSample, Sample
 from conclave.cluster.engine.external.metrics import RESTART_S
 from conclave.cluster.engine.external.pages import Pages
 from conclave.cluster.engine.observer import Tls
 from conclave.cluster.measurement.access import Access
+from conclave.cluster.measurement.callers import callers_at
+from conclave.cluster.measurement.keyspace import survey_keyspace
 from conclave.cluster.measurement.machine import find_member
 from conclave.cluster.measurement.metrics import Reading, fill
 from conclave.cluster.measurement.probes import Prober, accepts_connections
@@ -36,14 +38,14 @@ class ObservedMembers:
         self._supervisor = supervisor
         self._nodes = supervisor.nodes
         self._access = access
-        self.tls = tls
+        self._tls = tls
         self._probers: dict[str, Prober] = {}
         self._probing: list[asyncio.Task[None]] = []
         self._pages: dict[str, Pages] = {}
         self._reading: dict[str, asyncio.Task[None]] = {}
         self._verified: dict[str, str] = {}
         """The endpoint at which each member has been seen. No other gets the token."""
-        self.readings: dict[str, Reading] = {}
+        self._readings: dict[str, Reading] = {}
         """The last metrics of each member."""
         self._sampled: dict[str, Reading] = {}
         """Those that the samples include."""
@@ -57,7 +59,7 @@ class ObservedMembers:
         """Take the first metrics, and probe during the block."""
         try:
             await self.read_metrics(is_last=True)
-            for name, reading in list(self.readings.items()) if self._access.is_external else ():
+            for name, reading in list(self._readings.items()) if self._access.is_external else ():
                 if (place := self.endpoint(name)) is not None and (
                     found := await asyncio.to_thread(
                         find_member, place.address.port, reading.started_at
@@ -89,7 +91,7 @@ class ObservedMembers:
         names = {f"{node.member_id:x}": node.name for node in self._nodes}
         for name, member in sample.members.items():
             self._probers[name].take(member, is_last=is_last)
-            if (now := self.readings.get(name)) is not (before := self._sampled.get(name)):
+            if (now := self._readings.get(name)) is not (before := self._sampled.get(name)):
                 assert now is not None
                 if before is not None and abs(now.started_at - before.started_at) < RESTART_S:
                     fill(member, before, now, names)
@@ -108,8 +110,23 @@ class ObservedMembers:
         if not (url := verified or (node.endpoint if node.state is State.UNKNOWN else "")):
             return None
         address = Address.parse(url)
-        context = self.tls.grpc if address.secure else None
+        context = self._tls.grpc if address.secure else None
         return Endpoint(address, context, self._access.token() if verified else "")
+
+    async def callers(self, seconds: float) -> dict[str, list[Caller]]:
+        """The clients of conclave's nodes in the next seconds."""
+        names = [name for name, reading in self._readings.items() if reading.is_conclave]
+        places = {name: place for name in names if (place := self.endpoint(name))}
+        found = await asyncio.gather(*(callers_at(e, seconds, self._tls) for e in places.values()))
+        return dict(zip(places, found, strict=True))
+
+    async def keyspace(self) -> Keyspace | None:
+        """The keys, read at a follower if one serves."""
+        leader = self._supervisor.readiness.leadership.leader
+        voters = [node for node in self._nodes.serving if self._may_read(node)]
+        chosen = min(voters, key=lambda node: node.name == leader, default=None)
+        place = self.endpoint(chosen.name) if chosen else None
+        return await survey_keyspace(place) if place else None
 
     def pids(self) -> set[int | None]:
         """The processes of the members on this machine."""
@@ -125,7 +142,7 @@ class ObservedMembers:
                 else "learner"
                 if node.learner
                 else "follower",
-                "version": self.readings.get(node.name, nothing).label("etcd_server_version"),
+                "version": self._readings.get(node.name, nothing).label("etcd_server_version"),
             }
             for node in self._nodes
         ]
@@ -149,11 +166,11 @@ class ObservedMembers:
 
     async def _read(self, endpoint: str) -> None:
         """A page counts for the member whose ID it has."""
-        pages = self._pages.setdefault(endpoint, Pages(endpoint, self.tls))
+        pages = self._pages.setdefault(endpoint, Pages(endpoint, self._tls))
         with suppress(OSError, ValueError):
             reading = Reading.parse((await pages.get("/metrics")).body)
             if name := self._nodes.name_of(int(reading.label("etcd_server_id"), 16)):
-                self.readings[name] = reading
+                self._readings[name] = reading
                 self._sampled.setdefault(name, reading)
 
     def _follow_disk(self, name: str, member: MemberSample, now: Reading) -> None:
