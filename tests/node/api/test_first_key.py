@@ -32,3 +32,21 @@ def test_first_key_of_a_txn_is_never_a_value(txn: Message, key: bytes) -> None:
 @given(st.binary())
 def test_malformed_message_raises_nothing(message: bytes) -> None:
     assert first_key(message, TXN) in message
+
+
+@pytest.mark.parametrize(
+    ("key", "end", "shared"),
+    [
+        (b"/pods/a", b"", b"/pods/a"),
+        (b"/pods/", b"/pods0", b"/pods/"),
+        (b"/pods/page/2", b"/pods0", b"/pods/"),
+        (b"/a/1", b"/z", b"/"),
+        (b"a", b"\0", b""),
+    ],
+)
+def test_interval_gives_the_beginning_of_all_its_keys(
+    key: bytes, end: bytes, shared: bytes
+) -> None:
+    request = rpc.RangeRequest(key=key, range_end=end, limit=5).SerializeToString()
+
+    assert first_key(request, REQUESTS["/etcdserverpb.KV/Range"]) == shared
