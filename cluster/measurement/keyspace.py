@@ -7,6 +7,7 @@ raise an alarm for it.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from time import monotonic
 from typing import Final
@@ -50,9 +51,11 @@ async def survey_keyspace(endpoint: Endpoint, seconds_max: float = 5.0) -> Keysp
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds_max):
                 await connection.connect()
-                await reader.follow(strata.divide(), DIVIDING_FRACTION)
+                await reader.follow(
+                    strata.divide(), DIVIDING_FRACTION, lambda: strata.is_representative
+                )
                 revisions = await reader.count_revisions()
-                await reader.follow(strata.sample(), 1.0)
+                await reader.follow(strata.sample(), 1.0, lambda: True)
     except (OSError, DecodeError):
         return None
     finally:
@@ -82,16 +85,20 @@ class _Reader:
         self.revision = 0
         """The member's revision; 0 = it has not responded yet."""
 
-    async def follow(self, plan: Plan, fraction: float) -> None:
-        """Do the reads of a plan until it ends, or a budget is spent up to `fraction`."""
+    async def follow(self, plan: Plan, fraction: float, may_stop: Callable[[], bool]) -> None:
+        """Do the reads of a plan until it ends, or a budget is spent. If `may_stop`, a budget is
+        spent at `fraction`."""
         with suppress(StopIteration):
             read = next(plan)
-            while (
-                self._requests < REQUESTS_MAX * fraction
-                and self._bytes < BYTES_MAX * fraction
-                and monotonic() - self._began < self._seconds_max * fraction
-            ):
+            while (spent := self._spent()) < 1 and not (spent >= fraction and may_stop()):
                 read = plan.send(await self._page(read))
+
+    def _spent(self) -> float:
+        """The used fraction of the scarcest budget."""
+        seconds = monotonic() - self._began
+        return max(
+            self._requests / REQUESTS_MAX, self._bytes / BYTES_MAX, seconds / self._seconds_max
+        )
 
     async def count_revisions(self) -> int | None:
         """Bisect for the oldest revision at which one key can be read; None = it takes too long."""

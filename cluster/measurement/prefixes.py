@@ -25,7 +25,7 @@ def printable(raw: bytes) -> str:
 
 def common_prefix(keys: Weights) -> bytes:
     """The longest beginning of most keys, up to its last `/`."""
-    return _cut(_beginning_of_most(keys))
+    return cut_prefix(_beginning_of_most(keys))
 
 
 def largest_prefixes(sizes: Weights) -> dict[str, int]:
@@ -52,11 +52,11 @@ def _candidates(parent: bytes, sizes: Weights, least: float) -> Iterator[bytes]:
             continue
         prefix = _beginning_of_most(entry)
         if entry.get(prefix, 0) < size * MOST:
-            prefix = _cut(prefix)
-        if not parent and prefix.endswith(b"/") and prefix.count(b"/", 1) == 1:
-            largest = max(sum(inner.values()) for inner in _entries(prefix, entry))
+            prefix = cut_prefix(prefix)
+        if not parent and (top := prefix[: prefix.find(b"/", 1) + 1]):
+            largest = max(sum(inner.values()) for inner in _entries(top, entry))
             if largest >= max(size * DIVIDING_FRACTION, least):
-                yield from _candidates(prefix, entry, least)
+                yield from _candidates(top, entry, least)
                 continue
         if prefix:
             yield prefix
@@ -95,7 +95,7 @@ def _beginning_of_most(keys: Weights) -> bytes:
     return median[:low]
 
 
-def _cut(beginning: bytes) -> bytes:
+def cut_prefix(beginning: bytes) -> bytes:
     """Cut after the last `/`, except a leading one. Without one, drop the beginning of a number."""
     end = beginning.rfind(b"/", 1) + 1
     return beginning[:end] if end else beginning.rstrip(b"0123456789") or beginning

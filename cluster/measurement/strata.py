@@ -22,7 +22,7 @@ from itertools import cycle
 from os.path import commonprefix
 from typing import Final, NamedTuple
 
-from conclave.cluster.measurement.prefixes import PREFIX_BYTES_MAX
+from conclave.cluster.measurement.prefixes import PREFIX_BYTES_MAX, cut_prefix
 
 PAGE_KEYS_MAX: Final = 16
 FIRST_PAGE_KEYS_MAX: Final = 4
@@ -32,6 +32,9 @@ PAGE_BYTES: Final = 256 << 10
 STRATA_MAX: Final = 400
 UNDIVIDED_KEYS: Final = 64
 """A stratum with no more unread keys is divided only if they exceed `PAGE_BYTES`."""
+CAREFUL_KEYS: Final = 5_000
+"""The prefix of a larger stratum is searched byte by byte. A longer stride saves requests, but may
+separate only a few keys, at the price of counting all others."""
 DEPTH_MAX: Final = 512
 """Strata are divided only within the first bytes of their keys."""
 
@@ -128,7 +131,7 @@ class Strata:
         sizes = self._read_sizes.copy()
         for each in self._strata:
             if each.unread:
-                sizes[each.prefix[:PREFIX_BYTES_MAX]] += each.unread_bytes
+                sizes[cut_prefix(each.prefix[:PREFIX_BYTES_MAX])] += each.unread_bytes
         return sizes
 
     def divide(self) -> Plan:
@@ -178,7 +181,7 @@ class Strata:
             stratum.branches = cut is not None
             if cut is None and depth < min(len(stratum.last), DEPTH_MAX):
                 cut = _successor(stratum.last[: depth + stride])
-                stride *= 2
+                stride *= 1 if stratum.unread > CAREFUL_KEYS else 2
             if cut is None or (stratum.end is not None and cut >= stratum.end):
                 cut = following
             page = Page([], 0)

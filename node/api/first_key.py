@@ -64,7 +64,7 @@ def first_key(message: bytes, fields: Fields) -> bytes:
                 rest = rest[at + number :]
             elif (inner := fields[tag >> 3]) is None:
                 key, rest = bytes(rest[at : at + min(number, KEY_BYTES_MAX)]), rest[at + number :]
-                if fields is _INTERVAL and rest[:1] == _RANGE_END:
+                if fields is _INTERVAL and bytes(rest[:1]) == _RANGE_END:
                     number, at = read_varint(rest, 1)
                     return _shared_beginning(key, bytes(rest[at : at + number]))
                 return key

@@ -74,6 +74,7 @@ def test_few_large_keys_are_found_among_many_small_ones() -> None:
     assert result.strata.keys == len(sizes)
     assert result.size == pytest.approx(sum(sizes.values()), rel=0.1)
     assert result.prefixes == ["/registry/leases/"]
+    assert survey(sizes, 120).strata.is_representative
 
 
 def test_estimate_does_not_favour_the_first_keys() -> None:
