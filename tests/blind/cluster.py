@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 
 from tests.blind.plan import ON_HOSTS, Case
 from tests.support.conclave_process import ConclaveHome
@@ -18,6 +19,7 @@ SMALL_QUOTA_BYTES = 16 << 20
 @dataclass(frozen=True)
 class Cluster:
     home: ConclaveHome
+    engine: str
     endpoints: dict[str, str]
     """By the name of the member. The leader is first."""
     pids: dict[str, int]
@@ -38,18 +40,20 @@ def started(case: Case, home: ConclaveHome, etcd: str) -> Iterator[Cluster]:
                 endpoints = {name: hosts.endpoint(name) for name in hosts.names}
                 pids = {name: hosts.pid(name) for name in hosts.names}
                 endpoints = _leader_first(endpoints, hosts.leader())
-                yield Cluster(home, endpoints, pids, lambda name: hosts.run(name, "start"), hosts)
+                start = partial(hosts.run, action="start")
+                yield Cluster(home, case.engine, endpoints, pids, start, hosts)
         else:
             flags += [f"--etcd={etcd}"] * bool(etcd and case.engine == "etcd")
-            yield _local(home, str(case.members), f"--engine={case.engine}", *flags)
+            yield _local(home, case.engine, str(case.members), *flags)
     finally:
         home("down", "--all", "--wipe", "--yes", "--timeout=0.1s")
 
 
-def _local(home: ConclaveHome, *options: str) -> Cluster:
+def _local(home: ConclaveHome, engine: str, *options: str) -> Cluster:
     # With the usual ports, another cluster could take the port of a killed member.
     for _ in range(3):
-        up = home("up", "-c", NAME, f"--ports={random.randrange(12_000, 30_000)}", *options)
+        ports = f"--ports={random.randrange(12_000, 30_000)}"
+        up = home("up", "-c", NAME, f"--engine={engine}", ports, *options)
         if up.returncode == 0:
             break
     assert up.returncode == 0, up.stderr
@@ -58,7 +62,7 @@ def _local(home: ConclaveHome, *options: str) -> Cluster:
     endpoints = {node["name"]: f"http://{node['client']}" for node in status["nodes"]}
     pids = {node["name"]: node["pid"] for node in status["nodes"]}
     endpoints = _leader_first(endpoints, status["leader"])
-    return Cluster(home, endpoints, pids, lambda name: home.done("start", "-c", NAME, name))
+    return Cluster(home, engine, endpoints, pids, partial(home.done, "-c", NAME, "start"))
 
 
 def _leader_first(endpoints: dict[str, str], leader: str | None) -> dict[str, str]:

@@ -23,6 +23,8 @@ from tests.blind.plan import METHODS, ON_HOSTS, Fault
 from tests.support.staging import SYSTEM_PATH, runs, wait
 
 PTRACE_SCOPE = Path("/proc/sys/kernel/yama/ptrace_scope")
+SIZE_LAG_S = {"conclave": 1.1, "etcd": 0.2}
+"""The time until the size in a member's status includes a write."""
 PREFIXES = ("/registry/events/", "/jobs/results/", "/sessions/", "/cache/pages/")
 
 
@@ -150,18 +152,19 @@ def _load(at: Injection) -> Iterator[None]:
 
 @contextmanager
 def _fill(at: Injection) -> Iterator[None]:
-    """Approaches the goal in steps, because etcd reports its size only after a periodic commit."""
+    """Writes half of the keys, and calculates the rest from the growth of the database."""
     goal_bytes, value_bytes = SMALL_QUOTA_BYTES * at.fault.strength / 100, 3000
     prefix, written = PREFIXES[round(at.fault.strength) % len(PREFIXES)], 0
     keys_max = 64 if at.fault.method == "history" else SMALL_QUOTA_BYTES
     with at.client() as client:
         try:
-            while (left_bytes := goal_bytes - client.status().dbSize) > 0:
+            while (size_bytes := client.status().dbSize) < goal_bytes:
                 assert written * value_bytes < 2 * SMALL_QUOTA_BYTES, "the database does not grow"
-                numbers = range(written, written + max(32, int(0.6 * left_bytes / value_bytes)))
+                put_bytes = max(value_bytes, size_bytes / written) if written else 2 * value_bytes
+                numbers = range(written, written + 48 + int((goal_bytes - size_bytes) / put_bytes))
                 _write(client, [f"{prefix}{n % keys_max}".encode() for n in numbers], value_bytes)
                 written = numbers.stop
-                time.sleep(0.12)
+                time.sleep(SIZE_LAG_S[at.cluster.engine])
         except CallFailed as error:
             if "space exceeded" not in error.text:
                 raise

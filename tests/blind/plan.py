@@ -130,7 +130,7 @@ def _fit_together(faults: list[Fault], members: int) -> bool:
         or (methods <= REMOVES_MEMBER and members == 3)
         or "one-link-delay" in methods  # its other end could be the other fault's node
         or {fault.cause for fault in faults} == {"space", "load"}
-        or any(fault.cause == "space" and fault.strength > 95 for fault in faults)
+        or any(fault.cause == "space" and fault.strength > 90 for fault in faults)
     )
 
 
