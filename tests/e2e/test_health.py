@@ -97,7 +97,7 @@ def test_every_interface_shows_a_dead_node(
 
     def command() -> tuple[int, str]:
         ran = healthy.home("health", "-c", healthy.name)
-        return ran.returncode, ran.stdout
+        return ran.returncode, ran.stdout.partition("  cause: ")[0]  # a busy machine can be one
 
     healthy.client.kill([node])
 

@@ -37,7 +37,7 @@ def html_page(document: DiagnosisDocument, versions: Mapping[str, object]) -> st
         "Timeline": _timeline(document["samples"]),
         "Incidents": _incidents(document["incidents"] or []),
         "Versions": _versions(document, versions),
-        "Settings": table("Settings", ("setting", "value"), document["settings"].items()),
+        "Settings": _settings(document["settings"]),
     }
     shown = {title.lower().replace(" ", "-"): title for title, part in parts.items() if part}
     content = join(section(name, title, parts[title]) for name, title in shown.items())
@@ -154,6 +154,15 @@ def _versions(document: DiagnosisDocument, versions: Mapping[str, object]) -> Ht
     ]
     own = f"conclave {versions['conclave']}, Python {versions['python']}, {versions['platform']}"
     return join([element("p", own), table("Members", ("member", "role", "version"), members)])
+
+
+def _settings(settings: Mapping[str, object]) -> Html:
+    """Of `auth-token`, only the kind is shown: its options say where the private key is."""
+    rows = [
+        (name, str(value).partition(",")[0] if name == "auth-token" else value)
+        for name, value in settings.items()
+    ]
+    return table("Settings", ("setting", "value"), rows)
 
 
 def _utc(moment: datetime | None) -> str:

@@ -38,6 +38,13 @@ def test_page_has_causes_versions_and_settings() -> None:
     assert f"conclave {version_document()['conclave']}" in page
 
 
+def test_page_does_not_say_where_the_key_of_tokens_is() -> None:
+    page = page_of(settings={"auth-token": "jwt,sign-method=HS256,priv-key=/etc/signing.key"})
+
+    assert ">jwt<" in page
+    assert "signing.key" not in page
+
+
 def test_page_loads_nothing() -> None:
     page = page_of()
 
