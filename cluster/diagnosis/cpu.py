@@ -1,7 +1,7 @@
 """`cpu`: the process of a member waits before it runs.
 
-Slow pings can also come from the link to the observer. A process that has just responded is
-running, so its echoes are fast. On a bad link, they are as slow as the pings.
+Slow pings can also come from the link to the observer. So the kernel or the echoes must show
+that the process waits.
 """
 
 from __future__ import annotations
@@ -30,7 +30,6 @@ SILENCE_MS: Final = 400.0
 """One pause of this length counts. It is about an election timeout."""
 SLOW_PINGS_MIN: Final = 3
 OUTLIER: Final = 3.0
-ECHO_RATIO: Final = 0.4
 QUEUED: Final = 0.2
 MACHINE_BUSY: Final = 0.85
 
@@ -80,8 +79,7 @@ def _is_starved(member: Member, earlier: Sequence[Finding]) -> bool:
     if member.queued >= QUEUED:
         return True
     is_lossy = member.count(lambda each: each.retransmissions) >= member.slow_pings
-    has_fast_echoes = member.wait_ms(member.echoes_ms) < ECHO_RATIO * member.stall_ms
-    return bool(member.echoes_ms) and has_fast_echoes and not is_lossy
+    return member.has_faster_echoes and not is_lossy
 
 
 def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:

@@ -8,12 +8,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
+from math import sqrt
 from statistics import fmean, median
 from typing import Final
 
 from conclave.cluster.diagnosis.sample import Durations, Measurements, MemberSample, Process, Sample
 
 SLOW_PING_MS: Final = 10.0
+ECHO_RATIO: Final = 0.4
 THROTTLED: Final = 0.05
 
 
@@ -62,6 +64,16 @@ class Member:
     @cached_property
     def slow_pings(self) -> int:
         return sum(ms - self.link_ms >= SLOW_PING_MS for ms in self.pings_ms)
+
+    @cached_property
+    def has_faster_echoes(self) -> bool:
+        """Whether its process pauses. One that has just responded runs, so its echoes are fast.
+        On a bad link to the observer, they are as slow as the pings."""
+        if not self.echoes_ms:
+            return False
+        slow_echoes = sum(ms - self.link_ms >= SLOW_PING_MS for ms in self.echoes_ms)
+        is_beyond_chance = self.slow_pings - slow_echoes > 2 * sqrt(self.slow_pings + slow_echoes)
+        return is_beyond_chance or self.wait_ms(self.echoes_ms) < ECHO_RATIO * self.stall_ms
 
     @cached_property
     def silence_ms(self) -> float:

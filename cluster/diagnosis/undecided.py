@@ -58,8 +58,8 @@ def _is_silent(member: Member) -> bool:
 
 def _has_uneven_link(member: Member) -> bool:
     """Echoes are as late as pings, and a read adds little."""
-    reads_ms, echoes_ms = member.wait_ms(member.reads_ms), member.wait_ms(member.echoes_ms)
-    return stalls(member) and echoes_ms > member.stall_ms / 2 and reads_ms < 2 * member.stall_ms
+    is_alike = member.wait_ms(member.reads_ms) < 2 * member.stall_ms
+    return stalls(member) and not member.has_faster_echoes and is_alike
 
 
 def _is_late(seen: Signals, member: Member) -> bool:

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
@@ -23,7 +25,7 @@ THROTTLED: Final = re.compile(r"^throttled_(time|usec) (\d+)$", re.M)
 TICK_MS: Final = 1e3 / os.sysconf("SC_CLK_TCK")
 STORE_FILE: Final = re.compile(r"/member/wal/[\w-]+\.wal$|/\d+\.log$")
 """The log of an etcd, or of a LevelDB."""
-SAME_START_S: Final = 2.0
+ANY_ADDRESS: Final = frozenset({"0.0.0.0", "::"})  # noqa: S104 (only compared)
 BUSY_PERCENT: Final = 20.0
 BUSY_MAX: Final = 5
 
@@ -100,18 +102,39 @@ class Neighbours:
         return sorted(busy, key=lambda each: -each.cpu_percent)[:BUSY_MAX]
 
 
-def find_member(port: int, started_at: float) -> tuple[int, Path | None] | None:
-    """The pid and the store of an external member; None = it does not run here. It blocks.
+def find_members(addresses: Mapping[str, tuple[str, int]]) -> dict[str, tuple[int, Path]]:
+    """The pid and the store of each external member that runs here, by its name. It blocks.
 
-    The listener may be a tunnel, so it must have started when the member's metrics say.
+    A listener without a store, such as a tunnel, is not the member.
     """
+    found = {}
     with suppress(psutil.Error, OSError):
-        for each in psutil.net_connections("tcp"):
-            if each.status == psutil.CONN_LISTEN and each.pid and each.laddr[1:] == (port,):
-                process = psutil.Process(each.pid)
-                logs = [file.path for file in process.open_files() if STORE_FILE.search(file.path)]
-                if logs and abs(process.create_time() - started_at) < SAME_START_S:
-                    return each.pid, Path(f"/proc/{each.pid}/root{logs[0]}").parent
+        listeners = [e for e in psutil.net_connections("tcp") if e.status == psutil.CONN_LISTEN]
+        for name, (host, port) in addresses.items():
+            hosts = _own_addresses(host)
+            for each in listeners if hosts else ():
+                is_there = each.laddr and each.laddr[0] in hosts and each.laddr[1] == port
+                if is_there and each.pid and (store := _store_of(each.pid)):
+                    found[name] = each.pid, store
+    return found
+
+
+def _own_addresses(host: str) -> set[str]:
+    """The addresses of the listeners that a host name leads to; empty if it is another machine."""
+    with suppress(OSError, UnicodeError):
+        addresses = {str(each[4][0]) for each in socket.getaddrinfo(host, None)}
+        own = {each.address for device in psutil.net_if_addrs().values() for each in device}
+        if any(each in own or ip_address(each).is_loopback for each in addresses):
+            return addresses | ANY_ADDRESS
+    return set()
+
+
+def _store_of(pid: int) -> Path | None:
+    with suppress(OSError):
+        for descriptor in os.scandir(f"/proc/{pid}/fd"):
+            with suppress(OSError):
+                if STORE_FILE.search(path := os.readlink(descriptor)):
+                    return Path(f"/proc/{pid}/root{path}").parent
     return None
 
 

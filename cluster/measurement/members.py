@@ -15,7 +15,7 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.node.metrics.status_page import AlarmFlag
 
-Places = Mapping[str, tuple[int, Path | None]]
+Places = Mapping[str, tuple[int, Path]]
 """The pid and the store of each external member that runs on this machine, by its name."""
 
 

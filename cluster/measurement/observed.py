@@ -17,7 +17,7 @@ from conclave.cluster.engine.observer import Tls
 from conclave.cluster.measurement.access import Access
 from conclave.cluster.measurement.callers import callers_at
 from conclave.cluster.measurement.keyspace import survey_keyspace
-from conclave.cluster.measurement.machine import find_member
+from conclave.cluster.measurement.machine import find_members
 from conclave.cluster.measurement.metrics import Reading, fill
 from conclave.cluster.measurement.probes import Prober, accepts_connections
 from conclave.cluster.model.diagnosis import DiagnosedMember
@@ -51,7 +51,7 @@ class ObservedMembers:
         """Those that the samples include."""
         self._waits_since_s: dict[str, float] = {}
         """Since when a node has had writes for its disk, without any sync."""
-        self.places: dict[str, tuple[int, Path | None]] = {}
+        self.places: dict[str, tuple[int, Path]] = {}
         """As `members.Places`."""
 
     @asynccontextmanager
@@ -59,13 +59,10 @@ class ObservedMembers:
         """Take the first metrics, and probe during the block."""
         try:
             await self.read_metrics(is_last=True)
-            for name, reading in list(self._readings.items()) if self._access.is_external else ():
-                if (place := self.endpoint(name)) is not None and (
-                    found := await asyncio.to_thread(
-                        find_member, place.address.port, reading.started_at
-                    )
-                ):
-                    self.places[name] = found
+            if self._access.is_external:
+                places = {node.name: self.endpoint(node.name) for node in self._nodes}
+                ports = {name: (e.address.host, e.address.port) for name, e in places.items() if e}
+                self.places = await asyncio.to_thread(find_members, ports)
             self._follow_members()
             yield
         finally:
