@@ -1,7 +1,7 @@
 """`cpu`: the process of a member waits before it runs.
 
-Slow pings can also come from the link to the observer. So the kernel or the echoes must show
-that the process waits.
+Slow pings can also come from the link to the observer. So the kernel, the echoes or the member's
+own metrics must show that the process waits.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ MACHINE_BUSY: Final = 0.85
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     members = [each for each in seen.running if not found_at(earlier, each.name, "down")]
-    starved = [each for each in members if stalls(each) and _is_starved(each, earlier)]
+    starved = [each for each in members if stalls(each) and _is_starved(seen, each, earlier)]
     if outliers := [each for each in starved if _is_outlier(seen, each)]:
         yield from (_starved(seen, each, is_shared=False) for each in outliers)
-    elif len(starved) > len(members) / 2 and not any(each.cause == "load" for each in earlier):
-        worst = max(starved, key=lambda each: each.stall_ms)
-        if worst.stall_ms >= ALL_STALL_MS:
-            yield _starved(seen, worst, is_shared=True)
+    elif len(starved) > len(members) / 2:
+        has_load = any(each.cause == "load" for each in earlier)
+        if not has_load and median_high(each.stall_ms for each in members) >= ALL_STALL_MS:
+            yield _starved(seen, max(starved, key=lambda each: each.stall_ms), is_shared=True)
 
 
 def stalls(member: Member) -> bool:
@@ -67,7 +67,7 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
     return member.stall_ms >= OUTLIER * (usual_ms + seen.own_lateness_ms)
 
 
-def _is_starved(member: Member, earlier: Sequence[Finding]) -> bool:
+def _is_starved(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
     if member.is_held:
         return True
     if found_at(earlier, member.name, "load"):
@@ -78,8 +78,12 @@ def _is_starved(member: Member, earlier: Sequence[Finding]) -> bool:
         return bool(member.processes)
     if member.queued >= QUEUED:
         return True
-    is_lossy = member.count(lambda each: each.retransmissions) >= member.slow_pings
-    return member.has_faster_echoes and not is_lossy
+    # Pauses also lengthen the syncs that the member times itself. No link does that.
+    usual_ms = seen.usual(lambda each: each.syncs.mean_ms, member)
+    has_long_syncs = member.syncs.mean_ms >= OUTLIER * usual_ms + STALL_MS > STALL_MS
+    if has_long_syncs and not found_at(earlier, member.name, "disk"):
+        return True
+    return member.has_faster_echoes and not member.is_lossy
 
 
 def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:

@@ -33,11 +33,15 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     delay_ms = max((_delay_ms(each) for each in members), default=0.0)
     if delay_ms < DELAY_MS:
         return
-    is_heavy = sum(map(_traffic, members)) >= 1 and max(e.cpu for e in members) >= BUSY_CPU
+    puts = max(each.rate(lambda sample: sample.puts) for each in members)
+    traffic = max(sum(map(_traffic, members)), puts / HEAVY_REQUESTS)
+    is_heavy = traffic >= 1 and max(each.cpu for each in members) >= BUSY_CPU
     measure = _traffic if is_heavy else lambda each: each.cpu
     busiest = max(members, key=measure)
-    if is_heavy or (busiest.cpu >= EXPENSIVE_CPU and busiest.requests):
-        is_alone = all(measure(busiest) >= UNEVEN * measure(e) for e in seen.others(busiest))
+    is_alone = all(measure(busiest) >= UNEVEN * measure(e) for e in seen.others(busiest))
+    # On a busy machine, a member gets less CPU time than it asks for.
+    wanted_cpu = busiest.cpu + (min(busiest.cpu, busiest.queued) if is_alone else 0.0)
+    if is_heavy or (wanted_cpu >= EXPENSIVE_CPU and busiest.requests):
         yield _overload(seen, [busiest] if is_alone else members, busiest, delay_ms)
 
 
@@ -107,8 +111,10 @@ def _main_request(member: Member) -> str:
     if events / HEAVY_EVENTS > requests.total() / HEAVY_REQUESTS:
         return "Watch"
     sent = member.count(lambda each: each.sent_bytes)
-    is_by_size = sent / HEAVY_BYTES > requests.total() / HEAVY_REQUESTS or _traffic(member) < 1
-    if is_by_size and requests["Range"]:
+    is_expensive = max(_traffic(member), member.rate(lambda e: e.puts) / HEAVY_REQUESTS) < 1
+    if requests["Range"] and (
+        is_expensive or sent / HEAVY_BYTES > requests.total() / HEAVY_REQUESTS
+    ):
         return "Range"
     return next((name for name, _ in requests.most_common(1)), "Watch" if events else "Snapshot")
 

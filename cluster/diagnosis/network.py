@@ -40,6 +40,8 @@ SLOW_SAMPLES_MIN: Final = 3
 """A link must be slow in so many samples, or in half of them."""
 WAITS: Final = 3.0
 """A read can wait this many times for each pause or sync at the ends of its link."""
+STALLS: Final = 8.0
+"""On a busy machine, a read waits for a CPU about so many times as often as a ping."""
 RETRANSMISSION_MS: Final = 150.0
 """Linux sends a lost segment again after 200 ms, or a little earlier if more segments follow."""
 STEADY: Final = 3.0
@@ -141,8 +143,7 @@ def _link(
     # A slow link to the observer can pass the larger response of a read in two round trips.
     syncs_ms = sum(each.syncs.mean_ms for each in ends) + member.link_ms
     troubles_ms = sum(_trouble_ms(seen, each, member, earlier) for each in ends)
-    # The pings of a remote member may wait for the observer's link, which only its own reads pass.
-    stalls_ms = member.stall_ms + sum(each.stall_ms for each in ends if each.processes)
+    stalls_ms = sum(each.stall_ms for each in ends if not each.is_lossy)
     if troubles_ms >= LONG_WAIT_MS or any(
         found_at(earlier, e.name, "cpu") for e in ends if _paused(e)
     ):
@@ -151,8 +152,12 @@ def _link(
     return Link(
         member.name,
         delays_ms,
-        WAITS * syncs_ms + troubles_ms + 2 * stalls_ms + seen.own_lateness_ms,
-        syncs_ms + troubles_ms,
+        WAITS * syncs_ms
+        + troubles_ms
+        + STALLS * stalls_ms
+        + member.stall_ms
+        + seen.own_lateness_ms,
+        syncs_ms + troubles_ms + WAITS * stalls_ms,
         fmean(unanswered or [0.0]),
         cut >= cut_min,
     )

@@ -89,6 +89,8 @@ class MemberSample(Struct, kw_only=True, omit_defaults=True):
     cpu_ms: float | None = None
     requests: dict[str, int] = {}
     """By method, such as `Range`. For streams, the messages from clients."""
+    puts: int = 0
+    """Keys that it has written, for the clients of any member. One transaction can have many."""
     watch_events: int = 0
     sent_bytes: int = 0
     received_bytes: int = 0

@@ -76,6 +76,12 @@ class Member:
         return is_beyond_chance or self.wait_ms(self.echoes_ms) < ECHO_RATIO * self.stall_ms
 
     @cached_property
+    def is_lossy(self) -> bool:
+        """Whether packets between it and the observer are lost. A paused process causes a few
+        retransmissions too, because its kernel delays acknowledgements."""
+        return self.count(lambda each: each.retransmissions) >= max(1.0, self.slow_pings / 2)
+
+    @cached_property
     def silence_ms(self) -> float:
         """The longest time in which it did not respond."""
         longest_ms = (max(each.silence_ms, each.lateness.mean_ms) for each in self.samples)

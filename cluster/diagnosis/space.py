@@ -14,7 +14,12 @@ NEARLY_FULL: Final = 0.8
 HALF_FULL: Final = 0.5
 SOON_S: Final = 600.0
 """A database that is half full counts if it reaches the quota within this time."""
-KEY_OVERHEAD_BYTES: Final = 100
+WARNING_MS: Final = 100.0
+"""The weight of a database that is not full yet. It comes before the noise of a busy machine."""
+STORED_PER_BYTE: Final = 2.2
+STORED_PER_KEY: Final = 250
+"""The most space that present keys take. etcd's pages can be half empty, and conclave's nodes store
+small values twice."""
 PREFIXES_MAX: Final = 3
 
 
@@ -66,21 +71,22 @@ def _contents(
     measured: Measurements, last: MemberSample, evidence: dict[str, float]
 ) -> tuple[str, dict[str, Any]]:
     """Which of the keys, their history and the free pages is the largest part."""
-    keyspace, free = measured.keyspace, max(0, last.database_bytes - last.in_use_bytes)
-    if last.in_use_bytes and free > last.in_use_bytes:
-        return f"{size(free)} of it are free, but not returned yet.", {"kind": "fragmentation"}
+    keyspace, used = measured.keyspace, last.in_use_bytes or last.database_bytes
+    if last.database_bytes > 2 * used:
+        text = f"{size(last.database_bytes - used)} of it are free, but not returned yet."
+        return text, {"kind": "fragmentation"}
     if keyspace is None:
         return "Its keys were not read.", {}
-    history = max(
-        0, last.database_bytes - free - keyspace.bytes - KEY_OVERHEAD_BYTES * keyspace.keys
-    )
+    history = max(0.0, used - STORED_PER_BYTE * keyspace.bytes - STORED_PER_KEY * keyspace.keys)
     evidence.update(keys_count=keyspace.keys, keys_bytes=keyspace.bytes, history_bytes=history)
-    about = "about " if keyspace.is_estimate else ""
-    keys = f"{keyspace.keys} keys hold {about}{size(keyspace.bytes)}"
+    keys = f"{keyspace.keys} keys hold {'about ' * keyspace.is_estimate}{size(keyspace.bytes)}"
     details: dict[str, Any] = {"prefixes": keyspace.prefixes}
-    if history > 2 * keyspace.bytes:  # etcd's pages can be half empty
-        count = f"{keyspace.revisions} old" if keyspace.revisions else "old"
-        text = f"{keys}. About {size(history)} are {count} revisions that were not compacted."
+    if history > used / 3:
+        if keyspace.revisions is not None and keyspace.revisions <= 1:
+            text = f"{keys}. The rest was compacted, but is not returned yet."
+            return text, {"kind": "fragmentation", **details}
+        count = f" from {keyspace.revisions} revisions" if keyspace.revisions else ""
+        text = f"{keys}. At least {size(history)} are history{count}, which was not compacted."
         return text, {"kind": "history", **details}
     largest = [f"{size(n)} in {name!r}" for name, n in keyspace.prefixes.items()][:PREFIXES_MAX]
     return f"{keys}{': ' * bool(largest)}{listed(largest)}.", {"kind": "keys", **details}
@@ -109,5 +115,5 @@ def _finding(
         evidence=evidence,
         details=details,
         next=step,
-        weight_ms=OUTAGE_MS if has_alarm else 1.0,
+        weight_ms=OUTAGE_MS if has_alarm else WARNING_MS,
     )

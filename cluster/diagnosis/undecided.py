@@ -35,8 +35,8 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         return
     if seen.leader is None or any(each.last.reads_failed for each in members):
         yield _no_quorum(seen)
-    else:
-        yield from (_late(each) for each in seen.running if _is_late(seen, each))
+    elif late := [each for each in seen.running if _is_late(seen, each)]:
+        yield _late(late)
 
 
 def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
@@ -65,8 +65,7 @@ def _has_uneven_link(member: Member) -> bool:
 def _is_late(seen: Signals, member: Member) -> bool:
     if not (stalls(member) and member.stall_ms >= ALL_STALL_MS and member.pings_ms):
         return False
-    is_lossy = member.count(lambda each: each.retransmissions) > 0
-    return not _has_uneven_link(member) or (is_lossy and not all(map(stalls, seen.running)))
+    return not _has_uneven_link(member) or (member.is_lossy and not all(map(stalls, seen.running)))
 
 
 def _silent(member: Member) -> Finding:
@@ -82,11 +81,12 @@ def _silent(member: Member) -> Finding:
     )
 
 
-def _late(member: Member) -> Finding:
+def _late(members: Sequence[Member]) -> Finding:
+    member, names = max(members, key=lambda each: each.stall_ms), [each.name for each in members]
     return _finding(
-        member.name,
-        "its responses are late",
-        f"Requests that need no other member wait {duration(member.stall_ms)}. Its process, its "
+        member.name if len(members) == 1 else None,
+        "its responses are late" if len(members) == 1 else f"{listed(names)} respond late",
+        f"Requests that need no other member wait {duration(member.stall_ms)}. The process, its "
         "network or only the link from the observer may be slow.",
         f"run the diagnosis on the machine of {member.name}",
         ["cpu", "network"],

@@ -15,7 +15,7 @@ from typing import Final
 from conclave.cluster.diagnosis.sample import Durations, MemberSample
 
 SERIES: Final = re.compile(
-    rb"\n((?:etcd_(?:server_(?:id|version|quota|proposals_comm)|mvcc_db|debugging_mvcc_events"
+    rb"\n((?:etcd_(?:server_(?:id|version|quota|proposals_comm)|mvcc_(?:db|put)|debugging_mvcc_events"
     rb"|network_(?:client|peer_rec)|disk_defrag_in|[a-z_]+_seconds_(?=sum|count))"
     rb"|grpc_server_msg_rec|process_(?:cpu|start)|conclave_writer)\w*)"
     rb'(?:\{\w+="([^"]*)"[^\n]*\})? (\S+)'
@@ -91,6 +91,7 @@ def fill(member: MemberSample, before: Reading, now: Reading, names: Mapping[str
     member.requests = dict(
         +Counter({m: int(growth("grpc_server_msg_received_total", m)) for m in methods})
     )
+    member.puts = int(growth("etcd_mvcc_put_total"))
     member.watch_events = int(growth("etcd_debugging_mvcc_events_total"))
     member.sent_bytes = int(growth("etcd_network_client_grpc_sent_bytes_total"))
     member.received_bytes = int(growth("etcd_network_client_grpc_received_bytes_total"))
