@@ -42,6 +42,7 @@ from conclave.node.member.loop import Loop
 from conclave.node.member.parts import Parts, random_number
 from conclave.node.member.process import FatalErrors, Process, run_guarded
 from conclave.node.member.status_writer import StatusWriter
+from conclave.node.member.totals_meter import TotalsMeter
 from conclave.node.member.watch_outputs import WatchOutputs
 from conclave.node.metrics.event_log import EventLog, Reporter
 from conclave.node.metrics.status import Identity, MemberRecord
@@ -245,8 +246,10 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
     plain_mesh.on_link_check = checks.take
     # Only a supervisor reads the results. Other members just respond.
     check_links = checks.request if config.page_path else lambda _: None
+    methods, quota_bytes = port.services.methods(), config.limits.quota_bytes
+    meter = TotalsMeter(parts, methods, quota_bytes, incarnation) if config.page_path else None
     status_writer = StatusWriter(
-        member, loop, parts, page, spec, fixed_status, reporter.report, check_links
+        member, loop, parts, page, spec, fixed_status, reporter.report, check_links, meter
     )
     parts.connections.set_configuration(parts.conf)
     process = Process(events, loop, parts, port, status_writer, reporter, fatal)

@@ -12,7 +12,7 @@ conclave's nodes write a *status page* (figures in shared memory) and *reports* 
     linearizable read    at the leader, 10 times a second     by difference, their round trip
     /metrics             at the leader, 4 times a second,     its contact with external members,
                          while there are external members     which the supervisor did not start
-    /metrics             every 5 seconds                      disk syncs, other round trips
+    /metrics             every 5 seconds                      disk syncs, other round trips, totals
 
 It runs on the supervisor's event loop and never blocks it. There is no timeout for a paused member
 of this machine, because the end of its process ends the connection.
@@ -32,6 +32,7 @@ from typing import Final, Protocol
 import msgspec
 
 from conclave.cluster.engine import figures
+from conclave.cluster.engine.totals import Lateness, totals_of
 from conclave.cluster.model.errors import USER_NAME_EMPTY
 from conclave.node.api.handshake import file_stamp
 from conclave.node.client.async_connection import AsyncConnection, Endpoint
@@ -40,6 +41,7 @@ from conclave.node.client.http import http_context
 from conclave.node.faults.service_sockets import is_listening
 from conclave.node.metrics.status_page import NodeStatus as Page
 from conclave.node.metrics.status_page import StatusPage
+from conclave.node.metrics.totals import Totals
 from conclave.node.proto import rpc
 from conclave.node.raft.ready import Role
 from conclave.transport.errors import ConnectionLost
@@ -173,6 +175,8 @@ class Observer:
         self._syncs: figures.Buckets = {}
         self._trips: dict[str, dict[float, int]] = {}
         self._sync_p99_ns = 0
+        self._totals = Totals()
+        self._lateness = Lateness()
         self._process_start: float | None = None
         """When the process has started, by its own metrics."""
         self._connected = False
@@ -248,8 +252,10 @@ class Observer:
         connection = await self._connect(token)
         try:
             while not (self._replaced or self._observed.leaving()):
+                began_ns = time.monotonic_ns()
                 async with asyncio.timeout(self._observed.silence_s):
                     status = rpc.StatusResponse.FromString(await _ask(connection, STATUS))
+                self._time_status(began_ns)
                 self._connected = True
                 self._handle_status(status)
                 self._take_refusal("")
@@ -281,11 +287,17 @@ class Observer:
         learner = self._last is None or bool(self._last.is_learner)
         if learner:  # a voter never becomes a learner
             learner = bool(figures.gauge((await self._get("/metrics")).body, figures.LEARNER))
+        began_ns = time.monotonic_ns()
         text = (await self._get("/debug/vars")).body
+        self._time_status(began_ns)
         if (status := figures.status_from_variables(text, learner=learner)) is not None:
             status.errors.extend(self._alarms or ())
             self._handle_status(status)
         return status is not None and self._alarms is not None
+
+    def _time_status(self, began_ns: int) -> None:
+        self._lateness.add(time.monotonic_ns() - began_ns)
+        self._page.publish_totals(self._lateness.added_to(self._totals, self._started_at_ns))
 
     def _take_refusal(self, refusal: str) -> None:
         if refusal != self._refusal:
@@ -429,6 +441,7 @@ class Observer:
     async def _ask_for_metrics(self) -> None:
         text = (await self._get("/metrics")).body
         self._take_start(figures.gauge(text, figures.STARTED))
+        self._totals = totals_of(text, time.monotonic_ns())
         with suppress(ValueError):  # another release may have another format
             self._take_syncs(figures.buckets(text, figures.SYNCS).get("", {}))
             self._take_round_trips(figures.buckets(text, figures.ROUND_TRIPS))

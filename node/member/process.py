@@ -180,7 +180,12 @@ class Process:
     def _set_alarm(self, seconds: float) -> None:
         if self._alarm is not None:
             self._alarm.cancel()
-        self._alarm = self._events.call_later(seconds + ROUNDING_SECONDS, self._loop.timers.ring)
+        due = time.monotonic() + seconds
+        self._alarm = self._events.call_later(seconds + ROUNDING_SECONDS, self._ring, due)
+
+    def _ring(self, due: float) -> None:
+        self._status_writer.note_wakeup(time.monotonic() - due)
+        self._loop.timers.ring()
 
     def _on_loop_change(self) -> None:
         """Stop if this member was removed, and update its status."""

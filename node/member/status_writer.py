@@ -23,6 +23,7 @@ from conclave.node.machine.errors import Refusal
 from conclave.node.member.facade import MemberFacade
 from conclave.node.member.loop import Loop
 from conclave.node.member.parts import Parts
+from conclave.node.member.totals_meter import TotalsMeter
 from conclave.node.metrics.counters import Samples
 from conclave.node.metrics.status import ALARMS
 from conclave.node.metrics.status_page import NodeStatus, StatusPage
@@ -33,6 +34,7 @@ PAGE_INTERVAL_SECONDS = 0.05
 """Minimum time between two writes of the page. A new term or leader is written at once."""
 UNCHANGED_INTERVAL_SECONDS = 0.35
 """Minimum time between two writes of the page while nothing changes."""
+TOTALS_INTERVAL_SECONDS = 0.45
 WRITE_MARKS_MAX = 1_000
 
 
@@ -47,12 +49,14 @@ class StatusWriter:
         constant_status: NodeStatus,
         report: Callable[[str], None],
         check_links: Callable[[int], None] = lambda leader: None,
+        meter: TotalsMeter | None = None,
     ) -> None:
         """`constant_status` has the fields that never change: PID, IDs, start time.
 
         `report` is called with "published" once the member list shows this member. At this point,
         etcd says that it is ready. `check_links` is called with the leader. It checks the links
-        that carry no heartbeats, or few, and records them on the page.
+        that carry no heartbeats, or few, and records them on the page. Without `meter`, the page
+        has no totals.
         """
         self._member = member
         self._loop = loop
@@ -63,6 +67,8 @@ class StatusWriter:
         self._constant_status = constant_status
         self._report = report
         self._check_links = check_links
+        self._meter = meter
+        self._totals_at = 0.0
         self._write_marks: deque[tuple[int, float]] = deque()
         """Writes that are not on disk yet: the number of each, and when it was first seen."""
         self._publishing = False
@@ -93,6 +99,14 @@ class StatusWriter:
             self._written_at, self._written_state = now, state
             self._write_page(disk_wait)
             self._publish_name()
+        if self._meter is not None and now - self._totals_at >= TOTALS_INTERVAL_SECONDS:
+            self._totals_at = now
+            self._page.publish_totals(self._meter.totals(now))
+
+    def note_wakeup(self, late_seconds: float) -> None:
+        """As `TotalsMeter.note_wakeup`."""
+        if self._meter is not None:
+            self._meter.note_wakeup(late_seconds)
 
     def _disk_wait_seconds(self, now: float) -> float:
         """Return a lower bound for the age of the oldest write that is not on disk. Sampling the

@@ -7,6 +7,7 @@ after it has ended. All times are nanoseconds of the host's monotonic clock.
     section 1 … 16   heartbeats to one peer each; the first field is the peer's member ID, 0 = free
     section 17       how often each injected fault has acted, its *hits*: (id, hits), …, 0 = free
     section 18 … 33  the `HeartbeatLog` of each peer, in the order of sections 1 … 16
+    section 34       `Totals`
 
 Round-trip times are counted in 72 buckets. Their bounds start at 50 µs and grow by the fourth root
 of two, so percentiles are exact within ±9 %. A page has the counts of two *windows*, each half
@@ -29,6 +30,7 @@ import msgspec
 from conclave import syscalls
 from conclave.node.faults.schema import FAULTS_MAX
 from conclave.node.metrics.heartbeat_log import LOG_FIELDS, HeartbeatLog, SentHeartbeat, read_log
+from conclave.node.metrics.totals import TOTALS_FIELDS, Totals
 from conclave.node.raft.ready import Role
 from conclave.percentile import percentile_bucket
 from conclave.transport.shared_memory.page import PageReader, PageWriter, Shape
@@ -138,13 +140,17 @@ SHAPE_WITHOUT_LOGS: Final = Shape(
     (_STATUS_FIELDS, *([_HEAD_FIELDS + 2 * BUCKETS] * PEERS_MAX), 2 * FAULTS_MAX)
 )
 """The pages of a running supervisor of 0.7.0, which starts nodes from the installed files."""
-SHAPE: Final = Shape((*SHAPE_WITHOUT_LOGS.sections, *([LOG_FIELDS] * PEERS_MAX)))
+SHAPE_WITHOUT_TOTALS: Final = Shape((*SHAPE_WITHOUT_LOGS.sections, *([LOG_FIELDS] * PEERS_MAX)))
+"""Those of a supervisor before 0.11.0."""
+SHAPE: Final = Shape((*SHAPE_WITHOUT_TOTALS.sections, TOTALS_FIELDS))
+_TOTALS: Final = len(SHAPE.sections) - 1
 
 
 def _shape_of(path: str) -> Shape:
     with suppress(OSError):  # mapping the file reports it
-        if os.stat(path).st_size == SHAPE_WITHOUT_LOGS.size():
-            return SHAPE_WITHOUT_LOGS
+        for shape in (SHAPE_WITHOUT_LOGS, SHAPE_WITHOUT_TOTALS):
+            if os.stat(path).st_size == shape.size():
+                return shape
     return SHAPE
 
 
@@ -304,6 +310,7 @@ class StatusPage:
         self._overflow: StatusPage | None = None
         empty = (0,) * _STATUS_FIELDS
         self._writer.update(0, empty)
+        self.publish_totals(Totals())
         for section in range(1, PEERS_MAX + 1):
             self._free(section)
 
@@ -325,6 +332,11 @@ class StatusPage:
         """Replace the status. Takes a few microseconds."""
         self._writer.update(0, msgspec.structs.astuple(status))
 
+    def publish_totals(self, totals: Totals) -> None:
+        """Replace the totals, if the page has them."""
+        if self._shape is SHAPE:
+            self._writer.update(_TOTALS, totals.fields())
+
     def publish_hits(self, hits: Mapping[int, int]) -> None:
         """Replace the hits by fault ID. Only the newest `FAULTS_MAX` faults are kept."""
         newest = sorted(hits.items())[-FAULTS_MAX:]
@@ -344,7 +356,8 @@ class StatusPage:
         if link is None:
             taken = {held.section for held in self._links.values()}
             section = next(n for n in range(1, PEERS_MAX + 1) if n not in taken)
-            link = LinkHistogram(self._writer, section, peer, has_log=self._shape is SHAPE)
+            has_log = self._shape is not SHAPE_WITHOUT_LOGS
+            link = LinkHistogram(self._writer, section, peer, has_log=has_log)
             self._links[peer] = link
         return link
 
@@ -401,7 +414,8 @@ class StatusPageReader:
         Raises:
             RegionUnusable: the file is not a status page.
         """
-        self._reader = PageReader(path, _shape_of(path))
+        self._shape = _shape_of(path)
+        self._reader = PageReader(path, self._shape)
 
     def status(self) -> NodeStatus | None:
         """Return the last status; None = the node has not written any."""
@@ -409,6 +423,11 @@ class StatusPageReader:
         if image is None or not any(image.fields):
             return None
         return NodeStatus(**dict(zip(NodeStatus.__struct_fields__, image.fields, strict=True)))
+
+    def totals(self) -> Totals | None:
+        """Return the last totals; None = the node has not written any."""
+        image = self._reader.read(_TOTALS) if self._shape is SHAPE else None
+        return Totals.from_fields(image.fields) if image and any(image.fields) else None
 
     def hits(self) -> dict[int, int]:
         """Return the hits by fault ID, over all restarts of the node."""

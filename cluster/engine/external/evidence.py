@@ -15,11 +15,15 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.engine.external.description import ExternalCluster, endpoint_of
 from conclave.cluster.engine.figures import Buckets
+from conclave.cluster.engine.totals import Lateness
 from conclave.cluster.model.selector import WORDS
+from conclave.node.metrics.totals import Totals
 from conclave.node.proto import rpc
 
 USABLE_NAME: Final = re.compile(r"[A-Za-z0-9][\w.-]{0,99}", re.ASCII)
 NEVER: Final = -inf
+STATUSES_MAX: Final = 10
+"""After so many slow responses, the delay counts as that of the supervisor's link."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +47,7 @@ class Metrics:
     cpu_s: float | None = None
     rss_bytes: float | None = None
     quota_bytes: float | None = None
+    totals: Totals = field(default_factory=Totals)
 
 
 class Read(NamedTuple):
@@ -90,6 +95,7 @@ class Member:
     """etcd's latest own round trip to each peer."""
     sync_p99_ns: int = 0
     restarts: int = 0
+    lateness: Lateness = field(default_factory=lambda: Lateness(STATUSES_MAX))
 
 
 class Evidence:

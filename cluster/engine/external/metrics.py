@@ -19,6 +19,7 @@ from conclave.cluster.engine.external.links import KEEP_ALIVE_S, are_all_connect
 from conclave.cluster.engine.external.pages import Pages
 from conclave.cluster.engine.external.verdict import WITNESS_S
 from conclave.cluster.engine.observer import Tls
+from conclave.cluster.engine.totals import totals_of
 
 USUAL_S: Final = 3 * KEEP_ALIVE_S
 PAUSE_S_MAX: Final = 60.0
@@ -61,6 +62,7 @@ def parse(page: bytes, endpoint: str, asked_s: float) -> tuple[int, Metrics]:
         cpu_s=plain.get("process_cpu_seconds_total"),
         rss_bytes=plain.get("process_resident_memory_bytes"),
         quota_bytes=plain.get("etcd_server_quota_backend_bytes"),
+        totals=totals_of(page, round(asked_s * 1e9)),
     )
 
 

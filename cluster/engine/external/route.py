@@ -218,6 +218,7 @@ class Route:
         self.member_id, self.error, self.answered_s = member.id, None, time.monotonic()
         self._failures, member.fastest_s = 0, min(self._statuses_s)
         member.status, member.status_s = status, sent_s
+        member.lateness.add(round(self._statuses_s[-1] * 1e9))
         member.refusal = self._refusal if self._alarms is None else ""
         self._shared.on_news()
         if not self._shared.login.is_settled:

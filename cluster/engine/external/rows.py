@@ -20,6 +20,7 @@ from conclave.cluster.resources.shared_memory import SharedMemory
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.node.metrics.status_page import StatusPage, StatusPageReader, create_page
+from conclave.node.metrics.totals import Totals
 
 PERIOD_NS: Final = 4_000_000_000
 """The period of the round trips in the status. Each half of it has three."""
@@ -121,6 +122,8 @@ class Rows:
         row.page.publish(
             msgspec.structs.replace(page, applied=applied, sync_p99_ns=member.sync_p99_ns)
         )
+        totals = member.metrics[-1].totals if member.metrics else Totals()
+        row.page.publish_totals(member.lateness.added_to(totals, member.restarts + 1))
         if read and leader and read.ended_s > row.read_s and read.leader == leader.id != member.id:
             row.read_s, link = read.ended_s, row.page.link(leader.id)
             link.record_heard(_ns(read.ended_s))

@@ -18,12 +18,14 @@ from conclave.node.metrics.status_page import (
     PERIOD_NS,
     PUBLISH_NS,
     SHAPE,
+    SHAPE_WITHOUT_TOTALS,
     LinkFigures,
     NodeStatus,
     StatusPage,
     StatusPageReader,
     create_page,
 )
+from conclave.node.metrics.totals import METHODS, Totals
 from conclave.node.raft.ready import Role
 
 MS = 1_000_000
@@ -280,3 +282,25 @@ def test_hits_of_the_newest_faults_survive_a_restart(path: str) -> None:
     newest = {fault: 2 * fault for fault in range(3, FAULTS_MAX + 3)}
     assert StatusPageReader(path).hits() == newest
     assert StatusPage(path).hits == newest
+
+
+def test_totals_last_until_the_next_process(path: str) -> None:
+    totals = Totals(process=7, syncs=3, requests=tuple(range(len(METHODS))))
+    StatusPage(path).publish_totals(totals)
+    assert StatusPageReader(path).totals() == totals
+
+    StatusPage(path)
+
+    assert StatusPageReader(path).totals() is None
+
+
+def test_page_of_an_earlier_supervisor_works_without_totals(tmp_path: Path) -> None:
+    path = tmp_path / "page"
+    path.write_bytes(bytes(SHAPE_WITHOUT_TOTALS.size()))
+    page, reader = StatusPage(str(path)), StatusPageReader(str(path))
+
+    page.publish_totals(Totals(syncs=3))
+    page.sent(9, SECOND)
+
+    assert reader.totals() is None
+    assert reader.heartbeats(9) == [(SECOND, 0)]
