@@ -57,7 +57,6 @@ from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.management.trace_commands import TraceCommands
-from conclave.cluster.measurement.incidents import with_causes
 from conclave.cluster.model.document import (
     HISTORY_SCHEMA,
     HealthDocument,
@@ -201,7 +200,7 @@ class Daemon:
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
-        DiagnosisCommands(self._commands, paths, self.status, self._access)
+        self._diagnosis = DiagnosisCommands(self._commands, paths, self.status, self._access)
         self._turns = Turns()
         self._requests = requests = Requests(self.supervisor, self._load_members)
         controller = Controller(self.supervisor, self._registry, paths, requests)
@@ -355,18 +354,22 @@ class Daemon:
 
     async def _sample_forever(self) -> None:
         while True:
+            due_s = time.monotonic() + EVERY_S
             await asyncio.sleep(EVERY_S)
-            self._take_sample()
+            self._take_sample(max(0.0, time.monotonic() - due_s))
             self.events.keep()
             self._reopen_log()
             managed = [*self.supervisor.nodes, *self._services]
             self._orphans.reap([self._forker.pid, *(e.child.pid for e in managed if e.child)])
             self._check_data()
 
-    def _take_sample(self) -> None:
-        """Add a sample to the trend. Sampling changes no state, so an error is only logged."""
+    def _take_sample(self, late_s: float) -> None:
+        """Add a sample to the trend and to the records of the diagnosis. Sampling changes no state,
+        so an error is only logged."""
         try:
-            self._trend.add(self.status())
+            status = self._plain_status()
+            self._trend.add(status)
+            self._diagnosis.record(status["health"], late_s)
         except Exception:
             traceback.print_exc()
 
@@ -430,6 +433,7 @@ class Daemon:
         return self._stopping
 
     async def _stop_all(self, timeout_ms: int) -> None:
+        self._diagnosis.flush()
         self.supervisor.health.record(False)
         self.events.append("cluster.stopping")
         self.supervisor.closing = True
@@ -476,6 +480,11 @@ class Daemon:
 
     def status(self) -> StatusDocument:
         """The status document at this moment."""
+        document = self._plain_status()
+        document["causes"] = self._diagnosis.causes(document["health"])
+        return document
+
+    def _plain_status(self) -> StatusDocument:
         nodes = self.supervisor.nodes
         usage: dict[str, Usage] = {
             node.name: self._meter.sample(node.pid) for node in nodes if node.pid
@@ -504,11 +513,15 @@ class Daemon:
 
     def health(self) -> HealthDocument:
         """The health at this moment."""
-        return self.supervisor.health.look()
+        return self.explained(self.supervisor.health.look())
+
+    def explained(self, health: HealthDocument) -> HealthDocument:
+        """Add the known causes to a health that is not healthy."""
+        return self._diagnosis.explained(health)
 
     def history(self) -> HistoryDocument:
         """The leaders of all runs in the event files."""
-        rows = with_causes(reigns(read_events(self._paths.events)), self._paths)
+        rows = self._diagnosis.with_causes(reigns(read_events(self._paths.events)))
         return {"schema": HISTORY_SCHEMA, "cluster": self._config.name, "reigns": rows}
 
     def log_end(self, node: str) -> bytes:

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.condition import EventCondition, Healthy, StatusCondition, parse
 from conclave.cluster.management.params import Down, Health, Params, Resolve, Transfer, Wait
-from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.document import HealthDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
@@ -28,6 +28,9 @@ class DaemonPort(Protocol):
 
     def status(self) -> StatusDocument:
         """The status document at this moment."""
+
+    def explained(self, health: HealthDocument) -> HealthDocument:
+        """Add the known causes to a health that is not healthy."""
 
     async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
         """Whether a majority confirms the leader that a node knows."""
@@ -76,7 +79,8 @@ class ClusterCommands:
         since_ns = time.monotonic_ns()
         if (remote := self._supervisor.health.remote) is not None:
             await remote.refresh()
-        return await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
+        health = await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
+        return self._daemon.explained(health)
 
     async def _leader(self, _: Params) -> Result:
         """A leader that is cut off, or hangs, reports nothing new for an election timeout. So the
@@ -239,6 +243,9 @@ class ClusterCommands:
             error.data = {"condition": text, "status": status}
             if text.strip() in ("healthy", "ready"):
                 reasons = [reason["text"] for reason in status["health"]["reasons"]]
+                causes = self._daemon.explained(status["health"]).get("causes", [])
+                if limit_ms is not None:
+                    reasons += [f"cause: {cause['summary']}" for cause in causes]
                 error.message, error.hint = "; ".join([error.message, *reasons]), "conclave health"
                 error.hint += "" if limit_ms is None else f" --heartbeat-max {limit_ms:g}ms"
             raise

@@ -1,19 +1,28 @@
-"""The command `diagnose`."""
+"""The command `diagnose`, and the supervisor's own diagnosis.
+
+The modules that do the work load after the start.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.params import Diagnose
-from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.management.params import Diagnose, Transfer
+from conclave.cluster.model.diagnosis import Cause
+from conclave.cluster.model.document import HealthDocument, Reign, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.settings.config import ClusterPaths
 
 if TYPE_CHECKING:
     from conclave.cluster.measurement.access import Access
+    from conclave.cluster.measurement.recorder import Recorder
 
 FOR_MS: Final = 10_000
 AT_ONCE_MAX: Final = 4
@@ -21,7 +30,7 @@ AT_ONCE_MAX: Final = 4
 
 
 class DiagnosisCommands:
-    """Registers the command. Its modules load at the first call."""
+    """Registers the command, and adds causes to the responses of others."""
 
     def __init__(
         self,
@@ -35,7 +44,58 @@ class DiagnosisCommands:
         self._status = status
         self._access = access
         self._running = 0
-        commands.register(diagnose=self._diagnose)
+        self._is_recording = False
+        self._usual_transfer = commands.handler("transfer")
+        commands.register(diagnose=self._diagnose, transfer=self._transfer)
+
+    @cached_property
+    def _recorder(self) -> Recorder:
+        from conclave.cluster.measurement.recorder import Recorder
+
+        recorder, self._is_recording = Recorder(self._supervisor, self._paths), True
+        return recorder
+
+    def record(self, health: HealthDocument, late_s: float) -> None:
+        """As `Recorder.tick`."""
+        with _only_logged():
+            self._recorder.tick(health, late_s)
+
+    def flush(self) -> None:
+        """As `Recorder.flush`. A cluster in its first second has nothing to write."""
+        if self._is_recording:
+            with _only_logged():
+                self._recorder.flush()
+
+    def causes(self, health: HealthDocument) -> list[Cause]:
+        """`StatusDocument.causes`."""
+        causes: list[Cause] = []
+        if self._is_recording:
+            with _only_logged():
+                causes += self._recorder.causes(health)
+        return causes
+
+    def explained(self, health: HealthDocument) -> HealthDocument:
+        """Add `HealthDocument.causes`."""
+        with _only_logged():
+            if health["state"] != "healthy" and (causes := self._recorder.explain(health)):
+                health["causes"] = causes
+        return health
+
+    def with_causes(self, reigns: list[Reign]) -> list[Reign]:
+        """Add `Reign.cause`."""
+        from conclave.cluster.measurement.incidents import with_causes
+
+        with _only_logged():
+            self._recorder.flush()
+        return with_causes(reigns, self._paths)
+
+    async def _transfer(self, params: Transfer) -> Result:
+        """The events of a real etcd do not show that an election was a transfer."""
+        done = await self._usual_transfer(params)
+        if done["from"] != done["to"]:
+            with _only_logged():
+                self._recorder.timeline.take_transfer(time.time())
+        return done
 
     async def _diagnose(self, params: Diagnose) -> Result:
         if params.for_ms is not None and params.since_ms is not None:
@@ -62,11 +122,22 @@ class DiagnosisCommands:
     async def _recorded(self, since_s: float) -> Result:
         from conclave.cluster.measurement.incidents import recorded_diagnosis
 
-        name = self._supervisor.config.name
-        document = await asyncio.to_thread(recorded_diagnosis, self._paths, name, since_s)
-        status = self._status()
+        self._recorder.flush()
+        name, status = self._supervisor.config.name, self._status()
+        document = await asyncio.to_thread(
+            recorded_diagnosis, self._paths, name, since_s, is_running=True
+        )
         document["settings"] = status["settings"]
         document["members"] = [
             {"name": node["name"], "role": node["role"], "version": ""} for node in status["nodes"]
         ]
         return document
+
+
+@contextmanager
+def _only_logged() -> Iterator[None]:
+    """The records change no state, so an error in them must not end the cluster or a command."""
+    try:
+        yield
+    except Exception:
+        traceback.print_exc()

@@ -41,7 +41,7 @@ class Incident(TypedDict):
     summary: str
     """What happened, such as `n2 was elected in term 3`."""
     causes: list[Cause]
-    """Empty if it was intended, such as a transfer of leadership."""
+    """May be empty if it was intended, such as a transfer of leadership."""
     samples: list[dict[str, Any]]
     """The measurements around its beginning."""
 

@@ -320,6 +320,10 @@ class DaemonPort:
         """Unavailable."""
         return self._verbs.supervisor.health.look()
 
+    def explained(self, health: HealthDocument) -> HealthDocument:
+        """No cause is known."""
+        return health
+
     def history(self) -> HistoryDocument:
         """There was no leader."""
         return {"schema": "conclave/history.v1", "cluster": "default", "reigns": []}
