@@ -74,9 +74,7 @@ def _is_starved(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bo
         return False
     if member.last.lateness_includes_disk and found_at(earlier, member.name, "disk"):
         return False
-    if not member.pings_ms:  # only a member on this machine has no link that could be slow
-        return bool(member.processes)
-    if member.queued >= QUEUED:
+    if member.queued >= QUEUED or (member.processes and not member.pings_ms):
         return True
     # Pauses also lengthen the syncs that the member times itself. No link does that.
     usual_ms = seen.usual(lambda each: each.syncs.mean_ms, member)

@@ -117,7 +117,12 @@ def _judge(
     if not (slow := [each for each in links if each.is_slow]):
         return
     least_ms = max(ALIKE * max(each.excess_ms for each in slow), DELAY_MS / 2)
-    affected = [each for each in links if each in slow or each.excess_ms >= least_ms]
+    least_unanswered = ALIKE * max(each.unanswered for each in slow)
+    affected = [
+        each
+        for each in links
+        if each in slow or each.excess_ms >= least_ms or each.unanswered > least_unanswered > 0
+    ]
     if len(affected) > max(1, len(links) / 2):
         yield _finding(seen, leader.name, leader.name, affected, links)
     else:
@@ -144,27 +149,19 @@ def _link(
     syncs_ms = sum(each.syncs.mean_ms for each in ends) + member.link_ms
     troubles_ms = sum(_trouble_ms(seen, each, member, earlier) for each in ends)
     stalls_ms = sum(each.stall_ms for each in ends if not each.is_lossy)
-    if troubles_ms >= LONG_WAIT_MS or any(
-        found_at(earlier, e.name, "cpu") for e in ends if _paused(e)
-    ):
+    pauses_ms = [each.silence_ms for each in ends if found_at(earlier, each.name, "cpu")]
+    if max([troubles_ms, *pauses_ms]) >= LONG_WAIT_MS:
         cut, unanswered = 0, []
     cut_min = max(1, min(SLOW_SAMPLES_MIN, len(samples) // 2)) if member.pings_ms else 1
+    observing_ms = member.stall_ms + seen.own_lateness_ms
     return Link(
-        member.name,
-        delays_ms,
-        WAITS * syncs_ms
-        + troubles_ms
-        + STALLS * stalls_ms
-        + member.stall_ms
-        + seen.own_lateness_ms,
-        syncs_ms + troubles_ms + WAITS * stalls_ms,
-        fmean(unanswered or [0.0]),
-        cut >= cut_min,
+        follower=member.name,
+        delays_ms=delays_ms,
+        explained_ms=WAITS * syncs_ms + troubles_ms + STALLS * stalls_ms + observing_ms,
+        always_explained_ms=syncs_ms + troubles_ms + WAITS * stalls_ms,
+        unanswered=fmean(unanswered or [0.0]),
+        is_cut=cut >= cut_min,
     )
-
-
-def _paused(member: Member) -> bool:
-    return member.silence_ms >= LONG_WAIT_MS
 
 
 def _trouble_ms(seen: Signals, end: Member, follower: Member, earlier: Sequence[Finding]) -> float:

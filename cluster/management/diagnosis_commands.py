@@ -22,7 +22,7 @@ from conclave.cluster.settings.config import ClusterPaths
 
 if TYPE_CHECKING:
     from conclave.cluster.measurement.access import Access
-    from conclave.cluster.measurement.recorder import Recorder
+    from conclave.cluster.measurement.records.recorder import Recorder
 
 FOR_MS: Final = 10_000
 AT_ONCE_MAX: Final = 4
@@ -50,7 +50,7 @@ class DiagnosisCommands:
 
     @cached_property
     def _recorder(self) -> Recorder:
-        from conclave.cluster.measurement.recorder import Recorder
+        from conclave.cluster.measurement.records.recorder import Recorder
 
         recorder, self._is_recording = Recorder(self._supervisor, self._paths), True
         return recorder
@@ -83,7 +83,7 @@ class DiagnosisCommands:
 
     def with_causes(self, reigns: list[Reign]) -> list[Reign]:
         """Add `Reign.cause`."""
-        from conclave.cluster.measurement.incidents import with_causes
+        from conclave.cluster.measurement.records.incidents import with_causes
 
         with _only_logged():
             self._recorder.flush()
@@ -120,7 +120,7 @@ class DiagnosisCommands:
         return await diagnose_live(self._supervisor, self._access(), seconds, settings)
 
     async def _recorded(self, since_s: float) -> Result:
-        from conclave.cluster.measurement.incidents import recorded_diagnosis
+        from conclave.cluster.measurement.records.incidents import recorded_diagnosis
 
         self._recorder.flush()
         name, status = self._supervisor.config.name, self._status()

@@ -21,7 +21,7 @@ SERIES: Final = re.compile(
     rb'(?:\{\w+="([^"]*)"[^\n]*\})? (\S+)'
 )
 """Groups: the name, the value of the first label, and the number."""
-OBSERVATION: Final = frozenset({"Check", "MemberList", "Status", "Callers"})
+OBSERVATION: Final = frozenset({"Check", "MemberList", "Status"})
 """The methods that observers call. They are not load."""
 
 
@@ -37,7 +37,8 @@ class Reading:
         series: dict[str, dict[str, float]] = {}
         for name, label, text in SERIES.findall(page):
             if isfinite(number := float(text)):
-                series.setdefault(name.decode(), {})[label.decode(errors="replace")] = number
+                values, key = series.setdefault(name.decode(), {}), label.decode(errors="replace")
+                values[key] = values.get(key, 0.0) + number  # two services have a method Watch
         return cls(series)
 
     def value(self, name: str, label: str = "") -> float:

@@ -97,7 +97,13 @@ UNWELL = {
         samples(n2={**GONE, "presence": "down", "exit": "exit code 74: No space left on device"}),
         samples(n2={"process": Process(disk_free_bytes=0)}),
     ],
-    "cpu n3 None": [samples(n3={**STARVED, **syncs(25)})],
+    "cpu n3 None": [
+        samples(n3={**STARVED, **syncs(25)}),
+        samples(n3={**UNEVEN, **syncs(25)}),
+        samples(
+            everyone={**RECORDED, "process": None}, n3={"lateness": Durations(2, 160), **syncs(25)}
+        ),
+    ],
     "cpu n1 None": [samples(everyone=reads(210), n1=STARVED)],
     "cpu n2 throttled": [samples(n2={**UNEVEN, "process": Process(throttled_ms=800)})],
     "cpu n2 stopped": [
@@ -127,7 +133,13 @@ UNWELL = {
     "network n1 loss": [samples(n2=LOSSY, n3=LOSSY)],
     "network n2 cut": [samples(n2={**NO_READS, "syncs": Durations()})],
     "network n1 cut": [
-        samples(2) + samples(1, leader=None) + samples(7, leader="n2", term=3, n1=NO_READS)
+        samples(
+            3,
+            everyone=RECORDED,
+            n1={"round_trips": {"n3": Durations(5, 5)}, "unanswered": {"n2": 0.1, "n3": 0.08}},
+            n2={"has_contact": False},
+        ),
+        samples(2) + samples(1, leader=None) + samples(7, leader="n2", term=3, n1=NO_READS),
     ],
     "load n3 None": [
         samples(everyone=reads(17), n3={**RANGES, **reads(30), "pings_ms": [1, 20] * 3})

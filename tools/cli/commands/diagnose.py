@@ -110,6 +110,6 @@ def recorded(session: Session, options: dict[str, Any], since_ms: float) -> Diag
     try:
         return client.diagnose(since_ms=ceil(since_ms))
     except NotRunning:
-        from conclave.cluster.measurement.incidents import recorded_diagnosis
+        from conclave.cluster.measurement.records.incidents import recorded_diagnosis
 
         return recorded_diagnosis(paths_of(client.name), client.name, since_ms / 1_000)

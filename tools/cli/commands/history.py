@@ -32,7 +32,9 @@ def history_command(session: Session) -> None:
 
 def history_on_disk(name: str) -> HistoryDocument:
     """The history of a cluster that is stopped, from its recorded events."""
-    from conclave.cluster.measurement.incidents import with_causes  # a running one needs less
+    from conclave.cluster.measurement.records.incidents import (
+        with_causes,  # a running one needs less
+    )
 
     found = with_causes(reigns(recorded_events(name)), paths_of(name))
     return {"schema": HISTORY_SCHEMA, "cluster": name, "reigns": found}

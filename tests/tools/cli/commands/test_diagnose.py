@@ -11,7 +11,7 @@ import pytest
 
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.places import data_root
-from conclave.cluster.measurement.incident_file import append_incident
+from conclave.cluster.measurement.records.incident_file import append_incident
 from conclave.cluster.model.diagnosis import Cause
 from conclave.cluster.settings.config import ClusterConfig, Identity, save
 from conclave.tools.cli.framework.exit import Exit

@@ -12,7 +12,7 @@ from typing import Final
 from conclave.cluster.diagnosis.hindsight import decided, distinct, undecided
 from conclave.cluster.diagnosis.incident import Period, Timeline, moment_of, moment_text
 from conclave.cluster.host.event import read_events
-from conclave.cluster.measurement.incident_file import Record, read_records
+from conclave.cluster.measurement.records.incident_file import Record, read_records
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument, Incident
 from conclave.cluster.model.document import Event, Reign
 from conclave.cluster.model.errors import ClusterError

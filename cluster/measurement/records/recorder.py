@@ -10,8 +10,8 @@ from conclave.cluster.diagnosis.hindsight import SETTLE_S, Hindsight, between, d
 from conclave.cluster.diagnosis.incident import Timeline
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Measurements, Sample
-from conclave.cluster.measurement.incident_file import append_record, record_of
-from conclave.cluster.measurement.passive import Sampler
+from conclave.cluster.measurement.records.incident_file import append_record, record_of
+from conclave.cluster.measurement.records.passive import Sampler
 from conclave.cluster.model.diagnosis import Cause
 from conclave.cluster.model.document import Event, HealthDocument
 from conclave.cluster.settings.config import ClusterPaths

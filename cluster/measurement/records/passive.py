@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, cast
 
 from conclave.cluster.diagnosis.sample import Durations, MemberSample, Presence, Sample
-from conclave.cluster.measurement.growth import Growth
 from conclave.cluster.measurement.machine import Machine
 from conclave.cluster.measurement.members import basic_sample, exit_text
+from conclave.cluster.measurement.records.growth import Growth
 from conclave.cluster.model.document import Event, Exit, HealthDocument
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node

@@ -1,7 +1,7 @@
 """Totals that arrive every five seconds give the right rates in each second."""
 
 from conclave.cluster.diagnosis.sample import Durations, MemberSample
-from conclave.cluster.measurement.growth import Growth
+from conclave.cluster.measurement.records.growth import Growth
 from conclave.node.metrics.totals import METHODS, Totals
 
 

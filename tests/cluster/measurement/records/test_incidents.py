@@ -8,13 +8,13 @@ import pytest
 from conclave.cluster.diagnosis.incident import Period
 from conclave.cluster.diagnosis.sample import Sample
 from conclave.cluster.host.event import EventLog
-from conclave.cluster.measurement.incident_file import (
+from conclave.cluster.measurement.records.incident_file import (
     FILE_BYTES_MAX,
     Record,
     append_record,
     read_records,
 )
-from conclave.cluster.measurement.incidents import recorded_diagnosis
+from conclave.cluster.measurement.records.incidents import recorded_diagnosis
 from conclave.cluster.settings.config import ClusterPaths
 
 SAMPLES = msgspec.Raw(msgspec.json.encode([Sample(at=1, seconds=1, members={})]))
