@@ -9,7 +9,7 @@ import asyncio
 import time
 import traceback
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
@@ -120,17 +120,19 @@ class DiagnosisCommands:
         return await diagnose_live(self._supervisor, self._access(), seconds, settings)
 
     async def _recorded(self, since_s: float) -> Result:
+        from conclave.cluster.measurement.observed import ObservedMembers
         from conclave.cluster.measurement.records.incidents import recorded_diagnosis
 
         self._recorder.flush()
-        name, status = self._supervisor.config.name, self._status()
+        name = self._supervisor.config.name
         document = await asyncio.to_thread(
             recorded_diagnosis, self._paths, name, since_s, is_running=True
         )
-        document["settings"] = status["settings"]
-        document["members"] = [
-            {"name": node["name"], "role": node["role"], "version": ""} for node in status["nodes"]
-        ]
+        members = ObservedMembers(self._supervisor, self._access())
+        with closing(members):
+            await members.read_metrics()
+        document["members"] = members.documents()
+        document["settings"] = members.settings(self._status()["settings"])
         return document
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping
+from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -18,15 +19,13 @@ from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Durations, Measurements, Sample
 from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.look import Look, look
-from conclave.cluster.engine.observer import Tls
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.measurement.access import Access
 from conclave.cluster.measurement.machine import Machine, Neighbours
 from conclave.cluster.measurement.members import basic_sample
-from conclave.cluster.measurement.observed import ObservedMembers
+from conclave.cluster.measurement.observed import METRICS_S, OUTER_METRICS_S, ObservedMembers
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument
 from conclave.cluster.supervisor.supervisor import Supervisor
-from conclave.transport.tls import ClientFiles
 
 TICK_S: Final = 0.02
 """The interval of the timer that shows the observer's own lateness."""
@@ -36,9 +35,10 @@ async def diagnose_live(
     supervisor: Supervisor, access: Access, seconds: float, settings: Mapping[str, Any]
 ) -> DiagnosisDocument:
     """Diagnose the cluster of a supervisor."""
-    members = ObservedMembers(supervisor, access, Tls(access.tls or ClientFiles()))
+    members = ObservedMembers(supervisor, access)
     neighbours = await asyncio.to_thread(Neighbours)
-    async with members.observing():
+    with closing(members):
+        await members.begin()
         samples, callers = await asyncio.gather(
             _take_samples(supervisor, members, seconds), members.callers(seconds)
         )
@@ -50,9 +50,6 @@ async def diagnose_live(
     if any(each["cause"] == "space" for each in diagnose(measured).causes):
         measured.keyspace = await members.keyspace()
     causes, not_seen = diagnose(measured)
-    if access.is_external:  # it reports no other setting
-        quotas = [each.quota_bytes for sample in samples for each in sample.members.values()]
-        settings = {"quota-backend-bytes": min(filter(None, quotas))} if any(quotas) else {}
     return {
         "schema": DIAGNOSIS_SCHEMA,
         "cluster": supervisor.config.name,
@@ -62,7 +59,7 @@ async def diagnose_live(
         "not_seen": not_seen,
         "incidents": None,
         "members": members.documents(),
-        "settings": dict(settings),
+        "settings": members.settings(settings),
         "samples": msgspec.to_builtins(samples),
     }
 
@@ -85,7 +82,7 @@ async def _take_samples(
     began_s = ended_s = time.monotonic()
     for number in range(1, count + 1):
         lateness = await _tick_until(began_s + seconds * number / count, machine)
-        await members.read_metrics(is_last=number == count)
+        await members.read_metrics(OUTER_METRICS_S if number == count else METRICS_S)
         previous_s, ended_s = ended_s, time.monotonic()
         health = supervisor.health.look()
         sample = basic_sample(supervisor, health, machine, ended_s - previous_s, members.places)

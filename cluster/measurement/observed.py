@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from conclave.cluster.diagnosis.sample import Caller, Keyspace, MemberSample, Sample
 from conclave.cluster.engine.external.metrics import RESTART_S
@@ -26,6 +26,7 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.node.client.async_connection import Endpoint
 from conclave.node.client.connection import Address
+from conclave.transport.tls import ClientFiles
 
 METRICS_S: Final = 0.25
 """How long a sample waits for metrics. Later ones count for the next sample."""
@@ -34,11 +35,11 @@ OUTER_METRICS_S: Final = 2.0
 
 
 class ObservedMembers:
-    def __init__(self, supervisor: Supervisor, access: Access, tls: Tls) -> None:
+    def __init__(self, supervisor: Supervisor, access: Access) -> None:
         self._supervisor = supervisor
         self._nodes = supervisor.nodes
         self._access = access
-        self._tls = tls
+        self._tls = Tls(access.tls or ClientFiles())
         self._probers: dict[str, Prober] = {}
         self._probing: list[asyncio.Task[None]] = []
         self._pages: dict[str, Pages] = {}
@@ -54,32 +55,28 @@ class ObservedMembers:
         self.places: dict[str, tuple[int, Path]] = {}
         """As `members.Places`."""
 
-    @asynccontextmanager
-    async def observing(self) -> AsyncIterator[None]:
-        """Take the first metrics, and probe during the block."""
-        try:
-            await self.read_metrics(is_last=True)
-            if self._access.is_external:
-                places = {node.name: self.endpoint(node.name) for node in self._nodes}
-                ports = {name: (e.address.host, e.address.port) for name, e in places.items() if e}
-                self.places = await asyncio.to_thread(find_members, ports)
-            self._follow_members()
-            yield
-        finally:
-            tasks = [*self._probing, *self._reading.values()]
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-            for pages in self._pages.values():
-                pages.close()
+    async def begin(self) -> None:
+        """Take the first metrics, and probe until `close`."""
+        await self.read_metrics()
+        if self._access.is_external:
+            places = {node.name: self.endpoint(node.name) for node in self._nodes}
+            ports = {name: (e.address.host, e.address.port) for name, e in places.items() if e}
+            self.places = await asyncio.to_thread(find_members, ports)
+        self._follow_members()
 
-    async def read_metrics(self, *, is_last: bool) -> None:
+    def close(self) -> None:
+        for task in (*self._probing, *self._reading.values()):
+            task.cancel()
+        for pages in self._pages.values():
+            pages.close()
+
+    async def read_metrics(self, timeout_s: float = OUTER_METRICS_S) -> None:
+        """A page that takes longer counts when it arrives."""
         seen = filter(None, map(self._verified_endpoint, self._nodes))
         for endpoint in {*seen, *self._access.metrics_endpoints}:
             if endpoint not in self._reading or self._reading[endpoint].done():
                 self._reading[endpoint] = asyncio.create_task(self._read(endpoint))
         if self._reading:
-            timeout_s = OUTER_METRICS_S if is_last else METRICS_S
             await asyncio.wait(self._reading.values(), timeout=timeout_s)
 
     async def fill(self, sample: Sample, *, is_last: bool) -> None:
@@ -143,6 +140,13 @@ class ObservedMembers:
             }
             for node in self._nodes
         ]
+
+    def settings(self, own: Mapping[str, Any]) -> dict[str, Any]:
+        """The supervisor's settings. An external etcd reports only its quota."""
+        if not self._access.is_external:
+            return dict(own)
+        quotas = [each.value("etcd_server_quota_backend_bytes") for each in self._readings.values()]
+        return {"quota-backend-bytes": int(min(quotas))} if quotas else {}
 
     def _verified_endpoint(self, node: Node) -> str:
         if not self._access.is_external:
