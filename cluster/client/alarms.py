@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterable
 
@@ -11,18 +12,34 @@ from conclave.cluster.model.document import Alarm, StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import check_maintenance
 from conclave.cluster.model.hints import FREE_SPACE
+from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.config import QUOTA_BYTES
 from conclave.node.proto import rpc
+from conclave.transport.grpc import Status
 
 REPORT_S = 2.0
 """The longest wait until the nodes report that their alarms are gone."""
 PAUSE_S = 0.02
+IN_STATUS = re.compile(r"\s*(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)\s*")
+"""An alarm among the errors of a status. Source: etcd's v3rpc/maintenance.go (Status)."""
 
 
 def active(status: StatusDocument, token: str, login: tuple[str, str] | None) -> list[Alarm]:
     """The active alarms. The arguments and errors are those of `as_owner`."""
     with as_owner("list the alarms", status, token, login) as client:
-        return _documents(status, client.alarms())
+        return _documents(status, _observed(client) if "connection" in status else client.alarms())
+
+
+def _observed(client: EtcdClient) -> Iterable[rpc.AlarmMember]:
+    """The alarms in a member's status. etcd's request for them would add an entry to its log."""
+    try:
+        errors = client.status().errors
+    except CallFailed as error:
+        if error.status != Status.PERMISSION_DENIED:
+            raise
+        return client.alarms()  # early releases of 3.6 report the status only to root
+    found = filter(None, map(IN_STATUS.fullmatch, errors))
+    return [rpc.AlarmMember(memberID=int(each[1] or 0), alarm=each[2]) for each in found]
 
 
 def disarm(

@@ -123,6 +123,8 @@ class ClusterClient:
         self._until: float | None = None
         self._user: tuple[str, str] | None = None
         """Of `authenticate`, for the requests that this client sends to the members itself."""
+        self.call_login: tuple[str, str] | None = None
+        """Sent with each call. The supervisor of a connected cluster keeps no user of a client."""
 
     def within(self, timeout_s: float) -> Self:
         """A client for the requests of one wait. They share its timeout, which alone limits their
@@ -406,9 +408,11 @@ class ClusterClient:
         return self.call("add", learner=learner, timeout_ms=timeout_ms)
 
     def authenticate(self, user: str, password: str) -> dict[str, Any]:
-        """Set the user with which the supervisor manages the members of a real etcd."""
+        """Set the user with which the supervisor manages the members of a real etcd. On a
+        connected cluster, it applies only to the calls of this client."""
         answer = self.call("authenticate", user=user, password=password)
         self._user = user, password
+        self.call_login = self._user if answer.get("per_call") else None
         return answer
 
     def transfer(self, to: str | None = None, *, timeout_ms: int = 5_000) -> dict[str, Any]:
@@ -691,7 +695,10 @@ class ClusterClient:
         self, method: str, params: Mapping[str, Any], deadline_ms: int, patience: Patience
     ) -> dict[str, Any]:
         request = current_request_id() or 1
-        body = {"id": request, "method": method, "params": params, "deadline_ms": deadline_ms}
+        body: dict[str, object] = {"id": request, "method": method, "params": params}
+        body["deadline_ms"] = deadline_ms
+        if self.call_login is not None:
+            body["login"] = self.call_login
         content = json.dumps(body, default=_reject_json_value).encode()
         try:
             document = request_json(

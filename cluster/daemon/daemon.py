@@ -553,6 +553,7 @@ class Daemon:
         Raises:
             ClusterError: as the command says.
         """
+        await self._engine.await_login(method)
         seq = self.events.seq
         answer = await self._commands.call(method, params)
         if self.events.seq != seq:  # a traced service sees the effect as soon as others do

@@ -90,6 +90,10 @@ class Engine(Protocol):
         """The etcd user for the load of drills, and the password; None = the token is enough."""
         return None
 
+    async def await_login(self, method: str) -> None:
+        """Wait until the supervisor has the token that a command needs."""
+        return
+
     def client_url(self, name: str) -> str:
         """Where clients connect to a node; "" = at the port that the supervisor has reserved."""
         return ""

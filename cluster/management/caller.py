@@ -21,10 +21,13 @@ from conclave.progress import Step, listening, throttled
 from conclave.transport.http1 import Request, Responder
 
 _HAS_LEFT: ContextVar[Callable[[], bool]] = ContextVar("has_left", default=lambda: False)
+_LOGIN: ContextVar[tuple[str, str] | None] = ContextVar("login", default=None)
 
 
-def command_context(request: Request, response: Responder) -> Context:
-    """The context for the task of a command, in which `caller_has_left` works.
+def command_context(
+    request: Request, response: Responder, login: tuple[str, str] | None = None
+) -> Context:
+    """The context for the task of a command, in which `caller_has_left` and `caller_login` work.
 
     Raises:
         ClusterError: the client gave up before its request was read, as it does while the
@@ -36,7 +39,13 @@ def command_context(request: Request, response: Responder) -> Context:
         raise ClusterError("the command was interrupted before it started")
     context = copy_context()
     context.run(_HAS_LEFT.set, has_left)
+    context.run(_LOGIN.set, login)
     return context
+
+
+def caller_login() -> tuple[str, str] | None:
+    """The etcd user and the password that the client has sent with the running command."""
+    return _LOGIN.get()
 
 
 def caller_has_left() -> bool:

@@ -8,7 +8,13 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.condition import EventCondition, Healthy, StatusCondition, parse
+from conclave.cluster.management.condition import (
+    EventCondition,
+    Healthy,
+    StatusCondition,
+    parse,
+    without_contact,
+)
 from conclave.cluster.management.params import Down, Health, Params, Resolve, Transfer, Wait
 from conclave.cluster.model.document import HealthDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
@@ -243,6 +249,8 @@ class ClusterCommands:
             error.data = {"condition": text, "status": status}
             if text.strip() in ("healthy", "ready"):
                 reasons = [reason["text"] for reason in status["health"]["reasons"]]
+                if text.strip() == "healthy" and not reasons:
+                    reasons = without_contact(status["health"], params.timeout_ms)
                 causes = self._daemon.explained(status["health"]).get("causes", [])
                 if limit_ms is not None:
                     reasons += [f"cause: {cause['summary']}" for cause in causes]

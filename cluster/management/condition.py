@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from conclave.cluster.model.document import Event, StatusDocument, service_rows
+from conclave.cluster.model.document import Event, HealthDocument, StatusDocument, service_rows
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.state import DOWN, LIVE, State
 
@@ -145,8 +145,16 @@ class Healthy:
         if self._asked_ms is None:
             self._asked_ms = status["uptime_ms"]
         health, waited_ms = status["health"], status["uptime_ms"] - self._asked_ms
-        ages_ms = [member["contact_age_ms"] or 0.0 for member in health["members"]]
-        return health["state"] == "healthy" and all(age_ms <= waited_ms for age_ms in ages_ms)
+        return health["state"] == "healthy" and not without_contact(health, waited_ms)
+
+
+def without_contact(health: HealthDocument, waited_ms: float) -> list[str]:
+    """A sentence for each follower whose last contact is too old for `Healthy`."""
+    return [
+        f"{member['name']} has had no known contact with the leader during the wait"
+        for member in health["members"]
+        if (member["contact_age_ms"] or 0.0) > waited_ms
+    ]
 
 
 WORDS: dict[str, Callable[[StatusDocument], bool]] = {

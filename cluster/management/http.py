@@ -65,6 +65,7 @@ class Envelope(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     id: int | str = 0
     params: dict[str, Any] = {}
     deadline_ms: Milliseconds | None = None
+    login: tuple[str, str] | None = None
 
 
 class ClusterApi(Protocol):
@@ -192,7 +193,7 @@ class ManagementSocket:
 
     def _rpc(self, request: Request, response: Responder) -> None:
         envelope = decode(request.body, Envelope, "the request")
-        context = command_context(request, response)
+        context = command_context(request, response, envelope.login)
         running = self._run(envelope, response, request.headers.get("progress", ""))
         self._keep(asyncio.create_task(running, context=context), response)
 

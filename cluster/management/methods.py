@@ -79,7 +79,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "promote": Method(params.Promote, AFFECTED),
         "remove": Method(params.Remove, AFFECTED),
         "replace": Method(params.Replace, AFFECTED),
-        "authenticate": Method(params.Authenticate, "user"),
+        "authenticate": Method(params.Authenticate, "user per_call"),
     },
     "Faults": {
         "faults": Method(Params, document.FaultsDocument, "Same as `GET /v1/faults`."),

@@ -163,7 +163,8 @@ class Defrag(OnNodes, frozen=True):
 
 class Authenticate(Params, frozen=True):
     """Set the etcd user for membership changes, `transfer` and maintenance. Only a real etcd with
-    authentication needs one. The supervisor keeps it in memory until it stops."""
+    authentication needs one. The supervisor keeps it in memory until it stops. That of a connected
+    cluster only checks it, and responds with `per_call`: send `login` with each call."""
 
     user: str
     """A user with the role `root`."""

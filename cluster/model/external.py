@@ -69,6 +69,20 @@ def check_maintenance(status: StatusDocument, method: str) -> None:
             raise Degraded(f"{method.replace('.', ' ')} requires a quorum", hint="conclave health")
 
 
+def known_endpoints(status: StatusDocument) -> list[str]:
+    """The endpoints for programs. Without any, a program would use its default, another etcd.
+
+    Raises:
+        Degraded: a connected cluster has none.
+    """
+    if "connection" in status and not status["endpoints"]:
+        raise Degraded(
+            f"no member responds, so cluster {status['cluster']!r} has no known endpoint",
+            hint=f"conclave health -c {status['cluster']}",
+        )
+    return status["endpoints"]
+
+
 def check_not_connected(status: StatusDocument | None, what: str) -> None:
     """Raise `BadRequest` if a cluster is a connected one."""
     if status is not None and "connection" in status:

@@ -34,6 +34,7 @@ import msgspec
 
 from conclave.cluster.process.child import readable, wait_exit
 from conclave.cluster.process.child_main import CRASHED, Descriptor, leave_parents
+from conclave.cluster.process.password import erase, masked
 from conclave.cluster.process.remedy import Remedy
 from conclave.cluster.process.restart_policy import UNKNOWN_STATUS
 from conclave.cluster.process.runner import NO_PROGRAM, outlive_zygote, tell
@@ -61,6 +62,7 @@ LOG_END_S = 1.0
 """Time for the rest of the log after the end of the process."""
 STOP_S = 120.0
 """Time limit of `stop`, which may give the process a while. The supervisor sends KILL earlier."""
+STILL_RUNS = "it finds a process that is running"
 SIGNAL, SINCE = "{signal}", "{since}"
 SHELL_SIGNALLED = 128
 """Shells and container engines add this to the signal that ended a process."""
@@ -105,6 +107,8 @@ class OutsideOrder(msgspec.Struct, frozen=True):
     log_path: str
     is_down: bool = False
     """The first order has to start the process, not to find it running."""
+    password: str | None = None
+    """Kept out of the reports, the log and the commands' variables; None = nothing is."""
 
 
 def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
@@ -139,7 +143,8 @@ class Attendant:
 
     def __init__(self, order: OutsideOrder, report: int) -> None:
         self._outside = order.outside
-        self._shell = Shell(order.outside.shell, order.directory, order.environment)
+        self._password = order.password
+        self._shell = Shell(order.outside.shell, order.directory, order.environment, order.password)
         self._log = Path(order.log_path)
         self._report = report
         self._lock = asyncio.Lock()
@@ -182,6 +187,7 @@ class Attendant:
         await asyncio.gather(*tasks)
         await _cancel(self._following)
         await self._undo()
+        erase(self._log, self._password)
 
     async def _handle_order(self, number: int) -> None:
         error = ""
@@ -192,7 +198,7 @@ class Attendant:
                 async with self._lock:
                     await self._execute_order(number)
         except CommandFailed as failure:
-            error = str(failure)
+            error = masked(str(failure), self._password)
         tell(self._report, "obeyed", signal=number, error=error)
 
     async def _execute_order(self, number: int) -> None:
@@ -217,7 +223,7 @@ class Attendant:
         try:
             pid = await self._find_pid()
             if pid is not None and self._is_down:
-                raise CommandFailed("its 'check' command", "it finds a process that is running")
+                raise CommandFailed("its 'check' command", STILL_RUNS)
             self._is_down = False
             if pid is None:
                 if not self._may_start:
@@ -226,7 +232,8 @@ class Attendant:
                 pid = await self._wait_started()
         except CommandFailed as failure:
             status = UNKNOWN_STATUS if failure.code == NO_ANSWER else NO_PROGRAM
-            tell(self._report, "ended", status=status, reason=str(failure))
+            reason = masked(str(failure), self._password)
+            tell(self._report, "ended", status=status, reason=reason)
             raise
         await self._dismiss_remedy()
         self._may_start = self._runs = True
@@ -461,11 +468,14 @@ class Attendant:
 
     async def _run(self, action: str, number: int = signal.SIGKILL) -> None:
         text = self._command(action, number)
-        await self._shell.run(
-            text,
-            limit_s=STOP_S if action == "stop" else COMMAND_S,
-            log=self._log if action == "start" else None,
-        )
+        try:
+            await self._shell.run(
+                text,
+                limit_s=STOP_S if action == "stop" else COMMAND_S,
+                log=self._log if action == "start" else None,
+            )
+        finally:
+            erase(self._log, self._password)
 
     def _command(self, action: str, number: int = signal.SIGKILL) -> str:
         """The text of a command.

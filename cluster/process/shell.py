@@ -14,6 +14,7 @@ from typing import IO, Any
 from conclave import syscalls
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of
 from conclave.cluster.process.child import readable, wait_exit
+from conclave.cluster.process.password import environment_for
 
 LOCAL = ("/bin/sh", "-c")
 COMMAND_S = 30.0
@@ -41,9 +42,11 @@ class Shell:
         words: Sequence[str] = LOCAL,
         directory: str = "/",
         environment: Mapping[str, str] | None = None,
+        password: str | None = None,
     ) -> None:
         """`words` is the command to which each shell text is appended: `/bin/sh -c` or `ssh
-        HOST`."""
+        HOST`. With a `password`, even an empty one, `environment_for` chooses the variables."""
+        self._password = password
         self._words = words
         self._directory = directory
         self._environment = environment
@@ -103,6 +106,9 @@ class Shell:
             "stderr": subprocess.STDOUT,
             "start_new_session": True,
         }
+        if self._password is not None:
+            variables = os.environ if self._environment is None else self._environment
+            own["env"] = environment_for(text, variables, self._password)
         line = for_login_shell(text) if self._words[0] == "ssh" else text
         try:
             return subprocess.Popen([*self._words, line], **own | options)

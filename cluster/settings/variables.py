@@ -11,6 +11,7 @@ from conclave.cluster.directories.known_clusters import KnownCluster, describe
 from conclave.cluster.host.places import SOCKET_PATH_MAX
 from conclave.cluster.model.document import NamedPort, StatusDocument, TlsDocument
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.external import known_endpoints
 
 TLS_VARIABLES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 """Must be unset for a cluster without TLS, or etcdctl would still use TLS."""
@@ -44,7 +45,7 @@ def cluster_variables(status: StatusDocument) -> dict[str, str]:
     """All variables of a cluster. The socket is for `curl --unix-socket`."""
     name = status["cluster"]
     own = {"CONCLAVE_CLUSTER": name, "CONCLAVE_SOCKET": socket_name(describe(name))}
-    return client_variables(status["endpoints"], status["tls"]) | own
+    return client_variables(known_endpoints(status), status["tls"]) | own
 
 
 def program_variables(status: StatusDocument) -> dict[str, str]:

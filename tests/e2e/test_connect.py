@@ -160,8 +160,11 @@ def test_members_that_only_the_supervisor_cannot_reach_are_not_down(home, stagin
                 await_health(
                     home, "unavailable", *(f"{n} unreachable" for n in (*"abc", "cluster"))
                 )
+                assert Cluster("prod").status()["leader"] is None
 
-    assert not {"node.exited", "quorum.lost"} & {e["type"] for e in Cluster("prod").events()}
+    await_health(home, "healthy")
+    events = {each["type"] for each in Cluster("prod").events()}
+    assert not {"node.exited", "quorum.lost", "leader.lost"} & events
 
 
 @pytest.mark.long
@@ -249,3 +252,40 @@ def test_maintenance_takes_the_leader_last(home, staging):
         leader,
     ]
     assert home.document("transfer")["to"] == staging.leader() != leader
+
+
+@pytest.mark.long
+def test_member_that_a_wrong_stop_command_has_hit_is_started_again(home, staging):
+    first, second = followers_of(staging)
+    wrong = {"stop": f"{staging.service(second)} stop", "via": staging.via(second)}
+    connect_for_maintenance(home, staging, {first: wrong})
+    pids, began = {name: staging.pid(name) for name in staging.names}, time.monotonic()
+
+    failed = home("restart", first, "--rolling")
+
+    assert f"but {second} went down; {second} was started again" in failed.stderr
+    assert time.monotonic() - began < 25
+    await_health(home, "healthy")
+    assert [name for name, pid in pids.items() if not runs(pid)] == [second]
+
+
+@pytest.mark.long
+def test_single_look_tries_each_members_url_and_prints_no_times(home, staging):
+    look = "--endpoints", ",".join(map(staging.endpoint, followers_of(staging)))
+
+    for _ in range(3):
+        assert not [e for e in home.document("health", *look)["not_seen"] if " itself " in e]
+    assert "since" not in home.done("leader", *look)
+    assert not {"uptime", "leaderless"} & {*home.done("status", *look).split()}
+
+
+@pytest.mark.long
+def test_only_new_endpoints_drop_the_permission_for_maintenance(home, staging):
+    home.done("connect", "prod", "--endpoints", staging.endpoint("a"), "--allow-maintenance")
+
+    kept = home.document("connect", "prod")
+    dropped = home.document("connect", "prod", "--endpoints", staging.endpoint("b"))
+
+    assert [e["status"]["connection"]["maintenance"] for e in (kept, dropped)] == [True, False]
+    assert kept["warnings"] == []
+    assert "conclave connect prod --allow-maintenance" in dropped["warnings"][0]

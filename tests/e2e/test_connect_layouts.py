@@ -4,12 +4,14 @@ import json
 import os
 import shutil
 import subprocess
+import time
 from contextlib import ExitStack, suppress
 
 import pytest
 
 from conclave import Cluster
 from conclave.cluster.engine.binary import find_etcd, flags_of
+from conclave.cluster.model.errors import ClusterError, Degraded
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
 from tests.support.connected import (
@@ -19,6 +21,7 @@ from tests.support.connected import (
     await_health,
     followers_of,
     operator_of,
+    position_of,
     reasons_of,
 )
 from tests.support.control_plane import SEARCH_PATH, needs
@@ -100,6 +103,56 @@ def test_user_without_a_role_sees_the_health_and_no_file_gets_its_password(tmp_p
         assert not [e for e in files if e.is_file() and PASSWORD.encode() in e.read_bytes()]
 
 
+def test_user_of_a_command_applies_only_to_that_command(tmp_path):
+    with Staging(tmp_path / "etcd", tls=True) as staging, operator_of(staging, tmp_path) as home:
+        add_users(staging)
+        access = "--endpoints", staging.endpoint("a"), "--user", f"watcher:{PASSWORD}"
+        home.done("connect", "prod", *access, "--allow-maintenance")
+
+        for command in (["defrag", "all"], ["transfer"]):
+            home.done(*command, "--user", f"root:{PASSWORD}")
+            assert "permission denied" in home("defrag", "all").stderr
+        Cluster("prod").log_in_supervisor("root", PASSWORD).client.call(
+            "snapshot.save", path=str(tmp_path / "one.db")
+        )
+        with pytest.raises(ClusterError, match="permission denied"):
+            home.client("prod").call("snapshot.save", path=str(tmp_path / "two.db"))
+
+
+def test_new_supervisor_acts_as_its_user_and_not_as_its_certificate(tmp_path):
+    with (
+        Staging(tmp_path / "etcd", 1, tls=True, flags=["--bcrypt-cost=14"]) as staging,
+        operator_of(staging, tmp_path) as home,
+    ):
+        add_users(staging)
+        access = "--endpoints", staging.endpoint("a"), "--user", f"watcher:{PASSWORD}"
+
+        home.done("connect", "prod", *access)
+
+        with pytest.raises(ClusterError, match="permission denied"):  # the certificate is root's
+            home.client("prod").call("snapshot.save", path=str(tmp_path / "backup.db"))
+
+
+def test_commands_of_a_target_file_neither_show_nor_inherit_the_password(tmp_path):
+    with Staging(tmp_path / "etcd", 1) as staging, operator_of(staging, tmp_path) as home:
+        add_users(staging)
+        home.environment |= {"PW": PASSWORD, "ETCDCTL_USER": f"root:{PASSWORD}"}
+        check = f"env >{tmp_path}/environment; {staging.service('a')} check"
+        start = "echo '${PW}' >&2; exit 3"
+        commands = {"via": "local", "sudo": False, "check": check, "start": start}
+        file = staging.target({"a": commands}, user="root", password="${PW}")
+        home.done("connect", "prod", "--target", str(file), "--allow-maintenance")
+        names = {line.partition("=")[0] for line in (tmp_path / "environment").read_text().split()}
+        assert names & {"PW", "ETCDCTL_USER", "PATH"} == {"PATH"}
+
+        failed = home("restart", "a", "--rolling", "--force")
+
+        assert "echo '(hidden)'" in failed.stderr
+        assert PASSWORD not in failed.stderr
+        files = [*tmp_path.glob("data/**/*"), *home.runtime.rglob("*"), tmp_path / "environment"]
+        assert not [e for e in files if e.is_file() and PASSWORD.encode() in e.read_bytes()]
+
+
 @pytest.mark.parametrize("entrance", ["leader", "follower", "balancer"])
 def test_peers_report_on_members_behind_one_endpoint(tmp_path, entrance):
     with (
@@ -129,17 +182,8 @@ def test_load_balancer_that_chooses_a_member_for_each_request(tmp_path):
     with ExitStack() as stack:
         staging = stack.enter_context(Staging(tmp_path / "etcd", flags=HIDDEN))
         home = stack.enter_context(operator_of(staging, tmp_path))
-        servers = [{"url": each.replace("http", "h2c")} for each in staging.endpoints]
-        routes = {
-            "routers": {"grpc": {"rule": "PathPrefix(`/etcdserverpb`)", "service": "etcd"}},
-            "services": {"etcd": {"loadBalancer": {"servers": servers}}},
-        }
-        (file := tmp_path / "routes.yaml").write_text(json.dumps({"http": routes}))
-        endpoint, lost = f"127.0.0.1:{free_block(1)}", followers_of(staging)[0]
-        flags = f"--entrypoints.etcd.address={endpoint}", f"--providers.file.filename={file}"
-        traefik = subprocess.Popen(["traefik", "--global.checknewversion=false", *flags])
-        stack.callback(stack.enter_context(traefik).kill)
-        until(lambda: home("health", "--endpoints", endpoint).returncode == 0, deadline_s=30)
+        endpoint = start_balancer(staging, home, stack, has_pages=False)
+        lost = followers_of(staging)[0]
         home.done("connect", "prod", "--endpoints", endpoint, "--allow-maintenance")
 
         home.done("wait", "healthy", "--for", "6s")
@@ -147,6 +191,46 @@ def test_load_balancer_that_chooses_a_member_for_each_request(tmp_path):
         for fault in ("pause", "kill"):
             staging.run(lost, fault)
             assert reasons_of(Cluster("prod").health()) == {f"{lost} unseen"}
+
+
+@pytest.mark.skipif(not shutil.which("traefik"), reason="needs traefik")
+def test_old_metrics_behind_a_load_balancer_do_not_make_a_member_healthy(tmp_path):
+    with ExitStack() as stack:
+        staging = stack.enter_context(Staging(tmp_path / "etcd", flags=HIDDEN))
+        home = stack.enter_context(operator_of(staging, tmp_path))
+        endpoint = start_balancer(staging, home, stack, has_pages=True)
+        lost = followers_of(staging)[0]
+        home.done("connect", "prod", "--endpoints", endpoint)
+        home.done("wait", "healthy", "--for", "12s")
+        began = time.monotonic()
+        assert Cluster("prod").health()["state"] == "healthy"
+        assert time.monotonic() - began < 5
+
+        staging.run(lost, "pause")
+
+        assert reasons_of(Cluster("prod").health()) in ({f"{lost} unseen"}, {f"{lost} silent"})
+        assert f"; {lost} " in home("wait", "healthy", "--timeout", "8s").stderr
+        assert len(Cluster("prod").history()) == 1
+
+
+def start_balancer(staging, home, stack, *, has_pages):
+    """Return the endpoint of a proxy that chooses a member for each request."""
+    servers = [{"url": each.replace("http", "h2c")} for each in staging.endpoints]
+    pages = [{"url": each} for each in staging.endpoints]
+    routers = {"grpc": {"rule": "PathPrefix(`/etcdserverpb`)", "service": "grpc"}}
+    if has_pages:
+        routers["pages"] = {"rule": "PathPrefix(`/`)", "service": "pages"}
+    services = {
+        "grpc": {"loadBalancer": {"servers": servers}},
+        "pages": {"loadBalancer": {"servers": pages}},
+    }
+    file, endpoint = home.directory / "routes.yaml", f"127.0.0.1:{free_block(1)}"
+    file.write_text(json.dumps({"http": {"routers": routers, "services": services}}))
+    flags = f"--entrypoints.etcd.address={endpoint}", f"--providers.file.filename={file}"
+    traefik = subprocess.Popen(["traefik", "--global.checknewversion=false", *flags])
+    stack.callback(stack.enter_context(traefik).kill)
+    until(lambda: home("health", "--endpoints", endpoint).returncode == 0, deadline_s=30)
+    return endpoint
 
 
 def test_slow_links_to_the_supervisor_are_not_late_heartbeats(tmp_path):
@@ -204,6 +288,11 @@ def test_hint_leads_to_a_cluster_that_has_replaced_the_connected_one(tmp_path):
             hint = until(lambda: Cluster("prod").health()["reasons"][0].get("hint"), deadline_s=30)
 
             assert home("kv", "put", "key", "value", "-c", "prod").returncode == 6
+            exported = home("env", "-c", "prod")
+            assert (exported.returncode, "=127.0.0.1:0" in exported.stdout) == (6, True)
+            for ask in (Cluster("prod").env, lambda: Cluster("prod").endpoints):
+                with pytest.raises(Degraded, match="no member responds"):
+                    ask()
             assert home.document(*connect)["hint"] == hint
             home.done(*hint.partition("conclave ")[2].partition(",")[0].split())
             assert "healthy" in home.done(*connect)
@@ -249,6 +338,13 @@ def test_hint_for_a_full_database_works(tmp_path):
             for _ in range(1_000):
                 client.put(rpc.PutRequest(key=b"key", value=bytes(100_000)))
         (reason,) = await_health(home, "degraded", "cluster alarm")["reasons"]
+        staging.await_service()
+        with staging.client() as client:
+            names = {each.ID: each.name for each in client.members()}
+            alarms = [{"member": names[e.memberID], "alarm": "NOSPACE"} for e in client.alarms()]
+        before = position_of(staging)
+        assert sorted(Cluster("prod").client.alarms(), key=str) == sorted(alarms, key=str) != []
+        assert position_of(staging) == before
 
         freed = home.shell(reason["hint"])
 

@@ -178,7 +178,7 @@ class AsyncCluster:
 
     async def endpoints(self) -> list[str]:
         """The client endpoint of each node: host:port, or https://host:port with TLS."""
-        return (await self.status())["endpoints"]
+        return await in_thread(lambda: self.blocking.endpoints)
 
     async def tls(self) -> TlsDocument | None:
         """The certificate files for clients, or None if TLS is disabled."""

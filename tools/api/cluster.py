@@ -44,6 +44,7 @@ from conclave.cluster.model.document import (
     WrongAnswer,
 )
 from conclave.cluster.model.errors import BadRequest, NoSuchNode, NotRunning, WaitTimeout
+from conclave.cluster.model.external import known_endpoints
 from conclave.cluster.model.link_selector import is_link
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.settings.engine_defaults import default_config
@@ -263,7 +264,7 @@ class Cluster(Nodes):
     @property
     def endpoints(self) -> list[str]:
         """The client endpoint of each node: host:port, or https://host:port with TLS."""
-        return self.status()["endpoints"]
+        return known_endpoints(self.status())
 
     @property
     def tls(self) -> TlsDocument | None:
@@ -445,7 +446,8 @@ class Cluster(Nodes):
 
     def log_in_supervisor(self, user: str, password: str) -> Self:
         """Set the etcd user for membership changes, `transfer` and maintenance, until the cluster
-        stops. Only the engine `etcd` with authentication needs one."""
+        stops. Only the engine `etcd` with authentication needs one. On a connected cluster, it
+        applies only to the calls of this object."""
         self.client.authenticate(user, password)
         return self
 

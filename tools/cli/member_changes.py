@@ -39,6 +39,7 @@ def changing(session: Session, command: str, user: str | None) -> Iterator[None]
     client, began = connect(session), time.monotonic()
     if login := root_login(user):
         client.authenticate(*login)
+        session.call_login = client.call_login
     try:
         yield
     except (KeyboardInterrupt, Terminated) as interruption:

@@ -9,12 +9,17 @@ A drill times its faults to the millisecond, so `cluster.engine.target` polls mu
 
 from __future__ import annotations
 
+import asyncio
 import os
+import time
 from contextlib import closing, suppress
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
+
+import msgspec
 
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
-from conclave.cluster.engine.external.monitor import Monitor
+from conclave.cluster.engine.external.login import TIMEOUT_S
+from conclave.cluster.engine.external.monitor import BATCH_S, Monitor
 from conclave.cluster.engine.external.view import View
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
@@ -28,6 +33,7 @@ from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identi
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 
+WITH_TOKEN: Final = frozenset({"token", "snapshot.save", "compact", "alarm.list", "alarm.disarm"})
 C = TypeVar("C", bound=ExternalCluster)
 
 
@@ -97,6 +103,7 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         super().__init__(described_in(config), paths)
         self._name = config.name
         self._monitor = Monitor(self._cluster, self._secrets.password)
+        self._login_end_s = time.monotonic() + TIMEOUT_S
 
     def observe(self, supervisor: Supervisor) -> None:
         """Become the source of a supervisor's nodes."""
@@ -116,6 +123,19 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
     def token(self) -> str:
         """The token that the polls keep valid."""
         return self._monitor.login.token
+
+    async def await_login(self, method: str) -> None:
+        """Give a new supervisor the time for its first login. etcd takes a request without a token
+        for one of the certificate's user."""
+        login = self._monitor.login
+        while (
+            method in WITH_TOKEN and not login.is_settled and time.monotonic() < self._login_end_s
+        ):
+            await asyncio.sleep(BATCH_S)
+
+    def order_for(self, name: str, outside: Outside, suffix: str = "") -> OutsideOrder:
+        order = super().order_for(name, outside, suffix)
+        return msgspec.structs.replace(order, password=self._secrets.password)
 
     def process_of(self, name: str) -> Outside:
         """Raises `BadRequest` if the target file has no working commands for a restart."""

@@ -116,13 +116,19 @@ class Evidence:
         self.leader = 0
         """The last leader that a majority has confirmed."""
         self.term = 0
+        self.elected_s = NEVER
+        """When it was first confirmed as the successor of another leader."""
         self.confirmed_s = NEVER
         """When the last read that has confirmed it was sent."""
+        self.is_balanced = False
+        """Whether a load balancer chooses a member for each request."""
         self._listed_s = NEVER
 
     def take_read(self, member: Member, read: Read, term: int) -> None:
         member.reads.append(read)
         if read.leader in self.members and read.sent_s >= self.confirmed_s:
+            if self.leader not in (0, read.leader):
+                self.elected_s = read.sent_s
             self.leader, self.term, self.confirmed_s = read.leader, term, read.sent_s
 
     def take_members(self, listed: Sequence[rpc.Member], sent_s: float, now_s: float) -> None:

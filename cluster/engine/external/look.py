@@ -106,6 +106,10 @@ class Look:
             await self.supervisor.until(self._has_tried_all, REFRESH_MS, "endpoints")
         self._check_access()
         if self._monitor.responding():
+            with suppress(WaitTimeout):
+                tried = self._monitor.has_tried_members
+                await self.supervisor.until(tried, ENDPOINTS_S * 1e3, "members")
+            self.view.update()
             await self.view.refresh(self._began_s)
             self._check_access()
 

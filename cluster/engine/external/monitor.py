@@ -73,6 +73,12 @@ class Monitor:
         """The routes that the user has named."""
         return [route for route in self.routes.values() if route.is_given]
 
+    def has_tried_members(self) -> bool:
+        """Whether each member responds, or each of its own endpoints has had its attempt."""
+        silent = (each for each in self.evidence.members.values() if not each.responds)
+        routes = (self.routes.get(url) for each in silent for url in self._endpoints_of(each))
+        return all(route and (route.member_id or route.error) for route in routes)
+
     def _take_news(self) -> None:
         self._match_members()  # at once, so that the read after a first status counts
         self._news.set()
@@ -89,6 +95,7 @@ class Monitor:
     def _match_members(self) -> None:
         """Record for each member at which endpoint it responds, or why it does not."""
         now_s = time.monotonic()
+        self.evidence.is_balanced = any(route.is_balanced(now_s) for route in self.routes.values())
         steady = [route for route in self.responding() if not route.is_balanced(now_s)]
         for member in self.evidence.members.values():
             found = [route.endpoint for route in steady if route.member_id == member.id]

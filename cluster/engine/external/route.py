@@ -102,7 +102,8 @@ class Route:
         """The work beside the requests for the status."""
 
     def responds(self, now_s: float) -> bool:
-        return self.error is None and now_s - self.answered_s < patience_s(self.delay_s)
+        limit_s = patience_s(self.delay_s, self.is_balanced(now_s))
+        return self.error is None and now_s - self.answered_s < limit_s
 
     def is_balanced(self, now_s: float) -> bool:
         """Whether a load balancer chooses a member for each request."""

@@ -10,12 +10,13 @@ of a peer, the *witness*, decide:
     does not hear it, and has no leader   is silent            unknown    unreachable
     there is no witness                   any                  unknown    unseen
 
-Only metrics from after the member's last response count.
+Only metrics from after the member's last response count. Behind a load balancer, a member is also
+its own witness. The newest testimony decides.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from conclave.cluster.engine.external.evidence import NEVER, Evidence, Member, Metrics
@@ -27,6 +28,10 @@ SILENCE_S: Final = 1.5
 """The longest time without a response or a read, besides the delay of the supervisor's link."""
 WITNESS_S: Final = 5.5
 """The time in which a peer normally gives three readings of its metrics."""
+BALANCER_S: Final = 3.0
+"""More time for a load balancer, which may choose a member that hangs several times in a row."""
+ELECTION_S_MAX: Final = 2.0
+"""For so long, a follower that is cut off still names its leader."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,8 +64,9 @@ def verdict_of(member: Member, evidence: Evidence, now_s: float) -> Verdict:
         return Verdict(state=State.UNKNOWN, reason=("starting", "was added, but has not started"))
     if sum(each.endpoint == member.endpoint for each in _readings(member, member)) >= 2:
         return Verdict(reason=("silent", f"serves its metrics, but {silence}"))
-    testimony = _confirmation(member, evidence, now_s) or _testimony(member, evidence, now_s)
-    testimony = testimony or _own_testimony(member, evidence, now_s)
+    found = filter(None, (ask(member, evidence, now_s) for ask in (_testimony, _own_testimony)))
+    newest = max(found, key=lambda each: each.at_s, default=None)
+    testimony = _confirmation(member, evidence, now_s) or newest
     if testimony is None:
         return Verdict(
             state=State.UNKNOWN,
@@ -80,6 +86,23 @@ def verdict_of(member: Member, evidence: Evidence, now_s: float) -> Verdict:
     return _unheard(member, witness, silence)
 
 
+def since(member: Member, verdict: Verdict, asked_s: float) -> Verdict:
+    """The verdict for a question at `asked_s`. Older contact does not make a member healthy."""
+    if verdict.reason or verdict.contact_s >= asked_s:
+        return verdict
+    silence = "" if member.responds else f"does not respond ({member.error}), and "
+    return replace(
+        verdict,
+        state=State.RUNNING if member.responds else State.UNKNOWN,
+        reason=(
+            "unseen",
+            f"{silence}has had no known contact with the leader since the last check",
+        ),
+        witness="",
+        is_pending=True,
+    )
+
+
 def is_blind(evidence: Evidence, now_s: float) -> bool:
     """Whether no member responds, not even through a load balancer."""
     return not recent_members(evidence, now_s)
@@ -90,13 +113,14 @@ def recent_members(evidence: Evidence, now_s: float) -> list[Member]:
     return [
         member
         for member in evidence.members.values()
-        if member.responds or now_s - member.status_s < patience_s(member.delay_s)
+        if member.responds
+        or now_s - member.status_s < patience_s(member.delay_s, evidence.is_balanced)
     ]
 
 
-def patience_s(delay_s: float) -> float:
+def patience_s(delay_s: float, is_balanced: bool = False) -> float:
     """The longest silence on a link with this round trip. A poll takes two round trips."""
-    return SILENCE_S + 4 * delay_s
+    return SILENCE_S + 4 * delay_s + (BALANCER_S if is_balanced else 0.0)
 
 
 def _by_own_reads(member: Member) -> Verdict:
@@ -129,21 +153,23 @@ def _unheard(member: Member, witness: Member, silence: str) -> Verdict:
 
 def _confirmation(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
     """A read at any member shows that the leader runs."""
+    found = []
     for peer in evidence.members.values():
         read = peer.reads[-1] if peer.reads else None
         if read is None or read.leader != member.id or read.sent_s < member.changed_s:
             continue
-        if now_s - read.ended_s < patience_s(peer.delay_s):
-            return Testimony(peer, True, read.sent_s)
-    return None
+        if now_s - read.ended_s < patience_s(peer.delay_s, evidence.is_balanced):
+            found.append(Testimony(peer, True, read.sent_s))
+    return max(found, key=lambda each: each.at_s, default=None)
 
 
 def _own_testimony(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
     """A load balancer may lead to a member now and then, or only to its metrics."""
     is_led = member.status is not None and member.status.leader and not member.learner
-    seen_s = max([member.status_s if is_led else NEVER, *(each.sent_s for each in member.reads)])
-    if seen_s > max(member.changed_s, now_s - WITNESS_S):
-        return Testimony(member, True, seen_s)
+    led_s = member.status_s if is_led else NEVER
+    read_s = max((each.sent_s for each in member.reads), default=NEVER)
+    if max(led_s, read_s) > max(member.changed_s, now_s - WITNESS_S):
+        return Testimony(member, True, max(led_s - ELECTION_S_MAX, read_s))
     for before, last in intervals(_readings(member, member))[-1:]:
         if now_s - last.asked_s < WITNESS_S and _has_sent(evidence.leader, before, last):
             return Testimony(member, True, before.asked_s)
@@ -183,7 +209,7 @@ def _testimony_of(peer: Member, member: Member, evidence: Evidence) -> Testimony
     before, last = readings[-2:]
     if last.is_leader or not last.has_leader or member.id == evidence.leader:
         return Testimony(peer, _has_sent(member.id, before, last), before.asked_s)
-    if not intervals(readings):
+    if not intervals(readings) or last.asked_s < evidence.elected_s:  # the member may have led
         return None
     campaigns = any(_has_sent(member.id, *pair) for pair in intervals(readings))
     if campaigns or not is_active:

@@ -26,6 +26,7 @@ from conclave.cluster.engine.external.verdict import (
     is_blind,
     patience_s,
     recent_members,
+    since,
     verdict_of,
 )
 from conclave.cluster.model.document import HealthReason, NodeDocument, StatusDocument
@@ -36,6 +37,7 @@ from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
 from conclave.cluster.supervisor.heartbeats import Heartbeats
 from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
 
 REFRESH_MS: Final = 7_000
 """Enough to notice a silent member, and to read the metrics of its peers."""
@@ -53,6 +55,11 @@ class View:
         """By the name of the node."""
         self._is_blind = True
         self._updated_s = self._confirmed_s = NEVER
+        self._asked_s = NEVER
+        """The start of the last wait for evidence that has timed out."""
+        self._unseen_s: float | None = None
+        """When the leader went out of sight with all members; None = it did not, or its fate is
+        known."""
         supervisor.health.remote = self
 
     def close(self) -> None:
@@ -77,7 +84,10 @@ class View:
         """Bring the supervisor up to date with the evidence."""
         evidence, now_s = self._evidence, time.monotonic()
         members = sorted(evidence.members.values(), key=lambda each: each.name)
-        self._seen = {each.name: (each, verdict_of(each, evidence, now_s)) for each in members}
+        self._seen = {
+            each.name: (each, since(each, verdict_of(each, evidence, now_s), self._asked_s))
+            for each in members
+        }
         self._is_blind = is_blind(evidence, now_s)
         self._updated_s, self._confirmed_s = now_s, evidence.confirmed_s
         recent, leader = recent_members(evidence, now_s), evidence.members.get(evidence.leader)
@@ -91,15 +101,35 @@ class View:
     def _follow_leader(self, leader: Member | None, recent: list[Member], now_s: float) -> None:
         nodes, readiness = self._supervisor.nodes, self._supervisor.readiness
         slowest_s = max((each.delay_s for each in recent), default=0.0)
-        is_confirmed = now_s - self._confirmed_s < POLL_S + patience_s(slowest_s)
-        before = nodes.get(readiness.leadership.leader)
-        if before and (cause := self._cause_of_loss(before.name, recent)):
-            readiness.lost(before, cause, self._unconfirmed_ms(before.member_id, now_s))
+        limit_s = POLL_S + patience_s(slowest_s, self._evidence.is_balanced)
+        is_confirmed = now_s - self._confirmed_s < limit_s and not self._is_blind
+        if (before := nodes.get(readiness.leadership.leader)) is None:
+            self._unseen_s = None
+        else:
+            self._check_loss(before, recent, now_s)
         if leader is not None and is_confirmed and not self._cause_of_loss(leader.name, recent):
             readiness.confirmed(nodes[leader.name], self._evidence.term)
         nodes.has_confirmed_quorum = is_confirmed and readiness.leadership.leader is not None
         if not self._is_blind:
             readiness.update_quorum()
+
+    def _check_loss(self, leader: Node, recent: list[Member], now_s: float) -> None:
+        """While no member responds, it is unknown whether the leader is lost. If it is confirmed in
+        the same term after that, it never was."""
+        readiness = self._supervisor.readiness
+        ago_ms = self._unconfirmed_ms(leader.member_id, now_s)
+        if self._is_blind:
+            self._unseen_s = self._unseen_s or now_s - ago_ms / 1e3
+            return
+        cause = self._cause_of_loss(leader.name, recent)
+        if self._unseen_s is not None:
+            if cause or self._evidence.term != readiness.leadership.term:
+                cause = "no member responded to the supervisor"
+                ago_ms, self._unseen_s = (now_s - self._unseen_s) * 1e3, None
+            elif self._confirmed_s > self._unseen_s:
+                self._unseen_s = None
+        if cause:
+            readiness.lost(leader, cause, ago_ms)
 
     def _unconfirmed_ms(self, leader: int, now_s: float) -> float:
         """For how long a lost leader has failed the polls. Its loss is certain only later."""
@@ -115,8 +145,6 @@ class View:
     def _cause_of_loss(self, name: str, recent: list[Member]) -> str:
         """Why a member is no longer the leader; "" = it is, or its successor is not confirmed."""
         member, verdict = self._seen[name]
-        if self._is_blind:
-            return "no member responded to the supervisor"
         if verdict.state is State.EXITED:
             return f"{name} down"
         is_led = any(each.status and each.status.leader for each in recent)
@@ -128,10 +156,14 @@ class View:
     # Waiting for evidence.
 
     async def refresh(self, since_s: float | None = None) -> None:
-        """Wait until each member was in contact since a moment, or is known not to be."""
+        """Wait until each member was in contact since a moment, or is known not to be. After the
+        time limit, the others are unseen until their next contact."""
         since_s = time.monotonic() if since_s is None else since_s
-        with suppress(WaitTimeout):
+        try:
             await self._supervisor.until(lambda: self._is_current(since_s), REFRESH_MS, "health")
+        except WaitTimeout:
+            self._asked_s = max(self._asked_s, since_s)
+            self.update()
 
     def _is_current(self, since_s: float) -> bool:
         if self._updated_s < since_s:
@@ -145,7 +177,7 @@ class View:
             return verdict.contact_s >= since_s + (0.0 if verdict.witness else member.delay_s)
 
         is_led = any(each.responds and not verdict.reason for each, verdict in self._seen.values())
-        if is_led and self._supervisor.readiness.leadership.leader is None:
+        if is_led and (self._supervisor.readiness.leadership.leader is None or self._unseen_s):
             return False
         return all(is_current(*each) for each in self._seen.values())
 
@@ -207,6 +239,7 @@ class View:
                 reasons[-1]["hint"] = replaced_hint(name)
         elif foreign:
             hint = "connect again without that endpoint"
+            hint += ", with --allow-maintenance" if self.monitor.cluster.allows_maintenance else ""
             reasons.append({"member": None, "code": "unseen", "text": foreign, "hint": hint})
         if login.rejection:
             text = f"cannot log in as {login.user}: {login.rejection}"
@@ -220,6 +253,8 @@ class View:
         working = [route.endpoint for route in self.monitor.responding()]
         own = [each.endpoint for each in members if each.endpoint]
         status["endpoints"] = list(dict.fromkeys([*own, *working]))
+        if self._unseen_s is not None:
+            status["leader"] = None
         status["connection"] = {
             "cluster_id": f"{self._evidence.cluster_id:x}",
             "maintenance": self.monitor.cluster.allows_maintenance,

@@ -235,8 +235,8 @@ class MemberCommands:
                 lambda members, endpoints: members.check_login(endpoints, login, CALL_S),
                 deadline_after(LOGIN_MS),
             )
-            self._requests.login = login
-        return {"user": params.user}
+            self._requests.keep_login(login)
+        return {"user": params.user, "per_call": self._supervisor.config.is_connected}
 
     # Checks.
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -20,6 +20,8 @@ import msgspec
 
 from conclave.cluster.client.patience import IDLE_MS
 from conclave.cluster.engine.external.engine import ConnectedEngine
+from conclave.cluster.engine.external.evidence import Member
+from conclave.cluster.engine.external.route import POLL_S
 from conclave.cluster.engine.own import Fork
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.management import params as api
@@ -29,6 +31,7 @@ from conclave.cluster.management.rolling import Rolling
 from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe, WaitTimeout
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.turns import Turns
+from conclave.cluster.process.attendant import STILL_RUNS
 from conclave.cluster.process.outside_child import OutsideChild
 from conclave.cluster.supervisor.supervisor import OUTSIDE_START_MS
 from conclave.cluster.supervisor.table import Node
@@ -38,7 +41,24 @@ EXIT_MS: Final = 30_000
 """Time for a member to exit after its `stop` command has returned."""
 NOTICE_MS: Final = 5_000
 """Time for the polls to notice that exit."""
+POLLS_MS: Final = 2_500
+"""The same, while another member is down and waits for its start."""
+EXIT: Final = "waiting for its exit after the 'stop' command"
 WRONG_MEMBER: Final = "check that its commands in the target file act on the member at its endpoint"
+
+
+class Bystanders:
+    """The members that were running when the restart of another one began."""
+
+    def __init__(self, members: Iterable[Member]) -> None:
+        self._members = [each for each in members if each.responds]
+        self._down: set[int] = set()
+
+    def down(self, *, or_silent: bool = False) -> list[Member]:
+        """Those whose port was closed at any call. Behind a tunnel, a member is only silent."""
+        silent = (each for each in self._members if not each.responds)
+        self._down |= {each.id for each in silent if each.is_port_closed or or_silent}
+        return [each for each in self._members if each.id in self._down]
 
 
 class ConnectedMaintenance:
@@ -160,31 +180,45 @@ class ConnectedMaintenance:
             )
 
     async def _stop_and_start(self, node: Node, *, was_down: bool) -> None:
-        """An attendant runs the commands, so the member starts again if the supervisor dies."""
-        order = self._engine.order_for(node.name, self._engine.process_of(node.name))
-        make_folder(Path(order.log_path).parent)
-        payload = msgspec.msgpack.encode(msgspec.structs.replace(order, is_down=was_down))
-        attendant = OutsideChild(await self._fork(node.name, payload), lambda: None)
+        """If a command has stopped other members, start them again and fail."""
+        view, serving = self._engine.view, self._supervisor.nodes.serving
+        others = Bystanders([view.member(each.name) for each in serving if each is not node])
+        failure = None
         try:
-            if not was_down:
+            async with self._attendant(node.name, is_down=was_down) as attendant:
+                if not was_down:
+                    attendant.begin()
+                    await attendant.obeyed()
+                    await self._stop(node, attendant, others)
+                self._supervisor.events.append("node.starting", node.name)
                 attendant.begin()
                 await attendant.obeyed()
-                await self._stop(node, attendant)
-            self._supervisor.events.append("node.starting", node.name)
-            attendant.begin()
-            await attendant.obeyed()
         except ClusterError as error:
-            error.hint = WRONG_MEMBER
-            raise
+            failure, error.hint = error, WRONG_MEMBER
+            await view.refresh()
+        if hit := others.down(or_silent=failure is not None):
+            failure = failure or ClusterError("it was restarted", hint=WRONG_MEMBER)
+            results = await asyncio.gather(*map(self._start_again, hit))
+            failure.message += f", but {', '.join(each.name for each in hit)} went down; "
+            failure.message += "; ".join(results)
+        if failure is not None:
+            raise failure
+
+    @asynccontextmanager
+    async def _attendant(self, name: str, *, is_down: bool) -> AsyncIterator[OutsideChild]:
+        """An attendant runs the commands, so the member starts again if the supervisor dies."""
+        order = self._engine.order_for(name, self._engine.process_of(name))
+        make_folder(Path(order.log_path).parent)
+        payload = msgspec.msgpack.encode(msgspec.structs.replace(order, is_down=is_down))
+        attendant = OutsideChild(await self._fork(name, payload), lambda: None)
+        try:
+            yield attendant
         finally:
             await attendant.leave()
 
-    async def _stop(self, node: Node, attendant: OutsideChild) -> None:
+    async def _stop(self, node: Node, attendant: OutsideChild, others: Bystanders) -> None:
         supervisor, member = self._supervisor, self._engine.view.member(node.name)
         began_s, restarts = time.monotonic(), member.restarts
-        others = [
-            self._engine.view.member(e.name) for e in supervisor.nodes.serving if e is not node
-        ]
         supervisor.events.append("node.stopping", node.name)
         attendant.signal(signal.SIGTERM)
         await attendant.obeyed()
@@ -193,23 +227,40 @@ class ConnectedMaintenance:
         def has_left() -> bool:
             return member.changed_s > began_s or member.restarts > restarts
 
-        def others_down() -> list[str]:
-            return [each.name for each in others if each.is_port_closed and not each.responds]
+        def has_exited() -> bool:
+            # Its owner may start a new process before any `check` has seen the exit.
+            return ended.done() or (member.responds and has_left())
 
         try:
-            # Its owner may start a new process before any `check` has seen the exit.
-            await supervisor.until(
-                lambda: ended.done() or (member.responds and has_left()),
-                EXIT_MS,
-                "waiting for its exit after the 'stop' command",
-            )
+            await supervisor.until(lambda: bool(others.down()) or has_exited(), EXIT_MS, EXIT)
+            with suppress(WaitTimeout):
+                await supervisor.until(has_left, POLLS_MS if others.down() else NOTICE_MS, "exit")
+            if not has_left():
+                raise ClusterError("it still responds after its 'stop' command")
+            await supervisor.until(has_exited, EXIT_MS, EXIT)
         finally:
             ended.cancel()
-        with suppress(WaitTimeout):
-            await supervisor.until(lambda: has_left() or bool(others_down()), NOTICE_MS, "exit")
-        if not has_left():
-            instead = "".join(f", but {name} went down" for name in others_down())
-            raise ClusterError(f"it still responds after its 'stop' command{instead}")
+
+    async def _start_again(self, member: Member) -> str:
+        """Start a member with its own command, once its `check` finds no process. It may still be
+        shutting down. Returns the result as a sentence."""
+        name, end_s = member.name, time.monotonic() + EXIT_MS / 1e3
+        try:
+            async with self._attendant(name, is_down=True) as attendant:
+                while not member.responds:
+                    attendant.begin()
+                    try:
+                        await attendant.obeyed()
+                    except ClusterError as error:
+                        if not error.message.endswith(STILL_RUNS) or time.monotonic() > end_s:
+                            raise
+                        await asyncio.sleep(POLL_S)
+                    else:
+                        self._supervisor.events.append("node.starting", name)
+                        return f"{name} was started again"
+        except ClusterError as error:
+            return f"cannot start {name} again: {error.message}"
+        return f"{name} responds again"
 
     async def _await_return(self, rolling: Rolling, node: Node) -> None:
         """Wait until a member has served a read again. The next command needs that too, so an

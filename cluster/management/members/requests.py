@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.management.caller import caller_login
 from conclave.cluster.model.errors import Degraded
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.status import recovery_hint
@@ -33,8 +34,18 @@ class Requests:
         """`load_members` is called in threads, and imports modules."""
         self._supervisor = supervisor
         self._load_members = load_members
-        self.login: tuple[str, str] | None = None
-        """The user and password for a real etcd with authentication. Never stored."""
+        self._login: tuple[str, str] | None = None
+
+    @property
+    def login(self) -> tuple[str, str] | None:
+        """The user and password for a real etcd with authentication. Never stored. On a connected
+        cluster, each command brings its own."""
+        return caller_login() if self._supervisor.config.is_connected else self._login
+
+    def keep_login(self, login: tuple[str, str]) -> None:
+        """Use a login for later commands, unless the cluster is a connected one."""
+        if not self._supervisor.config.is_connected:
+            self._login = login
 
     async def client(self) -> Members:
         """The client for the members. Its requests block."""

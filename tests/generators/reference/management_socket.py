@@ -204,6 +204,7 @@ ENVELOPE = {
     "id": "Echoed in the response. A string is also in the field `request` of the events that the "
     "method causes directly, up to 64 characters.",
     "params": "The parameters.",
+    "login": "An etcd user and its password for this call. Only a connected cluster uses them.",
     "deadline_ms": "Timeout for the call. It must be longer than the method's own `timeout_ms`. "
     "Default: 60 s without progress.",
 }

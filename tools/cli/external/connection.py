@@ -56,6 +56,12 @@ class Connection:
             attached: it ends with this process.
         """
         cluster, secrets = self._wanted(options)
+        was_allowed = self._stored is not None and self._stored.allows_maintenance
+        if was_allowed and not cluster.allows_maintenance and options["allow_maintenance"] is None:
+            self.warnings.append(
+                "maintenance is no longer allowed, because --endpoints and --target replace all "
+                f"settings; to allow it: conclave connect {self._name} --allow-maintenance"
+            )
         if self.was_running:
             has_password = self._login is None or self._login[1] == secrets.password
             if self._is_stored(cluster) and has_password and not cluster.target_file:

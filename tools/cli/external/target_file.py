@@ -45,7 +45,7 @@ class TargetFile:
     def processes(self, cluster: ExternalCluster) -> dict[int, Outside]:
         """Try the commands in a harmless form, and return those of a restart by member ID."""
         ids = {self._names.get(each.endpoint): each.id for each in cluster.members}
-        trials = try_commands(self._target)
+        trials = try_commands(self._target, self.password)
         return {ids[each.name]: self._process(each) for each in trials if each.name in ids}
 
     def _process(self, trial: Trial) -> Outside:

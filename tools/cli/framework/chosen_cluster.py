@@ -111,7 +111,9 @@ def sole_running(known: Sequence[KnownCluster], *, wipes: bool = False) -> str:
 
 def connect(session: Session) -> ClusterClient:
     """A client of the chosen cluster. It connects on its first call."""
-    return ClusterClient(chosen_name(session))
+    client = ClusterClient(chosen_name(session))
+    client.call_login = session.call_login
+    return client
 
 
 def status_after_election(session: Session, timeout_s: float) -> StatusDocument:

@@ -38,6 +38,8 @@ class Session:
         self.cluster = cluster
         self.chosen = ""
         """The cluster on which the command acts; "" = none so far."""
+        self.call_login: tuple[str, str] | None = None
+        """`ClusterClient.call_login` for the clients of this command."""
         self.is_implied = False
         """The command has chosen that cluster without `-c`."""
         self._guess = ""

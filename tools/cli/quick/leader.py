@@ -7,7 +7,7 @@ from typing import Any
 
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.quick.source import source_of
+from conclave.tools.cli.quick.source import is_single_look, source_of
 from conclave.tools.terminal.view.leader_view import leader_lines
 
 
@@ -18,5 +18,6 @@ def leader(session: Session, options: Mapping[str, Any]) -> Exit:
         Degraded: there is none.
     """
     document = source_of(session, options).leader()
-    session.done(document, leader_lines(document, session.out))
+    lines = leader_lines(document, session.out, has_past=not is_single_look(options))
+    session.done(document, lines)
     return Exit.DONE

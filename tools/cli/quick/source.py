@@ -14,9 +14,13 @@ if TYPE_CHECKING:
     from conclave.tools.cli.external.single_look import SingleLook
 
 
+def is_single_look(options: Mapping[str, Any]) -> bool:
+    return any(options[name] is not None for name in EXTERNAL)
+
+
 def source_of(session: Session, options: Mapping[str, Any]) -> ClusterClient | SingleLook:
     """The etcd at `--endpoints`, or else the supervisor of the chosen cluster."""
-    if all(options[name] is None for name in EXTERNAL):
+    if not is_single_look(options):
         return connect(session)
     from conclave.tools.cli.external.single_look import SingleLook  # loads a supervisor's modules
 

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 
 from conclave.cluster.process.attendant import NO_ANSWER
+from conclave.cluster.process.password import masked
 from conclave.cluster.process.remedy import Remedy
 from conclave.cluster.process.shell import CommandFailed, Shell
 from conclave.tools.drill.target.commands import own_commands, preset_of, shell_of, with_sudo
@@ -38,13 +39,17 @@ class Trial(msgspec.Struct, frozen=True, kw_only=True):
     """Why the member must not end, although the commands would work."""
 
 
-def try_commands(target: Target) -> list[Trial]:
-    """Try the commands of all members at the same time."""
+def try_commands(target: Target, password: str | None = None) -> list[Trial]:
+    """Try the commands of all members at the same time. `password` is as for `Shell`."""
 
     async def all_members() -> list[Trial]:
-        return await asyncio.gather(*(_try_member(target, name) for name in target.members))
+        return await asyncio.gather(*(_try_member(target, e, password) for e in target.members))
 
-    hide = hide_variables(variables_in(target))
+    hide_values = hide_variables(variables_in(target))
+
+    def hide(text: str) -> str:
+        return masked(hide_values(text), password)
+
     return [
         msgspec.structs.replace(trial, failures={k: hide(why) for k, why in trial.failures.items()})
         for trial in asyncio.run(all_members())
@@ -64,9 +69,9 @@ def obstacles_of(trials: Sequence[Trial]) -> Iterator[str]:
     )
 
 
-async def _try_member(target: Target, name: str) -> Trial:
+async def _try_member(target: Target, name: str, password: str | None) -> Trial:
     member, preset = target.members[name], preset_of(target, name)
-    own, shell = own_commands(member), Shell(shell_of(member))
+    own, shell = own_commands(member), Shell(shell_of(member), password=password)
     commands = preset.commands | own
     try:
         await shell.run(with_sudo(member, commands["check"]))

@@ -106,6 +106,11 @@ def headline_parts(document: StatusDocument, paint: Paint) -> list[str]:
     """The first line: the health and the state of the cluster."""
     state, quorum, elections = document["state"], document["quorum"], document["elections"]
     noun = "election" if elections == 1 else "elections"
+    past = [
+        f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections} {noun})",
+        f"uptime {format_duration(document['uptime_ms'])}",
+    ]
+    is_single_look = "connection" in document and not document["directory"]
     return [
         paint(printable(document["cluster"]), "bold"),
         *([painted_verdict(document["health"], paint)] if "health" in document else []),
@@ -115,8 +120,7 @@ def headline_parts(document: StatusDocument, paint: Paint) -> list[str]:
         f"term {index(document['term'])}",
         f"commit {index(document['commit'])}",
         quorum_text(quorum),
-        f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections} {noun})",
-        f"uptime {format_duration(document['uptime_ms'])}",
+        *([] if is_single_look else past),
     ]
 
 

@@ -5,7 +5,7 @@ import pytest
 from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
 from conclave.cluster.engine.external.evidence import Evidence, Metrics, Read
 from conclave.cluster.engine.external.links import links
-from conclave.cluster.engine.external.verdict import verdict_of
+from conclave.cluster.engine.external.verdict import is_blind, since, verdict_of
 from conclave.node.proto import rpc
 
 LEADER, FOLLOWER, HIDDEN = 1, 2, 3
@@ -68,6 +68,46 @@ def test_messages_from_before_the_silence_do_not_count():
     evidence = cluster(LEADER)
     read_metrics(evidence, LEADER, messages=(1, 2, 3))
     evidence.members[HIDDEN].changed_s = NOW_S - 1
+
+    assert verdict(evidence) == ("unknown", "unseen")
+
+
+@pytest.mark.parametrize(("asked_s", "reason"), [(7.0, None), (9.0, "unseen")])
+def test_contact_from_before_the_question_is_not_health(asked_s, reason):
+    evidence = cluster(LEADER)
+    read_metrics(evidence, LEADER, messages=(1, 2, 3))
+    member = evidence.members[HIDDEN]
+
+    found = since(member, verdict_of(member, evidence, NOW_S), asked_s)
+
+    assert (found.reason and found.reason[0], bool(found.witness)) == (reason, not reason)
+
+
+def test_read_through_a_load_balancer_is_newer_contact_than_metrics():
+    evidence = cluster(LEADER)
+    read_metrics(evidence, LEADER, messages=(1, 2, 3))
+    member = evidence.members[HIDDEN]
+    member.status, member.status_s = rpc.StatusResponse(leader=LEADER), NOW_S - 0.1
+    assert verdict_of(member, evidence, NOW_S).contact_s == 8.0  # it may just have been cut off
+
+    evidence.take_read(member, Read(9.5, 9.6, LEADER, 0.0), 2)
+
+    assert verdict_of(member, evidence, NOW_S).contact_s == 9.5
+
+
+@pytest.mark.parametrize("is_balanced", [False, True])
+def test_load_balancer_may_choose_a_member_that_hangs_several_times(is_balanced):
+    evidence = cluster()
+    evidence.is_balanced, evidence.members[LEADER].status_s = is_balanced, NOW_S - 3
+
+    assert is_blind(evidence, NOW_S) is not is_balanced
+
+
+def test_heartbeats_of_the_former_leader_are_not_requests_for_votes():
+    evidence = cluster(FOLLOWER)
+    read_metrics(evidence, FOLLOWER, messages=(1, 2, 3))
+
+    evidence.take_read(evidence.members[FOLLOWER], Read(NOW_S + 1, NOW_S + 1, FOLLOWER, 0.0), 3)
 
     assert verdict(evidence) == ("unknown", "unseen")
 
