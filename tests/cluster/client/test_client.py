@@ -51,6 +51,7 @@ def test_python_api_has_the_parameters_and_defaults_of_each_command(name: str) -
     """With seconds in place of milliseconds, and its own defaults for `nodes`."""
     fields = {each.name.removesuffix("_ms"): each for each in msgspec.structs.fields(PARAMS[name])}
     given = arguments(getattr(Cluster, name))
+    given.pop("report", None)  # the caller writes that file
 
     assert given.keys() <= fields.keys()
     for argument in given.keys() - {"nodes"}:
