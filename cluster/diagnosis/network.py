@@ -73,21 +73,34 @@ class Link:
         return sorted(ms for each in self.delays_ms for ms in each) or [0.0]
 
     @property
+    def mean_ms(self) -> float:
+        return fmean(self.all_ms)
+
+    @property
+    def fast_ms(self) -> float:
+        """The tenth percentile."""
+        return (all_ms := self.all_ms)[len(all_ms) // 10]
+
+    @property
     def excess_ms(self) -> float:
         """The delay that only the network explains."""
-        all_ms = self.all_ms
-        steady_ms = all_ms[len(all_ms) // 10] - self.always_explained_ms
-        return OUTAGE_MS if self.is_cut else max(fmean(all_ms) - self.explained_ms, steady_ms, 0.0)
+        excess_ms = self.mean_ms - self.explained_ms, self.fast_ms - self.always_explained_ms
+        return OUTAGE_MS if self.is_cut else max(*excess_ms, 0.0)
 
     @property
     def is_slow(self) -> bool:
-        slow = sum(max(each) >= max(DELAY_MS, fmean(self.all_ms) / 2) for each in self.delays_ms)
+        least_ms = max(DELAY_MS, self.mean_ms / 2)
+        slow = sum(max(each) >= least_ms for each in self.delays_ms)
         lasts = slow >= min(SLOW_SAMPLES_MIN, len(self.delays_ms) / 2)
         return self.is_cut or self.is_lossy or (lasts and self.excess_ms >= DELAY_MS)
 
     @property
     def is_lossy(self) -> bool:
         return self.unanswered >= UNANSWERED
+
+    def is_worse_than(self, other: Link) -> bool:
+        is_slower = self.mean_ms >= 2 * other.mean_ms or self.fast_ms >= 2 * other.fast_ms
+        return self.is_cut or self.is_lossy or is_slower
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
@@ -125,8 +138,11 @@ def _judge(
     ]
     if len(affected) > max(1, len(links) / 2):
         yield _finding(seen, leader.name, leader.name, affected, links)
-    else:
-        yield from (_finding(seen, each.follower, leader.name, [each], links) for each in slow)
+        return
+    best = min((e for e in links if e not in slow), key=lambda each: each.mean_ms, default=None)
+    for each in slow:
+        if best is None or each.is_worse_than(best):
+            yield _finding(seen, each.follower, leader.name, [each], links)
 
 
 def _link(
