@@ -74,7 +74,8 @@ def _is_starved(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bo
         return False
     if member.last.lateness_includes_disk and found_at(earlier, member.name, "disk"):
         return False
-    if member.queued >= QUEUED or (member.processes and not member.pings_ms):
+    times_itself = not (member.pings_ms or member.last.lateness_includes_disk)
+    if member.queued >= QUEUED or (member.processes and times_itself):
         return True
     # Pauses also lengthen the syncs that the member times itself. No link does that.
     usual_ms = seen.usual(lambda each: each.syncs.mean_ms, member)

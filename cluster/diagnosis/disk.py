@@ -65,12 +65,14 @@ def _is_full(member: Member) -> bool:
 
 
 def _sync_ms(member: Member) -> float:
-    return max(member.syncs.mean_ms, member.commits.mean_ms / COMMIT_SYNCS)
+    """Only pings show that a slow commit beside fast syncs was not a pause of the process."""
+    commit_ms = member.commits.mean_ms if member.pings_ms else 0.0
+    return max(member.syncs.mean_ms, commit_ms / COMMIT_SYNCS)
 
 
 def _stall_ms(member: Member) -> float:
     """The longest wait for one write."""
-    return max(max(e.disk_wait_ms, e.syncs.mean_ms, e.commits.mean_ms / 2) for e in member.samples)
+    return max(max(each.disk_wait_ms, each.syncs.mean_ms) for each in member.samples)
 
 
 def _is_outlier(seen: Signals, member: Member) -> bool:

@@ -38,6 +38,7 @@ LOST_MS: Final = 50.0
 UNANSWERED: Final = 0.1
 SLOW_SAMPLES_MIN: Final = 3
 """A link must be slow in so many samples, or in half of them."""
+ELECTION_SAMPLES: Final = 3
 WAITS: Final = 3.0
 """A read can wait this many times for each pause or sync at the ends of its link."""
 STALLS: Final = 8.0
@@ -136,6 +137,10 @@ def _judge(
         for each in links
         if each in slow or each.excess_ms >= least_ms or each.unanswered > least_unanswered > 0
     ]
+    if samples[-1] is not seen.samples[-1] and any(each.is_cut for each in slow):
+        # A leader is replaced when it has lost its followers. They notice that one by one.
+        before = (_link(seen, leader, e, samples[:-ELECTION_SAMPLES], earlier) for e in followers)
+        affected = affected if any(each.is_cut for each in before) else links
     if len(affected) > max(1, len(links) / 2):
         yield _finding(seen, leader.name, leader.name, affected, links)
         return
@@ -165,8 +170,7 @@ def _link(
     syncs_ms = sum(each.syncs.mean_ms for each in ends) + member.link_ms
     troubles_ms = sum(_trouble_ms(seen, each, member, earlier) for each in ends)
     stalls_ms = sum(each.stall_ms for each in ends if not each.is_lossy)
-    pauses_ms = [each.silence_ms for each in ends if found_at(earlier, each.name, "cpu")]
-    if max([troubles_ms, *pauses_ms]) >= LONG_WAIT_MS:
+    if max([troubles_ms, *(e.silence_ms for e in ends if not e.is_lossy)]) >= LONG_WAIT_MS:
         cut, unanswered = 0, []
     cut_min = max(1, min(SLOW_SAMPLES_MIN, len(samples) // 2)) if member.pings_ms else 1
     observing_ms = member.stall_ms + seen.own_lateness_ms

@@ -36,6 +36,7 @@ GONE = {**RECORDED, "syncs": Durations(), "requests": {}, "cpu_ms": None, "proce
 SILENT = {**GONE, "presence": "silent", "pings_ms": [3000], "pings_failed": 1}
 NO_READS = {"reads_ms": [3000] * 5, "reads_failed": 5, "has_contact": False}
 RANGES = {"requests": {"Range": 50, "Put": 70}, "sent_bytes": 52 * MIB, "cpu_ms": 700}
+TRIPS = {"round_trips": dict.fromkeys(("n2", "n3", "n4", "n5"), Durations(5, 5))}
 FULL = {"database_bytes": 90 * MIB, "in_use_bytes": 90 * MIB}
 
 
@@ -70,6 +71,10 @@ WELL = {
     "an uneven link to the observer": samples(n2=UNEVEN),
     "uneven links to all": samples(everyone=UNEVEN),
     "a member that only its peers hear": samples(n3={**SILENT, "presence": "hidden"}),
+    "a late status of etcd, in the records": samples(
+        everyone=RECORDED,
+        n2={"silence_ms": 2000, "lateness_includes_disk": True, "commits": Durations(9, 2000)},
+    ),
     "a transfer": samples(5) + samples(5, leader="n2", term=3),
 }
 
@@ -133,6 +138,9 @@ UNWELL = {
     "network n1 loss": [samples(n2=LOSSY, n3=LOSSY)],
     "network n2 cut": [samples(n2={**NO_READS, "syncs": Durations()})],
     "network n1 cut": [
+        samples(3, size=5, everyone=RECORDED, n1=TRIPS)
+        + samples(1, size=5, everyone=RECORDED, n5={"has_contact": False})
+        + samples(4, size=5, leader="n2", term=3, everyone=RECORDED, n1={"has_contact": False}),
         samples(
             3,
             everyone=RECORDED,
