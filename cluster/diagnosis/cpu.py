@@ -70,9 +70,7 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
 def _is_starved(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
     if member.is_held:
         return True
-    if found_at(earlier, member.name, "load"):
-        return False
-    if member.last.lateness_includes_disk and found_at(earlier, member.name, "disk"):
+    if found_at(earlier, member.name, "load") or _has_own_slow_disk(member, earlier):
         return False
     times_itself = not (member.pings_ms or member.last.lateness_includes_disk)
     if member.queued >= QUEUED or (member.processes and times_itself):
@@ -80,9 +78,15 @@ def _is_starved(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bo
     # Pauses also lengthen the syncs that the member times itself. No link does that.
     usual_ms = seen.usual(lambda each: each.syncs.mean_ms, member)
     has_long_syncs = member.syncs.mean_ms >= OUTLIER * usual_ms + STALL_MS > STALL_MS
-    if has_long_syncs and not found_at(earlier, member.name, "disk"):
-        return True
-    return member.has_faster_echoes and not member.is_lossy
+    return has_long_syncs or (member.has_faster_echoes and not member.is_lossy)
+
+
+def _has_own_slow_disk(member: Member, earlier: Sequence[Finding]) -> bool:
+    """Parts of a member wait for its disk, such as etcd's status."""
+    return any(
+        each.node or member.last.lateness_includes_disk
+        for each in found_at(earlier, member.name, "disk")
+    )
 
 
 def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
@@ -99,12 +103,17 @@ def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
         )
     why, step, details = _reason(seen, member)
     node = None if is_shared else member.name
+    text = f"The process of {member.name} did not respond for {duration(member.silence_ms)}."
+    if member.stall_ms >= max([STALL_MS, *others.values()]):
+        text = (
+            f"Requests wait {duration(member.stall_ms)} for the process of {member.name}"
+            f"{beside(others)}, and at worst {duration(member.silence_ms)}."
+        )
     return Finding(
         cause="cpu",
         node=node,
         summary="all members lack CPU time" if is_shared else "it lacks CPU time",
-        text=f"Requests wait {duration(member.stall_ms)} for the process of {member.name}"
-        f"{beside(others)}, and at worst {duration(member.silence_ms)}. {why}",
+        text=f"{text} {why}",
         evidence=evidence,
         details=details,
         next=step + moving_leader(seen.measured, node),

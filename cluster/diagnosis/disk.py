@@ -7,6 +7,7 @@ slows the syncs of all members alike.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from statistics import median_low
 from typing import Final
 
 from conclave.cluster.diagnosis.finding import (
@@ -20,18 +21,25 @@ from conclave.cluster.diagnosis.finding import (
     moving_leader,
     size,
 )
-from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.diagnosis.signals import RAFT_BYTES, Member, Signals
 
 SLOW_MS: Final = 20.0
 """Twice the 99th percentile that etcd's FAQ recommends."""
 COMMIT_SYNCS: Final = 2.5
 """A commit of etcd's database writes its pages, and syncs twice."""
+PAUSED_SYNCS: Final = 1.5
+"""Pauses lengthen the mean sync by less than they delay a ping."""
 UNDER_LOAD_MS: Final = 100.0
-STALL_MS: Final = 1_000.0
+STALL_MS: Final = 500.0
 SYNCS_MIN: Final = 3
 OUTLIER: Final = 4.0
 FULL_BYTES: Final = 4 << 20
-FAILURES: Final = {"no space left": "is full", "input/output error": "has failed"}
+FAILURES: Final = {"no space left": "was full", "input/output error": "has failed"}
+STEPS: Final = {
+    "is full": "free space there",
+    "was full": "check that it has enough space now",
+    "has failed": "read the kernel's log with dmesg",
+}
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
@@ -48,8 +56,9 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         yield from (_slow(seen, each, is_shared=False) for each in outliers or slow)
 
 
-def not_seen(seen: Signals) -> Iterator[str]:
-    if idle := [each.name for each in seen.running if not each.syncs.count]:
+def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
+    unjudged = (e for e in seen.running if not found_at(findings, e.name, "disk", "down"))
+    if idle := [each.name for each in unjudged if not each.syncs.count]:
         yield f"the disk{'s' * (len(idle) > 1)} of {listed(idle)}: nothing was synced meanwhile"
 
 
@@ -71,8 +80,13 @@ def _sync_ms(member: Member) -> float:
 
 
 def _stall_ms(member: Member) -> float:
-    """The longest wait for one write."""
-    return max(max(each.disk_wait_ms, each.syncs.mean_ms) for each in member.samples)
+    """The longest wait for one write. A sample has only the sum of its syncs."""
+    usual_ms = median_low([e.syncs.mean_ms for e in member.samples if e.syncs.count] or [0.0])
+    usual_ms += member.stall_ms if member.pings_ms else 0.0
+    return max(
+        max(each.disk_wait_ms, each.syncs.sum_ms - max(0, each.syncs.count - 1) * usual_ms)
+        for each in member.samples
+    )
 
 
 def _is_outlier(seen: Signals, member: Member) -> bool:
@@ -81,40 +95,39 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
 
 def _is_slow(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
     pauses = member.is_held or not member.last.lateness_includes_disk
-    if _stall_ms(member) >= max(STALL_MS, 2 * member.silence_ms * pauses) or _hangs(seen, member):
+    has_load = any(each.cause == "load" for each in earlier)
+    stall_ms = max(STALL_MS * (1 + has_load), 2 * member.silence_ms * pauses)
+    if _stall_ms(member) >= stall_ms or _hangs(seen, member):
         return True
     sync_ms = _sync_ms(member)
-    if sync_ms < SLOW_MS or member.syncs.count < SYNCS_MIN:
+    if member.syncs.count < SYNCS_MIN or sync_ms < max(
+        SLOW_MS, member.stall_ms * (PAUSED_SYNCS if pauses else 0.5)
+    ):
         return False
-    if sync_ms < (2 if pauses else 0.5) * member.stall_ms:
-        return False
-    has_load = any(each.cause == "load" for each in earlier)
     return not has_load or sync_ms >= UNDER_LOAD_MS or _is_outlier(seen, member)
 
 
 def _hangs(seen: Signals, member: Member) -> bool:
-    """etcd counts a sync only at its end, and serves no read until then. The leader's entries still
-    arrive, which shows that the link works."""
-    seconds = 0.0
-    for sample in seen.samples:
-        own, leader = sample.members.get(member.name), sample.members.get(sample.leader or "")
-        if own and leader and own.syncs.count == 0 and own.peer_bytes.get(sample.leader or ""):
-            is_stuck = own.reads_failed or not own.has_contact
-            seconds += sample.seconds if is_stuck and leader.entries else 0.0
-    return seconds >= STALL_MS / 1e3 and not member.syncs.count and member.stall_ms < SLOW_MS
+    """etcd counts a sync only at its end, and its Raft loop waits until then. Its process still
+    responds, and receives the leader's messages."""
+    responds = member.has_responded and member.silence_ms < STALL_MS and not member.is_held
+    if not (member.is_stuck and responds) or any(e.syncs.count for e in member.troubled[-2:]):
+        return False
+    receives = [max(e.peer_bytes.values(), default=0) >= RAFT_BYTES for e in member.troubled]
+    return len(member.troubled) > 1 and (any(receives) or len(seen.members) == 1)
 
 
 def _slow(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
     sync_ms, stall_ms = _sync_ms(member), _stall_ms(member)
     others = {each.name: each.syncs.mean_ms for each in seen.others(member) if each.syncs.count}
     evidence = {"sync_ms": member.syncs.mean_ms, "syncs_count": member.syncs.count}
-    if sync_ms >= SLOW_MS:
+    if sync_ms >= SLOW_MS and not _hangs(seen, member):
         kind, text = "slow", f"Syncs take {duration(member.syncs.mean_ms)}{beside(others)}."
     elif stall_ms >= STALL_MS:
         kind, text = "stalled", f"A write waited {duration(stall_ms)} for the disk."
         evidence["disk_wait_ms"] = stall_ms
     else:
-        kind, text = "stalled", "It receives the leader's entries, but completes no sync."
+        kind, text = "stalled", "Its process responds, but its log waits, and no sync ends."
     if member.commits.mean_ms / COMMIT_SYNCS >= SLOW_MS:
         evidence["commit_ms"] = member.commits.mean_ms
         text += f" Commits of the database take {duration(member.commits.mean_ms)}."
@@ -143,9 +156,9 @@ def _broken(seen: Signals, members: Sequence[Member]) -> Finding:
     words = "is full" if _is_full(member) else has_failed(member)
     ending = next((e.exit for each in members for e in reversed(each.samples) if e.exit), "")
     free = member.processes[-1].disk_free_bytes if member.processes else None
-    sentences = [f"It has {size(free)} left." * (words == "is full")] if free is not None else []
+    sentences = [f"It has {size(free)} left now."] if free is not None and "full" in words else []
     sentences += [f"A process ended with {ending}."] if ending else []
-    step = "free space there" if words == "is full" else "read the kernel's log with dmesg"
+    step = STEPS[words]
     if ending:
         step += f", then {command(seen.measured, 'status')} says how to start {listed(names)}"
     return Finding(
@@ -154,7 +167,7 @@ def _broken(seen: Signals, members: Sequence[Member]) -> Finding:
         summary=f"its disk {words}"
         if len(members) == 1
         else f"the disk of {listed(names)} {words}",
-        text=" ".join(filter(None, sentences)),
+        text=" ".join(sentences),
         evidence={} if free is None else {"free_bytes": free},
         details={"kind": words.split()[-1], **({"exit": ending} if ending else {})},
         next=step,

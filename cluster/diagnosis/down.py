@@ -11,6 +11,8 @@ from conclave.cluster.diagnosis.signals import Member, Signals
 
 PAUSE_MS: Final = 2_900.0
 """The timeout of a ping. A process with shorter pauses runs, but lacks CPU time."""
+IDLE_CPU: Final = 0.1
+IDLE_QUEUED: Final = 0.3
 HARMLESS_EXITS: Final = ("SIGKILL", "SIGTERM", "exit code 0")
 
 
@@ -28,10 +30,15 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
 
 def _is_frozen(member: Member) -> bool:
     """Its machine is up, but its process does not respond. A busy or throttled process runs."""
-    if member.processes:
-        return member.silence_ms >= PAUSE_MS and member.was_stopped
-    is_silent = member.last.presence in ("silent", "unseen")
-    return is_silent and member.last.accepts_connections
+    last = member.last
+    is_mute = bool(member.pings_ms) and not member.has_responded  # also in a short observation
+    if member.silence_ms < PAUSE_MS and not is_mute:
+        return False
+    if not member.processes:
+        return last.presence in ("silent", "unseen") and last.accepts_connections
+    # A debugger or a cgroup's freezer can stop it too. etcd's status may only wait for the disk.
+    is_idle = member.cpu < IDLE_CPU and member.queued < IDLE_QUEUED and not member.is_held
+    return member.was_stopped or (is_idle and not last.lateness_includes_disk)
 
 
 def _exited(seen: Signals, member: Member) -> Finding:
@@ -69,8 +76,8 @@ def _paused(seen: Signals, member: Member) -> Finding:
     elif is_known:
         step = "find the program that has stopped it" + "; kill -CONT resumes it" * lasts
     else:
-        step = f"check the process of {name} on its machine. Restart it if it hangs"
-    why = "A signal stopped its process" if is_known else "Its machine accepts connections"
+        step = f"look for a debugger or a frozen cgroup that holds {name}. Otherwise, restart it"
+    why = "A signal stopped its process" if is_known else "Its machine is up"
     return Finding(
         cause="down",
         node=name,

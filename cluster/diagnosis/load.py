@@ -35,14 +35,18 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         return
     puts = max(each.rate(lambda sample: sample.puts) for each in members)
     traffic = max(sum(map(_traffic, members)), puts / HEAVY_REQUESTS)
-    is_heavy = traffic >= 1 and max(each.cpu for each in members) >= BUSY_CPU
+    is_heavy = traffic >= 1 and max(map(_wanted_cpu, members)) >= BUSY_CPU
     measure = _traffic if is_heavy else lambda each: each.cpu
     busiest = max(members, key=measure)
     is_alone = all(measure(busiest) >= UNEVEN * measure(e) for e in seen.others(busiest))
-    # On a busy machine, a member gets less CPU time than it asks for.
-    wanted_cpu = busiest.cpu + (min(busiest.cpu, busiest.queued) if is_alone else 0.0)
-    if is_heavy or (wanted_cpu >= EXPENSIVE_CPU and busiest.requests):
+    cpu = _wanted_cpu(busiest) if is_alone else busiest.cpu
+    if is_heavy or (cpu >= EXPENSIVE_CPU and busiest.requests):
         yield _overload(seen, [busiest] if is_alone else members, busiest, delay_ms)
+
+
+def _wanted_cpu(member: Member) -> float:
+    """On a busy machine, a member gets less CPU time than it asks for."""
+    return member.cpu + min(member.cpu, member.queued)
 
 
 def _traffic(member: Member) -> float:
@@ -81,7 +85,7 @@ def _overload(seen: Signals, members: list[Member], busiest: Member, delay_ms: f
         )
         step = f"slow down {caller.client}"
     advice = {
-        "Range": ". Ranges cost less with a limit, and a watch can replace repeated ones",
+        "Range": ". A range costs less with fewer keys and no sorting, and a watch may replace it",
         "Watch": ". Watchers can share one watch, or watch fewer keys",
     }
     subject = "it" if len(members) == 1 else "the cluster"

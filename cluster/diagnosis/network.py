@@ -29,7 +29,7 @@ from conclave.cluster.diagnosis.finding import (
     percent,
 )
 from conclave.cluster.diagnosis.sample import Sample
-from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.diagnosis.signals import Member, Signals, lacks_contact
 
 DELAY_MS: Final = 12.0
 """The least unexplained delay of a slow link."""
@@ -110,22 +110,23 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         samples = list(group)
         if samples[0] is not seen.samples[0]:
             del samples[0]  # its reads have waited for the election
-        if samples and leader in seen.members and not _is_stopped(earlier, leader):
+        if samples and leader in seen.members and not _is_stopped(seen.members[leader], earlier):
             for each in _judge(seen, seen.members[leader], samples, earlier):
                 found[each.node] = max(each, found.get(each.node, each), key=lambda f: f.weight_ms)
     yield from found.values()
 
 
-def _is_stopped(earlier: Sequence[Finding], name: str | None) -> bool:
-    """Whether another cause keeps a member from responding for seconds."""
-    stalled = [each for each in found_at(earlier, name, "disk") if each.details["kind"] != "slow"]
-    return bool(stalled or found_at(earlier, name, "down"))
+def _is_stopped(member: Member, earlier: Sequence[Finding]) -> bool:
+    """Whether a member may fail to respond for seconds on any link."""
+    disks = found_at(earlier, member.name, "disk")
+    has_stalled = any(each.details["kind"] != "slow" for each in disks)
+    return member.is_stuck or has_stalled or bool(found_at(earlier, member.name, "down"))
 
 
 def _judge(
     seen: Signals, leader: Member, samples: list[Sample], earlier: Sequence[Finding]
 ) -> Iterator[Finding]:
-    followers = [e for e in seen.others(leader) if not _is_stopped(earlier, e.name)]
+    followers = [e for e in seen.others(leader) if not _is_stopped(e, earlier)]
     links = [_link(seen, leader, each, samples, earlier) for each in followers]
     links = [each for each in links if each.delays_ms or each.is_cut]
     if not (slow := [each for each in links if each.is_slow]):
@@ -156,7 +157,7 @@ def _link(
     delays_ms, unanswered, cut = [], [], 0
     for sample in samples:
         own, led = sample.members.get(member.name), sample.members.get(leader.name)
-        if own is None or led is None or own.presence != "running":
+        if own is None or led is None or {own.presence, led.presence} != {"running"}:
             continue
         trips = led.round_trips.get(member.name) or own.round_trips.get(leader.name)
         if own.reads_ms:
@@ -164,7 +165,7 @@ def _link(
         elif trips and trips.count:
             delays_ms.append([trips.mean_ms])
         unanswered.append(led.unanswered.get(member.name, 0.0))
-        cut += not own.has_contact or 0 < own.reads_failed == len(own.reads_ms)
+        cut += lacks_contact(own)
     ends = member, leader
     # A slow link to the observer can pass the larger response of a read in two round trips.
     syncs_ms = sum(each.syncs.mean_ms for each in ends) + member.link_ms

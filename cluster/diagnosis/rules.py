@@ -34,5 +34,5 @@ def diagnose(measured: Measurements) -> Diagnosis:
     findings.sort(key=lambda each: -each.weight_ms)
     return Diagnosis(
         [each.document() for each in findings],
-        [*disk.not_seen(seen), *undecided.not_seen(seen, findings)],
+        [*disk.not_seen(seen, findings), *undecided.not_seen(seen, findings)],
     )

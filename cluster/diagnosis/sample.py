@@ -51,6 +51,8 @@ class MemberSample(Struct, kw_only=True, omit_defaults=True):
     is_learner: bool = False
     has_contact: bool = True
     """False if the health shows that it runs, but is out of touch with the leader."""
+    has_leader: bool = True
+    """False if it reports that it knows none."""
 
     pings_ms: list[float] = []
     """Requests that need only its process, sent at random moments."""
@@ -76,7 +78,8 @@ class MemberSample(Struct, kw_only=True, omit_defaults=True):
     unanswered: dict[str, float] = {}
     """The fraction of its recent heartbeats to each peer that got no response."""
     peer_bytes: dict[str, int] = {}
-    """The size of the Raft messages from each peer."""
+    peer_sent_bytes: dict[str, int] = {}
+    """The size of the Raft messages from and to each peer."""
 
     syncs: Durations = Durations()
     commits: Durations = Durations()
@@ -166,3 +169,7 @@ class Measurements(Struct, kw_only=True):
     """By the name of the node, the largest share first."""
     keyspace: Keyspace | None = None
     """Measured only if space is short."""
+    endpoint_errors: list[str] = []
+    """Why no member is known."""
+    lacks_login: bool = False
+    """An endpoint responds, but the login has not ended."""

@@ -15,6 +15,8 @@ from typing import Final
 from conclave.cluster.diagnosis.sample import Durations, Measurements, MemberSample, Process, Sample
 
 SLOW_PING_MS: Final = 10.0
+RAFT_BYTES: Final = 150
+"""The heartbeats of one sample, or their responses, are larger. Keep-alives are smaller."""
 ECHO_RATIO: Final = 0.4
 THROTTLED: Final = 0.05
 
@@ -26,6 +28,8 @@ class Member:
         self.name = name
         self.samples = [each.members[name] for each in samples if name in each.members]
         self.last = self.samples[-1]
+        self.troubled = [each.members[name] for each in samples if _is_troubled(name, each)]
+        """The samples in which it lacked contact with the leader, or as leader with a follower."""
         self.seconds = sum(each.seconds for each in samples if name in each.members) or 1.0
         self._own_lateness_ms = total(each.own_lateness for each in samples).mean_ms
         self.pings_ms = [ms for each in self.samples for ms in each.pings_ms]
@@ -46,7 +50,18 @@ class Member:
     @cached_property
     def link_ms(self) -> float:
         """The round trip between it and the observer. Even a starved member is sometimes fast."""
-        return min((*self.pings_ms, *self.echoes_ms), default=0.0)
+        return min((*self.pings_ms, *self.echoes_ms)) if self.has_responded else 0.0
+
+    @cached_property
+    def has_responded(self) -> bool:
+        """To any ping."""
+        return len(self.pings_ms) > self.count(lambda each: each.pings_failed)
+
+    @cached_property
+    def is_stuck(self) -> bool:
+        """Whether it lacks contact, and its Raft loop shows no sign of life. That loop also waits
+        for etcd's syncs. On a cut link it runs, and gives up its leader."""
+        return bool(self.troubled) and not any(map(_runs_raft, self.troubled))
 
     def wait_ms(self, durations_ms: Sequence[float]) -> float:
         """The mean of some probes, without the link and the observer's own lateness."""
@@ -140,6 +155,24 @@ class Signals:
         """A signal of the better half of the other members."""
         values = sorted(map(signal, self.others(besides)))
         return median(values[: len(values) // 2 + len(values) % 2]) if values else 0.0
+
+
+def lacks_contact(member: MemberSample) -> bool:
+    return not member.has_contact or 0 < member.reads_failed == len(member.reads_ms)
+
+
+def _is_troubled(name: str, sample: Sample) -> bool:
+    if name not in sample.members:
+        return False
+    concerned = sample.members.values() if name == sample.leader else [sample.members[name]]
+    return any(map(lacks_contact, concerned))
+
+
+def _runs_raft(member: MemberSample) -> bool:
+    has_sent = max(member.peer_sent_bytes.values(), default=0) >= RAFT_BYTES
+    has_read = len(member.reads_ms) > member.reads_failed
+    has_heartbeats = bool(member.round_trips or member.unanswered)
+    return not member.has_leader or has_sent or has_read or has_heartbeats
 
 
 def total(durations: Iterable[Durations]) -> Durations:

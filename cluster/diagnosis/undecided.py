@@ -7,9 +7,11 @@ from typing import Final
 
 from conclave.cluster.diagnosis.cpu import ALL_STALL_MS, stalls
 from conclave.cluster.diagnosis.finding import Finding, command, duration, found_at, listed
-from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.diagnosis.network import STALLS
+from conclave.cluster.diagnosis.signals import Member, Signals, lacks_contact
 from conclave.cluster.model.diagnosis import CauseKind
 
+SLOW_READS_MS: Final = 50.0
 OWN_LATENESS_MS: Final = 10.0
 EXPLANATIONS: Final[tuple[CauseKind, ...]] = ("down", "disk", "cpu", "network", "load")
 
@@ -19,13 +21,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     unexplained = [each for each in members if not found_at(earlier, each.name, *EXPLANATIONS)]
     silent = [each for each in unexplained if _is_silent(each)]
     if len(silent) == len(members):
-        yield _finding(
-            None,
-            "no member responds",
-            "The members are down, or the observer cannot reach them.",
-            "run the diagnosis on the machine of a member",
-            ["down", "network"],
-        )
+        yield _unreachable(seen)
         return
     yield from map(_silent, silent)
     if any("CORRUPT" in each.last.alarms for each in members):
@@ -33,23 +29,31 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         yield _finding(None, "the CORRUPT alarm is active", "The members' data differs.", step, [])
     if silent or any(each.cause in EXPLANATIONS for each in earlier):
         return
-    if seen.leader is None or any(each.last.reads_failed for each in members):
+    stuck = [each for each in seen.running if each.is_stuck and len(each.troubled) > 1]
+    if len(stuck) == 1:
+        yield _stuck(stuck[0])
+    elif seen.leader is None or all(map(lacks_contact, (each.last for each in seen.running))):
         yield _no_quorum(seen)
     elif late := [each for each in seen.running if _is_late(seen, each)]:
         yield _late(late)
+    elif slow := [each for each in seen.running if _has_slow_reads(seen, each)]:
+        yield _slow_reads(seen, slow)
 
 
 def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
     if hidden := [each.name for each in seen.members.values() if each.last.presence == "hidden"]:
         yield f"{listed(hidden)}: the peers hear it, but the observer needs an endpoint of its own"
-    probed = [each for each in seen.running if each.pings_ms]
+    probed = [each for each in seen.running if each.has_responded]
     if blind := [e.name for e in probed if not any(sample.quota_bytes for sample in e.samples)]:
-        yield f"the load and the database of {listed(blind)}: no metrics; see --metrics-endpoints"
+        advice = "; see --metrics-endpoints" * seen.measured.is_external
+        yield f"the load and the database of {listed(blind)}: there were no metrics{advice}"
     well = [e for e in probed if not found_at(findings, e.name, *EXPLANATIONS, "undecided")]
     if uneven := [each.name for each in well if _has_uneven_link(each) and not each.processes]:
         yield f"short delays at {listed(uneven)}: the link from the observer is too uneven"
     if seen.own_lateness_ms >= OWN_LATENESS_MS:
         yield f"short delays: the observer itself was {duration(seen.own_lateness_ms)} late"
+    if not findings and len({each.leader for each in seen.samples} - {None}) > 1:
+        yield f"why {seen.leader} became the leader. It may have been a transfer"
 
 
 def _is_silent(member: Member) -> bool:
@@ -66,6 +70,59 @@ def _is_late(seen: Signals, member: Member) -> bool:
     if not (stalls(member) and member.stall_ms >= ALL_STALL_MS and member.pings_ms):
         return False
     return not _has_uneven_link(member) or (member.is_lossy and not all(map(stalls, seen.running)))
+
+
+def _has_slow_reads(seen: Signals, member: Member) -> bool:
+    """A busy machine, or the link to the observer, delays a read more than a ping."""
+    usual_ms = STALLS * max(each.stall_ms for each in seen.running) + member.link_ms
+    is_slow = member.wait_ms(member.reads_ms) >= SLOW_READS_MS + usual_ms
+    return is_slow or member.count(lambda each: each.reads_failed) > 0
+
+
+def _unreachable(seen: Signals) -> Finding:
+    if seen.measured.lacks_login:
+        return _finding(
+            None,
+            "the cluster has probably lost its quorum",
+            "A member responds, but the login does not end. Without it, the members are not known.",
+            "check which members run. conclave connect remembers them for the next time",
+            ["down", "network"],
+        )
+    errors = "; ".join(seen.measured.endpoint_errors)
+    return _finding(
+        None,
+        "no member responds",
+        f"The members are down, or the observer cannot reach them{f' ({errors})' * bool(errors)}.",
+        "check on the machine of a member whether it runs, and at which address it listens",
+        ["down", "network"],
+    )
+
+
+def _stuck(member: Member) -> Finding:
+    return _finding(
+        member.name,
+        "it has no contact with its peers",
+        "It has not noticed that. Its disk may hang, or its messages may be lost.",
+        f"read the log of {member.name}, and check whether its disk completes a write",
+        ["disk", "network"],
+        samples_without_contact_count=len(member.troubled),
+    )
+
+
+def _slow_reads(seen: Signals, members: Sequence[Member]) -> Finding:
+    worst = max(members, key=lambda each: each.wait_ms(each.reads_ms))
+    hidden = [each.name for each in seen.members.values() if each.last.presence == "hidden"]
+    return _finding(
+        None,
+        f"reads at {listed([each.name for each in members])} are slow",
+        f"They take {duration(worst.wait_ms(worst.reads_ms))} on average, and up to "
+        f"{duration(max(worst.reads_ms))}.",
+        f"add an endpoint for {listed(hidden)}"
+        if hidden
+        else f"observe for longer: {command(seen.measured, 'diagnose --for 1m')}",
+        ["disk", "cpu", "network", "load"],
+        read_ms=worst.wait_ms(worst.reads_ms),
+    )
 
 
 def _silent(member: Member) -> Finding:
@@ -88,7 +145,9 @@ def _late(members: Sequence[Member]) -> Finding:
         "its responses are late" if len(members) == 1 else f"{listed(names)} respond late",
         f"Requests that need no other member wait {duration(member.stall_ms)}. The process, its "
         "network or only the link from the observer may be slow.",
-        f"run the diagnosis on the machine of {member.name}",
+        f"look at the threads of {member.name} with top -H while it lasts"
+        if member.processes
+        else f"run the diagnosis on the machine of {member.name}",
         ["cpu", "network"],
         wait_ms=member.stall_ms,
         read_ms=member.wait_ms(member.reads_ms),

@@ -43,7 +43,12 @@ async def diagnose_live(
             _take_samples(supervisor, members, seconds), members.callers(seconds)
         )
     measured = Measurements(
-        cluster=access.name, is_external=access.is_external, samples=samples, callers=callers
+        cluster=access.name,
+        is_external=access.is_external,
+        samples=samples,
+        callers=callers,
+        endpoint_errors=list(access.endpoint_errors),
+        lacks_login=access.lacks_login,
     )
     if any(sample.machine_busy is not None for sample in samples):
         measured.busy_processes = await asyncio.to_thread(neighbours.busiest, members.pids())
@@ -68,7 +73,15 @@ def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -
     """Diagnose an external etcd without a supervisor. Raises as `look`."""
 
     async def ask(found: Look) -> DiagnosisDocument:
-        access = Access(cluster.tls, found.token, cluster.metrics_endpoints, is_external=True)
+        failed = [route for route in found.view.monitor.given() if route.error]
+        access = Access(
+            cluster.tls,
+            found.token,
+            cluster.metrics_endpoints,
+            is_external=True,
+            endpoint_errors=tuple(route.problem for route in failed),
+            lacks_login=any(isinstance(route.error, PermissionError) for route in failed),
+        )
         return await diagnose_live(found.supervisor, access, seconds, {})
 
     return look(cluster, password, ask)

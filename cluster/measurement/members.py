@@ -35,6 +35,7 @@ def basic_sample(
             presence=_presence(node, codes, is_remote),
             is_learner=node.learner,
             has_contact="out-of-touch" not in codes,
+            has_leader=page is None or bool(page.leader),
             alarms=[str(flag.name) for flag in AlarmFlag if page and page.alarms & flag],
         )
         if member.presence == "down" and node.exit is not None:

@@ -16,7 +16,7 @@ from conclave.cluster.diagnosis.sample import Durations, MemberSample
 
 SERIES: Final = re.compile(
     rb"\n((?:etcd_(?:server_(?:id|version|quota|proposals_comm)|mvcc_(?:db|put)|debugging_mvcc_events"
-    rb"|network_(?:client|peer_rec)|disk_defrag_in|[a-z_]+_seconds_(?=sum|count))"
+    rb"|network_(?:client|peer_rec|peer_sent_b)|disk_defrag_in|[a-z_]+_seconds_(?=sum|count))"
     rb"|grpc_server_msg_rec|process_(?:cpu|start)|conclave_writer)\w*)"
     rb'(?:\{\w+="([^"]*)"[^\n]*\})? (\S+)'
 )
@@ -75,6 +75,9 @@ def fill(member: MemberSample, before: Reading, now: Reading, names: Mapping[str
         count, sum_s = (growth(f"{name}_seconds_{part}", label) for part in ("count", "sum"))
         return Durations(int(count), round(sum_s * 1e3, 1))
 
+    def by_peer(name: str) -> dict[str, int]:
+        return dict(+Counter({peer: int(growth(name, i)) for i, peer in names.items()}))
+
     member.syncs = durations("etcd_disk_wal_fsync_duration")
     if now.is_conclave:  # etcd's own round trips are averages over minutes
         trips = {
@@ -83,10 +86,8 @@ def fill(member: MemberSample, before: Reading, now: Reading, names: Mapping[str
         member.round_trips = {name: each for name, each in trips.items() if each.count}
     else:
         member.commits = durations("etcd_disk_backend_commit_duration")
-    received = {
-        n: int(growth("etcd_network_peer_received_bytes_total", i)) for i, n in names.items()
-    }
-    member.peer_bytes = dict(+Counter(received))
+    member.peer_bytes = by_peer("etcd_network_peer_received_bytes_total")
+    member.peer_sent_bytes = by_peer("etcd_network_peer_sent_bytes_total")
     member.entries = int(growth("etcd_server_proposals_committed_total"))
     methods = now.series.get("grpc_server_msg_received_total", {}).keys() - OBSERVATION
     member.requests = dict(

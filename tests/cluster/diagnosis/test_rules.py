@@ -35,6 +35,8 @@ LOSSY = {"reads_ms": [1.5, 2, 205, 2, 2]}
 GONE = {**RECORDED, "syncs": Durations(), "requests": {}, "cpu_ms": None, "process": None}
 SILENT = {**GONE, "presence": "silent", "pings_ms": [3000], "pings_failed": 1}
 NO_READS = {"reads_ms": [3000] * 5, "reads_failed": 5, "has_contact": False}
+NO_LEADER = {**NO_READS, "has_leader": False}
+MUTE = {"pings_ms": [1500], "pings_failed": 1, "echoes_ms": [], "cpu_ms": 0, "process": Process()}
 RANGES = {"requests": {"Range": 50, "Put": 70}, "sent_bytes": 52 * MIB, "cpu_ms": 700}
 TRIPS = {"round_trips": dict.fromkeys(("n2", "n3", "n4", "n5"), Durations(5, 5))}
 FULL = {"database_bytes": 90 * MIB, "in_use_bytes": 90 * MIB}
@@ -98,6 +100,10 @@ UNWELL = {
         samples(n2={"syncs": Durations(), "disk_wait_ms": 4000}),
         samples(n2={"syncs": Durations(), "peer_bytes": {"n1": 900}, **NO_READS}),
     ],
+    "disk n1 stalled": [
+        samples(size=1, n1=NO_READS),
+        samples(4) + samples(1, n1={"syncs": Durations(22, 940)}) + samples(5),
+    ],
     "disk n2 full": [
         samples(n2={**GONE, "presence": "down", "exit": "exit code 74: No space left on device"}),
         samples(n2={"process": Process(disk_free_bytes=0)}),
@@ -136,18 +142,28 @@ UNWELL = {
         ),
     ],
     "network n1 loss": [samples(n2=LOSSY, n3=LOSSY)],
-    "network n2 cut": [samples(n2={**NO_READS, "syncs": Durations()})],
+    "network n2 cut": [
+        samples(n2={**NO_LEADER, "syncs": Durations()}),
+        samples(n2={**NO_READS, "peer_bytes": {"n1": 900}, "peer_sent_bytes": {"n1": 800}}),
+    ],
     "network n1 cut": [
         samples(3, size=5, everyone=RECORDED, n1=TRIPS)
-        + samples(1, size=5, everyone=RECORDED, n5={"has_contact": False})
-        + samples(4, size=5, leader="n2", term=3, everyone=RECORDED, n1={"has_contact": False}),
+        + samples(1, size=5, everyone=RECORDED, n5={"has_contact": False, "has_leader": False})
+        + samples(
+            4,
+            size=5,
+            leader="n2",
+            term=3,
+            everyone=RECORDED,
+            n1={"has_contact": False, "has_leader": False},
+        ),
         samples(
             3,
             everyone=RECORDED,
             n1={"round_trips": {"n3": Durations(5, 5)}, "unanswered": {"n2": 0.1, "n3": 0.08}},
-            n2={"has_contact": False},
+            n2={"has_contact": False, "has_leader": False},
         ),
-        samples(2) + samples(1, leader=None) + samples(7, leader="n2", term=3, n1=NO_READS),
+        samples(2) + samples(1, leader=None) + samples(7, leader="n2", term=3, n1=NO_LEADER),
     ],
     "load n3 None": [
         samples(everyone=reads(17), n3={**RANGES, **reads(30), "pings_ms": [1, 20] * 3})
@@ -156,15 +172,24 @@ UNWELL = {
     "space None None": [samples(everyone=FULL), samples(everyone={"alarms": ["NOSPACE"]})],
     "space None fragmentation": [samples(everyone={"database_bytes": 90 * MIB})],
     "down n1 exited": [
-        samples(2, leader=None, everyone=NO_READS, n1={**GONE, "presence": "down"})
+        samples(2, leader=None, everyone=NO_LEADER, n1={**GONE, "presence": "down"})
         + samples(8, leader="n2", term=3, n1={**GONE, "presence": "down"})
     ],
     "down n2 paused": [
+        samples(2, n2={**MUTE, **NO_READS}),
         samples(n2={**SILENT, "accepts_connections": True}),
         samples(n2={**GONE, "silence_ms": 5000, "process": Process(is_stopped=True)}),
     ],
-    "undecided n2 None": [samples(n2=SILENT), samples(n2={**UNEVEN, "retransmissions": 4})],
-    "undecided None None": [samples(leader=None, everyone=NO_READS), samples(everyone=SILENT)],
+    "undecided n2 None": [
+        samples(everyone=RECORDED, n1=TRIPS, n2={"has_contact": False}),
+        samples(n2=SILENT),
+        samples(n2={**UNEVEN, "retransmissions": 4}),
+    ],
+    "undecided None None": [
+        samples(everyone=reads(200), n1={**GONE, "presence": "hidden"}),
+        samples(leader=None, everyone=NO_LEADER),
+        samples(everyone=SILENT),
+    ],
     "down n3 exited, disk n2 slow": [
         samples(everyone=reads(200), n2=syncs(100), n3={**GONE, "presence": "down"})
     ],

@@ -11,7 +11,7 @@ import pytest
 
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.places import data_root
-from conclave.cluster.measurement.records.incident_file import append_incident
+from conclave.cluster.measurement.records.incident_file import Record, append_record
 from conclave.cluster.model.diagnosis import Cause
 from conclave.cluster.settings.config import ClusterConfig, Identity, save
 from conclave.tools.cli.framework.exit import Exit
@@ -90,7 +90,9 @@ def test_stopped_cluster_is_explained_from_its_files(run: RunConclave) -> None:
     directory.mkdir(parents=True)
     save(directory / "cluster.json", config, Identity.draw(config.names))
     began, ended = (rfc3339(datetime.now(UTC) - timedelta(minutes=ago)) for ago in (30, 29))
-    append_incident(paths_of("default").incidents, incident(began=began, ended=ended))
+    past = incident(began=began, ended=ended)
+    record = Record(incident=past, leaderships={ended: past["causes"][0]})
+    append_record(paths_of("default").incidents, record)
     elected = {"seq": 1, "ts": ended, "t_ms": 1.0, "type": "leader.elected", "node": "n1"}
     paths_of("default").events.write_text(json.dumps({**elected, "term": 3}) + "\n")
 
