@@ -101,7 +101,7 @@ UNWELL = {
         samples(n2={"syncs": Durations(), "peer_bytes": {"n1": 900}, **NO_READS}),
     ],
     "disk n1 stalled": [
-        samples(size=1, n1=NO_READS),
+        samples(size=1, n1={**NO_READS, "syncs": Durations()}),
         samples(4) + samples(1, n1={"syncs": Durations(22, 940)}) + samples(5),
     ],
     "disk n2 full": [

@@ -92,11 +92,7 @@ def observed(session: Session, options: dict[str, Any], for_ms: float) -> Diagno
     source = source_of(session, options)
     if session.draws:
         session.note(f"observing for {format_duration(for_ms)}…")
-    try:
-        return source.diagnose(for_ms=round(for_ms))
-    except NotRunning as error:
-        error.hint += "; diagnose --since 1h explains the past of a stopped cluster"
-        raise
+    return source.diagnose(for_ms=round(for_ms))
 
 
 def recorded(session: Session, options: dict[str, Any], since_ms: float) -> DiagnosisDocument:
