@@ -70,7 +70,8 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
 def _is_starved(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
     if member.is_held:
         return True
-    if found_at(earlier, member.name, "load") or _has_own_slow_disk(member, earlier):
+    has_other_cause = found_at(earlier, member.name, "load") or _has_own_slow_disk(member, earlier)
+    if has_other_cause or member.may_have_paused:
         return False
     times_itself = not (member.pings_ms or member.last.lateness_includes_disk)
     if member.queued >= QUEUED or (member.processes and times_itself):

@@ -94,6 +94,8 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
 
 
 def _is_slow(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
+    if member.may_have_paused:
+        return False
     pauses = member.is_held or not member.last.lateness_includes_disk
     has_load = any(each.cause == "load" for each in earlier)
     stall_ms = max(STALL_MS * (1 + has_load), 2 * member.silence_ms * pauses)

@@ -93,7 +93,11 @@ class Link:
         least_ms = max(DELAY_MS, self.mean_ms / 2)
         slow = sum(max(each) >= least_ms for each in self.delays_ms)
         lasts = slow >= min(SLOW_SAMPLES_MIN, len(self.delays_ms) / 2)
-        return self.is_cut or self.is_lossy or (lasts and self.excess_ms >= DELAY_MS)
+        # A rare loss changes the mean little.
+        late_ms = max(LOST_MS, WAITS * self.explained_ms)
+        is_often_late = sum(max(each) >= late_ms for each in self.delays_ms) > SLOW_SAMPLES_MIN
+        is_delayed = lasts and self.excess_ms >= DELAY_MS
+        return self.is_cut or self.is_lossy or is_delayed or is_often_late
 
     @property
     def is_lossy(self) -> bool:

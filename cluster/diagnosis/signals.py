@@ -17,6 +17,9 @@ from conclave.cluster.diagnosis.sample import Durations, Measurements, MemberSam
 SLOW_PING_MS: Final = 10.0
 RAFT_BYTES: Final = 150
 """The heartbeats of one sample, or their responses, are larger. Keep-alives are smaller."""
+LONG_SILENCE_MS: Final = 1_000.0
+STATUS_SYNCS: Final = 4.0
+"""etcd's status waits for at most so many syncs."""
 ECHO_RATIO: Final = 0.4
 THROTTLED: Final = 0.05
 
@@ -101,6 +104,13 @@ class Member:
         """The longest time in which it did not respond."""
         longest_ms = (max(each.silence_ms, each.lateness.mean_ms) for each in self.samples)
         return max((*self.pings_ms, *longest_ms))
+
+    @property
+    def may_have_paused(self) -> bool:
+        """Whether a long pause and a few stalled syncs would look alike. They do in the records of
+        a remote etcd: its status waits for both, and a pause lengthens a sync."""
+        is_long = self.silence_ms >= max(LONG_SILENCE_MS, STATUS_SYNCS * self.syncs.mean_ms)
+        return is_long and self.last.lateness_includes_disk and not self.processes
 
     @cached_property
     def cpu(self) -> float:

@@ -30,7 +30,10 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     if silent or any(each.cause in EXPLANATIONS for each in earlier):
         return
     stuck = [each for each in seen.running if each.is_stuck and len(each.troubled) > 1]
-    if len(stuck) == 1:
+    paused = [each for each in seen.running if each.may_have_paused]
+    if len(paused) == 1:
+        yield _paused(seen, paused[0])
+    elif len(stuck) == 1:
         yield _stuck(stuck[0])
     elif seen.leader is None or all(map(lacks_contact, (each.last for each in seen.running))):
         yield _no_quorum(seen)
@@ -95,6 +98,17 @@ def _unreachable(seen: Signals) -> Finding:
         f"The members are down, or the observer cannot reach them{f' ({errors})' * bool(errors)}.",
         "check on the machine of a member whether it runs, and at which address it listens",
         ["down", "network"],
+    )
+
+
+def _paused(seen: Signals, member: Member) -> Finding:
+    return _finding(
+        member.name,
+        f"it did not respond for {duration(member.silence_ms)}",
+        "Its process was paused, its disk stalled, or the link from the observer failed.",
+        f"read the log of {member.name}, or run {command(seen.measured, 'diagnose')} meanwhile",
+        ["cpu", "disk"],
+        silence_ms=member.silence_ms,
     )
 
 

@@ -121,7 +121,7 @@ def test_user_of_a_command_applies_only_to_that_command(tmp_path):
 
 def test_new_supervisor_acts_as_its_user_and_not_as_its_certificate(tmp_path):
     with (
-        Staging(tmp_path / "etcd", 1, tls=True, flags=["--bcrypt-cost=14"]) as staging,
+        Staging(tmp_path / "etcd", 1, tls=True, flags=["--bcrypt-cost=12"]) as staging,
         operator_of(staging, tmp_path) as home,
     ):
         add_users(staging)

@@ -67,7 +67,7 @@ def recorded_diagnosis(
         "samples": [],
     }
     with suppress(ClusterError):
-        if (stored := load(paths.config)) is not None:
+        if (stored := load(paths.config)) is not None and not stored[0].target:
             document["settings"] = settings_of(stored[0])
     return document
 

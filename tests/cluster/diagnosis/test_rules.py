@@ -135,6 +135,7 @@ UNWELL = {
         samples(size=5, everyone=reads(60)),
     ],
     "network n3 loss": [
+        (samples(1, n3={"reads_ms": [1.5, 2, 160, 2, 2]}) + samples(1)) * 5,
         samples(n3=LOSSY),
         samples(
             everyone=RECORDED,
@@ -181,6 +182,10 @@ UNWELL = {
         samples(n2={**GONE, "silence_ms": 5000, "process": Process(is_stopped=True)}),
     ],
     "undecided n2 None": [
+        samples(
+            everyone={**RECORDED, "process": None, "lateness_includes_disk": True},
+            n2={"silence_ms": 4000, **syncs(400)},
+        ),
         samples(everyone=RECORDED, n1=TRIPS, n2={"has_contact": False}),
         samples(n2=SILENT),
         samples(n2={**UNEVEN, "retransmissions": 4}),
