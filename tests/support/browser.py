@@ -6,14 +6,20 @@ expects one removes it from `complaints`.
 
 from __future__ import annotations
 
+import shlex
 import shutil
+import socket
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
 from playwright.sync_api import Browser, ConsoleMessage, Page, sync_playwright
 
+from tests.support import refusal
 from tests.support.live_cluster import LiveCluster
 
 PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
@@ -33,14 +39,25 @@ def find_browser() -> str:
 
 @contextmanager
 def running_browser() -> Iterator[Browser]:
-    program = find_browser()
-    with sync_playwright() as playwright:
+    found = find_browser()
+    with TemporaryDirectory() as directory, sync_playwright() as playwright:
+        program = _ignoring_networks(found, Path(directory)) if refusal.POSSIBLE else found
         # Its own sandbox takes rights that containers do not give; it sees nothing but our page.
         browser = playwright.chromium.launch(executable_path=program, chromium_sandbox=False)
         try:
             yield browser
         finally:
             browser.close()
+
+
+def _ignoring_networks(program: str, directory: Path) -> Path:
+    """Chromium aborts its requests when an address of the machine changes, and other tests make
+    networks. Without a raw socket for netlink, it does not notice."""
+    words = sys.executable, "-I", refusal.__file__, "EPERM", f"socket={socket.SOCK_RAW}", program
+    script = directory / "browser"
+    script.write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
+    script.chmod(0o755)
+    return script
 
 
 class Visit:

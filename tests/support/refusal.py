@@ -21,6 +21,7 @@ from typing import Final
 NUMBERS: Final = {
     "madvise": 28,
     "mincore": 27,
+    "socket": 41,
     "setpriority": 141,
     "getpriority": 140,
     "sched_setparam": 142,
