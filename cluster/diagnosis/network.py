@@ -191,7 +191,9 @@ def _link(
 
 def _trouble_ms(seen: Signals, end: Member, follower: Member, earlier: Sequence[Finding]) -> float:
     """The delay of a follower's reads that the findings at one end of its link can cause."""
-    found_ms = sum(each.weight_ms for each in found_at(earlier, end.name, "cpu", "load"))
+    found = found_at(earlier, end.name, "cpu", "load")
+    # The pings already count for a busy machine.
+    found_ms = sum(each.weight_ms for each in found if each.node or each.cause == "load")
     # A slow disk builds up a queue.
     found_ms += 2 * sum(each.weight_ms for each in found_at(earlier, end.name, "disk"))
     if any(each.cause == "load" for each in earlier):  # it may slow all members

@@ -7,7 +7,7 @@ import pytest
 from tests.blind.plan import Case, Fault
 from tests.blind.run import Options, run_case
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.quiet]
 
 
 @pytest.mark.parametrize(
