@@ -6,6 +6,7 @@ A cluster that serves much, and quickly, is well. So there must be both work and
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from statistics import median_low
 from typing import Any, Final
 
 from conclave.cluster.diagnosis.finding import Finding, duration, percent, size
@@ -20,6 +21,8 @@ BUSY_CPU: Final = 0.15
 EXPENSIVE_CPU: Final = 0.5
 """Without it, for example for ranges that only count."""
 DELAY_MS: Final = 5.0
+STALLS_MAX: Final = 25.0
+"""A load delays a read at most about so many times as long as a ping. More has another cause."""
 UNEVEN: Final = 2.0
 """One member is named if it has so many times the traffic of each other."""
 
@@ -30,8 +33,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         if any(each.is_defragmenting for each in member.samples):
             yield _defragmentation(member)
             return
-    delay_ms = max((_delay_ms(each) for each in members), default=0.0)
-    if delay_ms < DELAY_MS:
+    if not members:
         return
     puts = max(each.rate(lambda sample: sample.puts) for each in members)
     traffic = max(sum(map(_traffic, members)), puts / HEAVY_REQUESTS)
@@ -40,7 +42,9 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     busiest = max(members, key=measure)
     is_alone = all(measure(busiest) >= UNEVEN * measure(e) for e in seen.others(busiest))
     cpu = _wanted_cpu(busiest) if is_alone else busiest.cpu
-    if is_heavy or (cpu >= EXPENSIVE_CPU and busiest.requests):
+    # A load delays its own member, or most of them.
+    delay_ms = max(median_low(map(_delay_ms, members)), _delay_ms(busiest) * is_alone)
+    if delay_ms >= DELAY_MS and (is_heavy or (cpu >= EXPENSIVE_CPU and busiest.requests)):
         yield _overload(seen, [busiest] if is_alone else members, busiest, delay_ms)
 
 
@@ -104,7 +108,7 @@ def _overload(seen: Signals, members: list[Member], busiest: Member, delay_ms: f
         },
         details=details,
         next=step + advice.get(details["request"], ""),
-        weight_ms=delay_ms,
+        weight_ms=min(delay_ms, DELAY_MS + STALLS_MAX * max(e.stall_ms for e in seen.running)),
     )
 
 

@@ -196,8 +196,9 @@ def _trouble_ms(seen: Signals, end: Member, follower: Member, earlier: Sequence[
     found_ms = sum(each.weight_ms for each in found if each.node or each.cause == "load")
     # A slow disk builds up a queue.
     found_ms += 2 * sum(each.weight_ms for each in found_at(earlier, end.name, "disk"))
-    if any(each.cause == "load" for each in earlier):  # it may slow all members
-        found_ms += seen.usual(lambda each: each.wait_ms(each.reads_ms) or each.stall_ms, follower)
+    if load_ms := sum(e.weight_ms for e in earlier if e.cause == "load"):  # it may slow all members
+        usual_ms = seen.usual(lambda each: each.wait_ms(each.reads_ms) or each.stall_ms, follower)
+        found_ms += min(usual_ms, load_ms)
     return WAITS * found_ms
 
 

@@ -32,6 +32,7 @@ METRICS_S: Final = 0.25
 """How long a sample waits for metrics. Later ones count for the next sample."""
 OUTER_METRICS_S: Final = 2.0
 """The same for the first and the last reading."""
+ROLES: Final = {False: "follower", True: "learner"}
 
 
 class ObservedMembers:
@@ -131,11 +132,7 @@ class ObservedMembers:
         return [
             {
                 "name": node.name,
-                "role": "leader"
-                if node.name == leader
-                else "learner"
-                if node.learner
-                else "follower",
+                "role": "leader" if node.name == leader else ROLES[node.learner],
                 "version": self._readings.get(node.name, nothing).label("etcd_server_version"),
             }
             for node in self._nodes

@@ -39,6 +39,7 @@ NO_LEADER = {**NO_READS, "has_leader": False}
 MUTE = {"pings_ms": [1500], "pings_failed": 1, "echoes_ms": [], "cpu_ms": 0, "process": Process()}
 RANGES = {"requests": {"Range": 50, "Put": 70}, "sent_bytes": 52 * MIB, "cpu_ms": 700}
 TRIPS = {"round_trips": dict.fromkeys(("n2", "n3", "n4", "n5"), Durations(5, 5))}
+BUSY = {"requests": {"Put": 400}, "cpu_ms": 300}
 FULL = {"database_bytes": 90 * MIB, "in_use_bytes": 90 * MIB}
 
 
@@ -124,7 +125,10 @@ UNWELL = {
         )
     ],
     "cpu None busy": [samples(everyone={**STARVED, "process": Process(queued_ms=700)})],
+    "network n1 delay, load None None": [samples(everyone={**BUSY, **reads(400)})],
+    "disk n1 slow, load None None": [samples(everyone={**BUSY, **reads(600)}, n1=syncs(183))],
     "network n2 delay": [
+        samples(everyone=BUSY, n2=reads(140)),
         samples(n2=reads(140)),
         samples(
             everyone=RECORDED, n1={"round_trips": {"n2": Durations(5, 700), "n3": Durations(5, 5)}}
