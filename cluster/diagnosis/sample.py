@@ -39,7 +39,6 @@ class Process(Struct, kw_only=True, omit_defaults=True):
     throttled_ms: float = 0.0
     """The time for which the CPU limit of its cgroup has held it."""
     disk_free_bytes: int | None = None
-    disk_bytes: int | None = None
 
 
 class MemberSample(Struct, kw_only=True, omit_defaults=True):
@@ -86,8 +85,6 @@ class MemberSample(Struct, kw_only=True, omit_defaults=True):
     """Commits of a real etcd's database file."""
     disk_wait_ms: float = 0.0
     """The age of its oldest write that is not on disk yet."""
-    entries: int = 0
-    """The growth of its commit index."""
 
     cpu_ms: float | None = None
     requests: dict[str, int] = {}

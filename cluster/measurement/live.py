@@ -52,9 +52,10 @@ async def diagnose_live(
     )
     if any(sample.machine_busy is not None for sample in samples):
         measured.busy_processes = await asyncio.to_thread(neighbours.busiest, members.pids())
-    if any(each["cause"] == "space" for each in diagnose(measured).causes):
-        measured.keyspace = await members.keyspace()
     causes, not_seen = diagnose(measured)
+    if any(each["cause"] == "space" for each in causes):
+        measured.keyspace = await members.keyspace()
+        causes, not_seen = diagnose(measured)
     return {
         "schema": DIAGNOSIS_SCHEMA,
         "cluster": supervisor.config.name,

@@ -66,7 +66,6 @@ class Machine:
             with suppress(OSError):
                 disk = os.statvfs(store)
                 found.disk_free_bytes = disk.f_bavail * disk.f_frsize
-                found.disk_bytes = disk.f_blocks * disk.f_frsize
         if pid is not None and (stat := _stat(pid)):
             found.is_stopped = stat[0] == "T" or pid in self._stopped
             self._stopped.discard(pid)

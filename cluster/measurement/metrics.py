@@ -15,7 +15,7 @@ from typing import Final
 from conclave.cluster.diagnosis.sample import Durations, MemberSample
 
 SERIES: Final = re.compile(
-    rb"\n((?:etcd_(?:server_(?:id|version|quota|proposals_comm)|mvcc_(?:db|put)|debugging_mvcc_events"
+    rb"\n((?:etcd_(?:server_(?:id|version|quota)|mvcc_(?:db|put)|debugging_mvcc_events"
     rb"|network_(?:client|peer_rec|peer_sent_b)|disk_defrag_in|[a-z_]+_seconds_(?=sum|count))"
     rb"|grpc_server_msg_rec|process_(?:cpu|start)|conclave_writer)\w*)"
     rb'(?:\{\w+="([^"]*)"[^\n]*\})? (\S+)'
@@ -88,7 +88,6 @@ def fill(member: MemberSample, before: Reading, now: Reading, names: Mapping[str
         member.commits = durations("etcd_disk_backend_commit_duration")
     member.peer_bytes = by_peer("etcd_network_peer_received_bytes_total")
     member.peer_sent_bytes = by_peer("etcd_network_peer_sent_bytes_total")
-    member.entries = int(growth("etcd_server_proposals_committed_total"))
     methods = now.series.get("grpc_server_msg_received_total", {}).keys() - OBSERVATION
     member.requests = dict(
         +Counter({m: int(growth("grpc_server_msg_received_total", m)) for m in methods})

@@ -41,7 +41,6 @@ class Followed:
     """One process of a member, as of the previous sample."""
 
     totals: Totals
-    commit: int
     growth: Growth = field(default_factory=Growth)
 
 
@@ -118,12 +117,11 @@ class Sampler:
         if before is None or before.totals.process != totals.process:
             if before is not None and self._is_connected:
                 self._mark_restart(node.name)
-            before = self._followed[node.name] = Followed(totals, page.commit)
+            before = self._followed[node.name] = Followed(totals)
         late_ms = max(0, totals.late_ns - before.totals.late_ns) / 1e6
         wakeups = max(0, totals.wakeups - before.totals.wakeups)
         member.lateness = Durations(wakeups, round(late_ms, 1))
-        member.entries = max(0, page.commit - before.commit)
-        before.totals, before.commit = totals, page.commit
+        before.totals = totals
         if totals.read_at_ns or not self._is_etcd:
             self._add_totals(node.name, before.growth, totals)
 

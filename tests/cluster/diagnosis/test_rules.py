@@ -20,7 +20,6 @@ CALM = {
     "echoes_ms": [0.3, 0.4, 0.3, 0.3, 0.4],
     "reads_ms": [1.5, 2.0, 4.0, 1.8, 2.2],
     "syncs": Durations(20, 40),
-    "entries": 20,
     "cpu_ms": 50,
     "requests": {"Put": 7},
     "database_bytes": MIB,
@@ -66,7 +65,7 @@ def causes(found, **more):
 WELL = {
     "calm": samples(),
     "one member": samples(size=1),
-    "idle": samples(everyone={"syncs": Durations(), "entries": 0, "requests": {}}),
+    "idle": samples(everyone={"syncs": Durations(), "requests": {}}),
     "much load, served quickly": samples(everyone={"requests": {"Put": 5000}, "cpu_ms": 800}),
     "one slow moment": samples(9)
     + samples(1, everyone={**reads(250), "syncs": Durations(20, 300)}),
