@@ -281,9 +281,11 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
     ),
     "Unsafe feature": (
         *_idle(LEVELDB, ("unsafe-no-fsync", SWITCH, "false")),
-        *_refused(
-            "use `conclave up --from-snapshot FILE`",
-            ("force-new-cluster", SWITCH, "false"),
+        Flag(
+            "force-new-cluster",
+            SWITCH,
+            "false",
+            "Start as the only member of a cluster, with this member's data.",
         ),
     ),
     "Program": (

@@ -74,6 +74,8 @@ class Settings:
     """Listeners that accept no client until authentication is enabled."""
     snapshot: Path | None = None
     """The data with which a new cluster begins."""
+    force_new_cluster: bool = False
+    """Whether to remove the other members, and continue alone."""
 
 
 def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Settings:
@@ -124,6 +126,7 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
         log_level=_one_of("log-level", parsed.text("log-level"), LEVELS),
         log_format=_one_of("log-format", parsed.text("log-format"), LOG_FORMATS),
         log_outputs=_log_outputs(parsed),
+        force_new_cluster=parsed.switch("force-new-cluster"),
     )
 
 
