@@ -47,7 +47,12 @@ from conclave.cluster.model.request_id import current_request_id
 
 if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess
-    from conclave.cluster.model.backup import RestoredSnapshot, SavedSnapshot, SnapshotStatus
+    from conclave.cluster.model.backup import (
+        RestoredSnapshot,
+        SavedSnapshot,
+        SnapshotList,
+        SnapshotStatus,
+    )
     from conclave.cluster.model.diagnosis import DiagnosisDocument
     from conclave.cluster.model.document import (
         Affected,
@@ -71,7 +76,9 @@ if TYPE_CHECKING:
         StatusDocument,
     )
     from conclave.cluster.model.point import TrapFault
+    from conclave.cluster.model.reconfigured import Reconfigured
     from conclave.cluster.model.recovery import Recovery, Replaced
+    from conclave.cluster.model.restored_keys import RestoredKeys
     from conclave.cluster.model.service_settings import ServiceSettings
 
 __all__ = ["ClusterClient", "KnownCluster", "known_clusters"]
@@ -101,7 +108,7 @@ Kubernetes takes long on a busy machine."""
 OWN_LIMITS_MS = {
     **IDLE_MS,
     "restore": RESTORE_MS,
-    **dict.fromkeys(("recover", "install"), OPERATION_MS),
+    **dict.fromkeys(("recover", "install", "reconfigure", "kv.restore"), OPERATION_MS),
     **dict.fromkeys(("snapshot.save", "snapshot.status", "snapshot.restore"), OPERATION_MS),
 }
 """For commands without `timeout_ms`. An earlier supervisor reports no progress, so there these
@@ -139,10 +146,13 @@ class ClusterClient:
         """The status of the whole cluster, never cached."""
         return _with_new_fields(self._get("/v1/status"))
 
-    def health(self, *, heartbeat_max_ms: float | None = None) -> HealthDocument:
+    def health(
+        self, *, heartbeat_max_ms: float | None = None, strict: bool = False
+    ) -> HealthDocument:
         """Whether all is well, with the reasons if not. Heartbeats that take longer than
-        `heartbeat_max_ms`, or go unanswered, degrade the result."""
-        return cast("HealthDocument", self.call("health", heartbeat_max_ms=heartbeat_max_ms))
+        `heartbeat_max_ms`, or go unanswered, degrade the result. With `strict`, so do warnings."""
+        health = self.call("health", heartbeat_max_ms=heartbeat_max_ms, strict=strict)
+        return cast("HealthDocument", health)
 
     def leader(self) -> LeaderDocument:
         """The leader, after a majority has confirmed it.
@@ -282,9 +292,19 @@ class ClusterClient:
         """Resume paused processes (SIGCONT)."""
         return self._on_nodes("resume", selectors)
 
-    def defrag(self, selectors: Sequence[str], *, timeout_ms: int | None = None) -> Affected:
+    def reconfigure(self, settings: Mapping[str, Any]) -> Reconfigured:
+        """Restart the nodes one at a time with other values for some fields of `cluster.json`."""
+        return cast("Reconfigured", self.call("reconfigure", settings=settings))
+
+    def defrag(
+        self,
+        selectors: Sequence[str],
+        *,
+        timeout_ms: int | None = None,
+        if_free: float | None = None,
+    ) -> Affected:
         """Rewrite the databases of nodes without their unused space, one after the other."""
-        return self._on_nodes("defrag", selectors, timeout_ms=timeout_ms)
+        return self._on_nodes("defrag", selectors, timeout_ms=timeout_ms, if_free=if_free)
 
     def promote(self, selectors: Sequence[str], *, timeout_ms: int | None = None) -> Affected:
         """Turn learners into voters, as soon as they have caught up."""
@@ -306,9 +326,13 @@ class ClusterClient:
         """Restart all members with a saved state; returns when the cluster is ready."""
         return self.call("restore", name=name)
 
-    def save_snapshot(self, path: str) -> SavedSnapshot:
+    def save_snapshot(self, path: str, *, compress: bool = False) -> SavedSnapshot:
         """Save a snapshot at an absolute path."""
-        return cast("SavedSnapshot", self.call("snapshot.save", path=path))
+        return cast("SavedSnapshot", self.call("snapshot.save", path=path, compress=compress))
+
+    def snapshots(self, directory: str | None = None) -> SnapshotList:
+        """List the scheduled backups, by default those in the cluster's own directory."""
+        return cast("SnapshotList", self.call("snapshot.list", directory=directory))
 
     def snapshot_status(self, path: str) -> SnapshotStatus:
         """Check the snapshot at an absolute path."""
@@ -322,6 +346,30 @@ class ClusterClient:
             "snapshot.restore", path=path, bump_revision=bump_revision, dry_run=dry_run
         )
         return cast("RestoredSnapshot", done)
+
+    def restore_keys(
+        self,
+        key: str,
+        *,
+        prefix: bool = False,
+        revision: int | None = None,
+        at: str | None = None,
+        snapshot: str | None = None,
+        delete_extras: bool = False,
+        dry_run: bool = False,
+    ) -> RestoredKeys:
+        """Write keys again as they were at a revision, at a time, or in a snapshot."""
+        done = self.call(
+            "kv.restore",
+            key=key,
+            prefix=prefix,
+            revision=revision,
+            at=at,
+            snapshot=snapshot,
+            delete_extras=delete_extras,
+            dry_run=dry_run,
+        )
+        return cast("RestoredKeys", done)
 
     def recover(self, *, dry_run: bool = False) -> Recovery:
         """Bring back a cluster that has lost its majority for good, or only plan that."""
@@ -676,7 +724,7 @@ class ClusterClient:
             deadline_ms: time limit of the call, if longer than the command's own.
         """
         given = {name: value for name, value in params.items() if value is not None}
-        for flag in ("force", "lose_disk"):
+        for flag in ("force", "lose_disk", "strict", "compress"):
             if given.get(flag) is False:
                 del given[flag]  # the supervisor of an earlier version refuses the parameter
         extends = not deadline_ms and self.given_timeout_ms is None and self._until is None

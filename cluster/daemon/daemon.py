@@ -40,6 +40,7 @@ from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.disk_loss import DiskLoss
+from conclave.cluster.management.data.key_commands import KeyCommands
 from conclave.cluster.management.data.maintenance_commands import MaintenanceCommands
 from conclave.cluster.management.data.recovery_commands import RecoveryCommands
 from conclave.cluster.management.data.replacement import Replacement
@@ -212,6 +213,7 @@ class Daemon:
         SavedStates(self._commands, self._registry, replacement)
         RecoveryCommands(self._commands, replacement, worker)
         MaintenanceCommands(self._commands, requests, worker, self.status, self._token)
+        KeyCommands(self._commands, requests, worker)
         if config.is_connected:
             self._connect_engine()
         self._seeding = Seeding(config, replacement, worker)

@@ -13,6 +13,8 @@ from typing import NamedTuple
 from conclave.cluster.management import params
 from conclave.cluster.management.params import Params
 from conclave.cluster.model import backup, diagnosis, document, recovery
+from conclave.cluster.model.reconfigured import Reconfigured
+from conclave.cluster.model.restored_keys import RestoredKeys
 
 
 class Method(NamedTuple):
@@ -48,12 +50,15 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
             "every etcd request. `login` contains a target's user and password, and is otherwise "
             "`null`.",
         ),
+        "reconfigure": Method(params.Reconfigure, Reconfigured),
         "down": Method(params.Down, "stopped wiped"),
     },
     "Data": {
         "snapshot.save": Method(params.SaveSnapshot, backup.SavedSnapshot),
         "snapshot.status": Method(params.CheckSnapshot, backup.SnapshotStatus),
+        "snapshot.list": Method(params.ListSnapshots, backup.SnapshotList),
         "snapshot.restore": Method(params.RestoreSnapshot, backup.RestoredSnapshot),
+        "kv.restore": Method(params.RestoreKeys, RestoredKeys),
         "save": Method(params.Save, "name ms"),
         "restore": Method(params.Restore, "name ms restarted"),
         "recover": Method(params.Recover, recovery.Recovery),

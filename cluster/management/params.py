@@ -14,6 +14,7 @@ from typing import Annotated, Any, TypeVar
 
 import msgspec
 
+from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.digest import DIGEST_LENGTH_MAX
 from conclave.cluster.model.document import (
     DiskFailure,
@@ -159,6 +160,16 @@ class Defrag(OnNodes, frozen=True):
 
     timeout_ms: Milliseconds | None = None
     """Time out after this duration. Default: after 2 minutes without progress."""
+    if_free: Share | None = None
+    """Skip the nodes whose database has a smaller fraction of unused space."""
+
+
+class Reconfigure(Params, frozen=True):
+    """Restart the nodes one at a time with other settings, as `conclave up --rolling` does. The
+    change goes on if the client disconnects."""
+
+    settings: dict[str, Any]
+    """The fields of `cluster.json` to change, such as `quota_backend_bytes`."""
 
 
 class Authenticate(Params, frozen=True):
@@ -206,6 +217,8 @@ class Health(Params, frozen=True):
     heartbeat_max_ms: Period | None = None
     """The cluster is degraded if heartbeats on a link take longer than this, or go unanswered.
     The response waits for the next heartbeats, at most 2 s."""
+    strict: bool = False
+    """The cluster is degraded if it has `warnings`."""
 
 
 class Diagnose(Params, frozen=True):
@@ -275,13 +288,20 @@ class OnSnapshot(Params, frozen=True):
     """An absolute path, as the supervisor sees it."""
 
     def __post_init__(self) -> None:
-        if not self.path.startswith("/") or "\0" in self.path:
-            raise ValueError(f"'path' must be an absolute path, not {self.path!r}")
+        _check_absolute("path", self.path)
+
+
+def _check_absolute(name: str, path: str) -> None:
+    if not path.startswith("/") or "\0" in path:
+        raise ValueError(f"{name!r} must be an absolute path, not {path!r}")
 
 
 class SaveSnapshot(OnSnapshot, frozen=True):
     """Save a snapshot of the most current node, as `conclave snapshot save` does. The save goes on
     if the client disconnects."""
+
+    compress: bool = False
+    """Compress the file with gzip."""
 
     def __post_init__(self) -> None:
         OnSnapshot.__post_init__(self)
@@ -293,15 +313,55 @@ class CheckSnapshot(OnSnapshot, frozen=True):
     """Check the checksum and all pages of a snapshot, as `conclave snapshot status` does."""
 
 
+class ListSnapshots(Params, frozen=True):
+    """List the scheduled backups, as `conclave snapshot ls` does."""
+
+    directory: str | None = None
+    """An absolute path. Default: the directory of the cluster's backups."""
+
+    def __post_init__(self) -> None:
+        if self.directory is not None:
+            _check_absolute("directory", self.directory)
+
+
 class RestoreSnapshot(OnSnapshot, frozen=True):
     """Replace the data of all nodes, as `conclave snapshot restore --yes` does. `path` may be a
-    directory that was set aside. The restore goes on if the client disconnects."""
+    directory that was set aside, or `latest` for the newest scheduled backup. The restore goes on
+    if the client disconnects."""
 
     bump_revision: bool | Annotated[int, msgspec.Meta(ge=0, le=2**61)] = False
     """Add this many revisions, and mark the history as compacted. `true` = pass every revision that
     clients may have seen."""
     dry_run: bool = False
     """Only check the snapshot, and return the warnings."""
+
+    def __post_init__(self) -> None:
+        if self.path != LATEST:
+            OnSnapshot.__post_init__(self)
+
+
+class RestoreKeys(Params, frozen=True):
+    """Write keys again as they were, as `conclave kv restore --yes` does. Give one of `revision`,
+    `at` and `snapshot`."""
+
+    key: str
+    """The key, or with `prefix` the beginning of the keys."""
+    prefix: bool = False
+    """Restore all keys that begin with `key`."""
+    revision: Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)] | None = None
+    """As they were at this revision."""
+    at: str | None = None
+    """As they were at this time: RFC 3339, or a duration such as `10m` for ten minutes ago."""
+    snapshot: str | None = None
+    """As they are in the snapshot at this absolute path, or in the `latest` scheduled backup."""
+    delete_extras: bool = False
+    """Delete the keys that were created since."""
+    dry_run: bool = False
+    """Only return what would change."""
+
+    def __post_init__(self) -> None:
+        if self.snapshot not in (None, LATEST):
+            _check_absolute("snapshot", self.snapshot)
 
 
 class Compact(Params, frozen=True):

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import Final, TypedDict
 
 from conclave.cluster.model.recovery import Replaced
+
+LATEST: Final = "latest"
+"""In place of a path: the newest scheduled backup."""
 
 
 class SnapshotFacts(TypedDict):
@@ -40,3 +43,21 @@ class RestoredSnapshot(Replaced):
 
     path: str
     ms: float
+
+
+class ListedSnapshot(TypedDict):
+    """A scheduled backup."""
+
+    path: str
+    time: str
+    cluster: str
+    revision: int
+    keys: int
+    bytes: int
+
+
+class SnapshotList(TypedDict):
+    """The scheduled backups in a directory."""
+
+    snapshots: list[ListedSnapshot]
+    """The newest is last."""

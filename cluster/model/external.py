@@ -17,9 +17,11 @@ if TYPE_CHECKING:
 OBSERVATION: Final = frozenset(
     {"ping", "status", "health", "leader", "history", "wait", "resolve", "faults", "logs"}
     | {"diagnose", "dashboard", "token", "authenticate", "down"}
-    | {"alarm.list", "snapshot.save", "snapshot.status"}
+    | {"alarm.list", "snapshot.save", "snapshot.status", "snapshot.list"}
 )
-MAINTENANCE: Final = frozenset({"compact", "defrag", "alarm.disarm", "transfer", "restart"})
+MAINTENANCE: Final = frozenset(
+    {"compact", "defrag", "alarm.disarm", "transfer", "restart", "kv.restore"}
+)
 MEMBERS: Final = "conclave does not manage the members of an external etcd"
 DATA: Final = "conclave does not manage the data of an external etcd"
 RECONFIGURATION: Final = "follow 'Runtime reconfiguration' in etcd's operations guide"
@@ -30,6 +32,7 @@ PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
         for verb in ("add", "promote", "remove")
     },
     "replace": (MEMBERS, f"{RECONFIGURATION} (etcdctl member remove, then member add)"),
+    "reconfigure": (MEMBERS, "change their flags, then conclave restart all --rolling"),
     "save": (DATA, "conclave snapshot save FILE"),
     **dict.fromkeys(("restore", "recover", "install", "snapshot.restore"), (DATA, RECOVERY)),
 }

@@ -28,7 +28,13 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.host.log_file import last_lines
-from conclave.cluster.model.backup import RestoredSnapshot, SavedSnapshot, SnapshotStatus
+from conclave.cluster.model.backup import (
+    LATEST,
+    ListedSnapshot,
+    RestoredSnapshot,
+    SavedSnapshot,
+    SnapshotStatus,
+)
 from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.document import (
     Alarm,
@@ -46,7 +52,9 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, NoSuchNode, NotRunning, WaitTimeout
 from conclave.cluster.model.external import known_endpoints
 from conclave.cluster.model.link_selector import is_link
+from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
+from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
 from conclave.tools.api.diagnostics import with_diagnostics
@@ -279,10 +287,13 @@ class Cluster(Nodes):
         """The status document."""
         return self.client.status()
 
-    def health(self, *, heartbeat_max: Duration | None = None) -> HealthDocument:
+    def health(
+        self, *, heartbeat_max: Duration | None = None, strict: bool = False
+    ) -> HealthDocument:
         """The cluster's health: `state` is healthy, degraded or unavailable, with `reasons`.
-        It is degraded if heartbeats take longer than `heartbeat_max`, or go unanswered."""
-        return self.client.health(heartbeat_max_ms=_limit_ms(heartbeat_max))
+        It is degraded if heartbeats take longer than `heartbeat_max`, or go unanswered.
+        With `strict`, it is also degraded if it has `warnings`."""
+        return self.client.health(heartbeat_max_ms=_limit_ms(heartbeat_max), strict=strict)
 
     def diagnose(
         self,
@@ -470,13 +481,20 @@ class Cluster(Nodes):
         self.client.restore(name)
         return self
 
-    def save_snapshot(self, path: str | os.PathLike[str]) -> SavedSnapshot:
+    def save_snapshot(
+        self, path: str | os.PathLike[str], *, compress: bool = False
+    ) -> SavedSnapshot:
         """Save a backup in etcd's format, as `conclave snapshot save`.
 
         Returns its `revision`, `keys`, `sha256` and `warnings`. A previous file that it does not
-        supersede is kept under another name.
+        supersede is kept under another name. With `compress`, the file has gzip's format.
         """
-        return self.client.save_snapshot(_absolute(path))
+        return self.client.save_snapshot(_absolute(path), compress=compress)
+
+    def snapshots(self, directory: str | os.PathLike[str] | None = None) -> list[ListedSnapshot]:
+        """The scheduled backups, as `conclave snapshot ls`. The newest is last."""
+        path = None if directory is None else _absolute(directory)
+        return self.client.snapshots(path)["snapshots"]
 
     def snapshot_status(self, path: str | os.PathLike[str]) -> SnapshotStatus:
         """Check a backup, as `conclave snapshot status`. Returns its `revision` and `keys`.
@@ -496,7 +514,8 @@ class Cluster(Nodes):
         """Replace all data with a backup, as `conclave snapshot restore --yes`.
 
         Returns the `warnings`, and in `set_aside` the directory with the old data. To get that data
-        back, restore this directory.
+        back, restore this directory. `"latest"` is the newest scheduled backup, unless a file has
+        that name.
 
         Args:
             bump_revision: let the revision jump ahead, so that watchers list again. `True` passes
@@ -504,8 +523,46 @@ class Cluster(Nodes):
             dry_run: only check the backup, and return the warnings.
         """
         return self.client.restore_snapshot(
-            _absolute(path), bump_revision=bump_revision, dry_run=dry_run
+            _backup(path), bump_revision=bump_revision, dry_run=dry_run
         )
+
+    def restore_keys(
+        self,
+        key: str,
+        *,
+        prefix: bool = False,
+        revision: int | None = None,
+        at: str | None = None,
+        snapshot: str | os.PathLike[str] | None = None,
+        delete_extras: bool = False,
+        dry_run: bool = False,
+    ) -> RestoredKeys:
+        """Write keys again as they were, as `conclave kv restore --yes`. Other keys stay.
+
+        Args:
+            revision: as they were at this revision.
+            at: as they were at this time, such as `"10m"` for ten minutes ago.
+            snapshot: as they are in this file, or in the `"latest"` scheduled backup.
+            delete_extras: delete the keys that were created since.
+            dry_run: only return what would change.
+        """
+        return self.client.restore_keys(
+            key,
+            prefix=prefix,
+            revision=revision,
+            at=at,
+            snapshot=None if snapshot is None else _backup(snapshot),
+            delete_extras=delete_extras,
+            dry_run=dry_run,
+        )
+
+    def reconfigure(self, **settings: Any) -> Reconfigured:
+        """Restart the nodes one at a time with other settings, as `conclave up --rolling`.
+
+        Args:
+            settings: fields of `ClusterConfig`, such as `quota_backend_bytes=8 << 30`.
+        """
+        return self.client.reconfigure(settings)
 
     def recover(self, *, dry_run: bool = False) -> Recovery:
         """Bring back a cluster that has lost its majority for good, as `conclave recover --yes`.
@@ -658,6 +715,10 @@ class Cluster(Nodes):
 
         clear(self.status(), self.client.token())
         return self
+
+
+def _backup(path: str | os.PathLike[str]) -> str:
+    return LATEST if path == LATEST and not os.path.lexists(path) else _absolute(path)
 
 
 def _absolute(path: str | os.PathLike[str]) -> str:

@@ -230,9 +230,12 @@ class Nodes:
         )
         return fault_of(self.client, changed)
 
-    def defrag(self, nodes: str, *, timeout: Duration | None = None) -> Self:
-        """Defragment the nodes' databases to free unused space, one node at a time."""
-        self.client.defrag([nodes], timeout_ms=maybe_milliseconds(timeout))
+    def defrag(
+        self, nodes: str, *, timeout: Duration | None = None, if_free: float | None = None
+    ) -> Self:
+        """Defragment the nodes' databases to free unused space, one node at a time, the leader
+        last. `if_free=0.3` skips the nodes with less than 30 % of unused space."""
+        self.client.defrag([nodes], timeout_ms=maybe_milliseconds(timeout), if_free=if_free)
         return self
 
     def promote(self, nodes: str, *, timeout: Duration | None = None) -> Self:

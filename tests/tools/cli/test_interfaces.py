@@ -61,6 +61,8 @@ COMMANDS = {
     "kv put": (ETCD_API, "KeyValues.put"),
     "kv del": (ETCD_API, "KeyValues.delete"),
     "kv watch": (ETCD_API, "KeyValues.watch"),
+    "kv restore": ("kv.restore", "Cluster.restore_keys"),
+    "snapshot ls": ("snapshot.list", "Cluster.snapshots"),
     "snapshot save": ("snapshot.save", "Cluster.save_snapshot"),
     "snapshot status": ("snapshot.status", "Cluster.snapshot_status"),
     "snapshot restore": ("snapshot.restore", "Cluster.restore_snapshot"),
