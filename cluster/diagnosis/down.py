@@ -42,7 +42,8 @@ def _is_frozen(member: Member) -> bool:
 
 
 def _exited(seen: Signals, member: Member) -> Finding:
-    measured, name, is_down = seen.measured, member.name, member.last.presence == "down"
+    measured, name = seen.measured, member.name
+    is_down = member.last.presence == "down" and not measured.is_past
     ending = next((each.exit for each in reversed(member.samples) if each.exit), "")
     if measured.is_external:
         step = f"read the log of {name} on its machine" + ", then start it" * is_down
@@ -70,8 +71,9 @@ def _paused(seen: Signals, member: Member) -> Finding:
     measured, name, last = seen.measured, member.name, member.last
     silence_ms = max(member.silence_ms, 1e3 * _seconds(member, "paused"))
     lasts = last.presence != "running" or last.pings_failed > 0 or last.silence_ms >= PAUSE_MS
+    lasts &= not measured.is_past
     is_known = member.was_stopped or _seconds(member, "paused") > 0
-    if last.presence == "paused":
+    if lasts and last.presence == "paused":
         step = command(measured, f"resume {name}")
     elif is_known:
         step = "find the program that has stopped it" + "; kill -CONT resumes it" * lasts

@@ -57,10 +57,10 @@ class Hindsight:
         for loss in period.losses:
             if not loss.is_intended and now - loss.at <= STRETCH_S:
                 around = between(recent.samples, self._before(loss.at), loss.at + AFTER_S)
-                causes = decided(sharpest(replace(recent, samples=around)))
+                causes = decided(sharpest(replace(recent, samples=around, is_past=True)))
                 loss.cause = self._cause_of(loss, causes)
                 found += causes
-        measured = replace(recent, samples=stretch)
+        measured = replace(recent, samples=stretch, is_past=period.ended is not None)
         whole = diagnose(measured).causes if period.is_intended else sharpest(measured)
         # The calm seconds at both ends weaken the numbers.
         core = [e for e in stretch if period.began <= e.at - e.seconds and e.at <= until]
@@ -68,7 +68,9 @@ class Hindsight:
         best = {identity(e): e for e in (*whole, *(e for e in exact if e["cause"] != "down"))}
         self._present = [best.get(identity(each), each) for each in (*found, *whole)]
         if period.ended is None and now - self._from > STRETCH_S:
-            self._earlier = distinct([*self._earlier, *decided(self._present)])
+            past = _absences(diagnose(replace(measured, is_past=True)).causes)
+            over = (past.get(identity(each), each) for each in decided(self._present))
+            self._earlier = distinct([*self._earlier, *over])
             self._from = now - SETTLE_S
 
     def _before(self, at: float) -> float:
@@ -88,8 +90,9 @@ class Hindsight:
         of_losses = [loss.cause for loss in period.losses if loss.cause and not loss.is_intended]
         present = {identity(each): each for each in self._present}
         first = [present.get(identity(each), each) for each in of_losses]
+        absences = _absences(self._present)  # they tell whether the member is back
         causes = [
-            each
+            absences.get(identity(each), each)
             for each in distinct([*self._earlier, *first, *decided(self._present)])
             if each["cause"] != "down" or each["node"] not in period.changed_members
         ]
@@ -123,6 +126,10 @@ def decided(causes: Iterable[Cause]) -> list[Cause]:
 
 def identity(cause: Cause) -> tuple[str, str | None]:
     return cause["cause"], cause["node"]
+
+
+def _absences(causes: Iterable[Cause]) -> dict[tuple[str, str | None], Cause]:
+    return {identity(each): each for each in causes if each["cause"] == "down"}
 
 
 def distinct(causes: Iterable[Cause]) -> list[Cause]:

@@ -160,6 +160,8 @@ class Measurements(Struct, kw_only=True):
     is_external: bool = False
     """conclave does not run the members."""
     samples: list[Sample]
+    is_past: bool = False
+    """The last sample does not show the present, so a member that it lacks may be back."""
     busy_processes: list[BusyProcess] = []
     """The busiest first."""
     callers: dict[str, list[Caller]] = {}

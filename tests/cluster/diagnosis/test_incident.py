@@ -195,3 +195,18 @@ def test_member_that_has_long_been_down_does_not_explain_an_election():
     hindsight = judged([HEALTHY, (10, "health.degraded"), *election], 99, lambda _: {"n3": DOWN})
 
     assert hindsight.period.losses[0].cause is None
+
+
+@pytest.mark.parametrize("presence", ["down", "paused"])
+@pytest.mark.parametrize(
+    ("back", "until", "tense"), [(10.5, 12, "was"), (50, 55, "was"), (50, 45, "is")]
+)
+def test_member_is_absent_only_while_its_incident_lasts(presence, back, until, tense):
+    rows = [HEALTHY, (10, "health.degraded"), (back, "health.healthy")]
+    absent = {"n1": {"presence": presence, "exit": "SIGKILL"}}
+
+    hindsight = judged(rows, until, lambda at: absent if 10 <= at < back + 1 else {})
+
+    (cause,) = hindsight.causes("c")
+    assert cause["summary"] == f"n1: it {tense} {presence}"
+    assert cause["next"].startswith(("conclave start", "conclave resume")) is (tense == "is")
