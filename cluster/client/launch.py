@@ -183,12 +183,14 @@ def _launch(
 
 
 def with_absolute_directory(config: ClusterConfig) -> ClusterConfig:
-    """The configuration with an absolute data directory, because the supervisor runs in another
+    """The configuration with absolute directories, because the supervisor runs in another
     directory.
 
     Raises:
         Conflict: the cluster's data is missing.
     """
+    if config.backup_to:
+        config = replace(config, backup_to=str(Path(config.backup_to).absolute()))
     if not config.ephemeral:
         check_location(config.name, Path(config.directory) if config.directory else None)
     directory = config.directory or (None if config.ephemeral else custom_directory(config.name))

@@ -37,7 +37,7 @@ def record_location(name: str, directory: Path) -> None:
     """
     file = location_file(name)
     make_folder(file.parent)
-    write_json(file, {"directory": str(directory), "mount": _mount_point(directory)})
+    write_json(file, {"directory": str(directory), "mount": mount_point(directory)})
     file.with_suffix(".link").unlink(missing_ok=True)
     with suppress(OSError):  # another file system
         os.link(directory / "supervisor.lock", file.with_suffix(".link"))
@@ -124,13 +124,14 @@ def _was_deleted(name: str, directory: Path) -> bool:
         if file.with_suffix(".link").stat().st_nlink > 1:
             return False
     if mount := read_json(file).get("mount"):
-        return bool(mount == _mount_point(directory))
+        return bool(mount == mount_point(directory))
     # Up to 0.7.0, there is no such record. An unused mount point is an empty directory.
     with suppress(OSError):
         return not os.path.lexists(directory) and any(directory.parent.iterdir())
     return False
 
 
-def _mount_point(path: Path) -> str:
+def mount_point(path: Path) -> str:
+    """The mount point of the file system that a path is on, or would be created on."""
     real = Path(os.path.realpath(path))
     return str(next(each for each in (real, *real.parents) if is_mount_point(each)))

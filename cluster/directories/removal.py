@@ -33,7 +33,9 @@ CLUSTER_FOLDERS = re.compile(r"n\d+|removed|saved|(tls|kube)(\.new)?|sockets|ser
 NODE_FILES = re.compile(r"db(\.(mark|fatal|synced))?|rescued|log(\.\d+)?")
 IDENTIFYING_FILES = ("cluster.json", "supervisor.log", WIPED, "supervisor.lock")
 """In the order of their deletion."""
-DOCUMENTS = ("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services")
+DOCUMENTS = (
+    *("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services", "backups"),
+)
 CLUSTER_FILES = frozenset(
     {
         *(f"{name}.json" for name in DOCUMENTS),

@@ -50,10 +50,19 @@ class ListedSnapshot(TypedDict):
 
     path: str
     time: str
+    """When it was taken, RFC 3339 UTC."""
     cluster: str
     revision: int
+    compacted: int
+    """The backup has the history from this revision on; 0 = all of it."""
     keys: int
     bytes: int
+    """Without compression."""
+    file_bytes: int
+    quorum: bool
+    """A quorum has confirmed that it has every acknowledged write."""
+    kept: str
+    """Why it is never deleted, and does not count toward the limit; "" = it counts."""
 
 
 class SnapshotList(TypedDict):
@@ -61,3 +70,4 @@ class SnapshotList(TypedDict):
 
     snapshots: list[ListedSnapshot]
     """The newest is last."""
+    directory: str

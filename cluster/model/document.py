@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
+from conclave.cluster.model.backup import ListedSnapshot
 from conclave.cluster.model.diagnosis import Cause
 
 STATUS_SCHEMA = "conclave/status.v1"
@@ -52,7 +53,9 @@ ReasonCode: TypeAlias = Literal[
     "unfinished",
     "certificate",
     "unreachable",
+    "warning",
 ]
+WarningCode: TypeAlias = Literal["disk-low", "quota-near", "backup-overdue", "certificate-expiring"]
 Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore"]
 EVENT_SNAPSHOT = "snapshot"
 """Type of the first line of a followed event stream, which has `seq` and `status`."""
@@ -68,6 +71,18 @@ class HealthReason(TypedDict):
     """A human-readable sentence that names the member."""
     link: NotRequired[str]
     """The leader and the member, such as `n1-n2`, if the reason is about `heartbeat_max_ms`."""
+    hint: NotRequired[str]
+    """How to repair it."""
+
+
+class HealthWarning(TypedDict):
+    """A problem that does not affect clients yet."""
+
+    code: WarningCode
+    member: str | None
+    """null = the cluster as a whole."""
+    text: str
+    """A human-readable sentence."""
     hint: NotRequired[str]
     """How to repair it."""
 
@@ -113,6 +128,8 @@ class HealthDocument(TypedDict):
     """The limit on heartbeat latency that was checked, if the request had one."""
     causes: NotRequired[list[Cause]]
     """Why it is not healthy, the most likely first. Absent unless a cause is known."""
+    warnings: NotRequired[list[HealthWarning]]
+    """They change `state` only if the request is `strict`."""
 
 
 class Quorum(TypedDict):
@@ -437,6 +454,29 @@ class ConnectionDocument(TypedDict):
     """Whether it was connected with `--allow-maintenance`."""
 
 
+class BackupsDocument(TypedDict):
+    """The schedule of backups, and its last result."""
+
+    every_ms: int
+    keep: int
+    directory: str
+    newest: ListedSnapshot | None
+    """null = this cluster has no backup in the directory yet."""
+    confirmed: str | None
+    """When a backup last had all of the cluster's data, RFC 3339 UTC; null = never. An unchanged
+    cluster gets no new file, so this may be later than the time of `newest`."""
+    age_ms: float | None
+    """Time since `confirmed`."""
+    error: str
+    """Why the last attempt failed; "" = it succeeded."""
+    hint: str
+    """How to repair `error`."""
+    failures: int
+    """Failed attempts since the supervisor started."""
+    overdue: bool
+    """No backup was confirmed for two intervals, and for at least 10 s."""
+
+
 class StatusDocument(TypedDict):
     """conclave/status.v1: the whole cluster at one moment."""
 
@@ -490,6 +530,8 @@ class StatusDocument(TypedDict):
     """The operation that is unfinished. `health` has the details."""
     causes: NotRequired[list[Cause]]
     """The causes that the supervisor's records of the last seconds show, the most likely first."""
+    backups: NotRequired[BackupsDocument]
+    """Only with scheduled backups."""
 
 
 class LeaderDocument(TypedDict):

@@ -13,6 +13,7 @@ The data directory:
     supervisor.log, events.jsonl
     incidents.jsonl    elections and periods of trouble, with their causes and measurements
     started.json       nodes that have served
+    backups.json       the result of the last scheduled backup
     sockets/           the members' sockets, and a second management socket
     tls/               generated certificates
     n1/db, n1/log …    the files of each node
@@ -84,6 +85,10 @@ OF_THE_DATA = frozenset(
     | {"first_leader", "seed_path", "seed_digest"}
 )
 """The fields that say which data a cluster has, and where. A failed start does not undo them."""
+OF_BACKUPS = ("backup_every_ms", "backup_keep", "backup_to")
+"""The fields of scheduled backups. Only the supervisor reads them."""
+BACKUP_EVERY_MS_MAX = 366 * 86_400_000
+BACKUP_KEEP_MAX = 10_000
 LOCK = "supervisor.lock"
 EngineName = Literal["conclave", "etcd"]
 LeaderLoss = Literal["fast", "etcd"]
@@ -144,6 +149,12 @@ class ClusterConfig(ClusterLimits):
     tick_ms: int = 10
     heartbeat_ticks: int = 5
     election_ticks: int = 50
+    backup_every_ms: int = 0
+    """Time between scheduled backups; 0 = there are none."""
+    backup_keep: int = 24
+    """Number of scheduled backups to keep. Those from before a restore or a wipe do not count."""
+    backup_to: str = ""
+    """Directory of the scheduled backups, outside of the data directory."""
 
     def __post_init__(self) -> None:
         """Check all values."""
@@ -195,6 +206,7 @@ class ClusterConfig(ClusterLimits):
             "the election timeout must be at least three heartbeat intervals",
         )
         self._check_reach()
+        self._check_backups()
         require_text("snapshot", self.seed_path)
         require_text("etcd", self.etcd_path)
         self.check_limits()
@@ -213,6 +225,23 @@ class ClusterConfig(ClusterLimits):
         _require(
             not (self.client_links and wanted), "--client-links and --listen are mutually exclusive"
         )
+
+    def _check_backups(self) -> None:
+        _require(
+            not self.backup_every_ms or 1_000 <= self.backup_every_ms <= BACKUP_EVERY_MS_MAX,
+            f"--backup-every {self.backup_every_ms}ms: use 1s to 366 days, or 0 for never",
+        )
+        _require(
+            1 <= self.backup_keep <= BACKUP_KEEP_MAX,
+            f"--backup-keep {self.backup_keep}: use 1 to {BACKUP_KEEP_MAX}",
+        )
+        require_text("--backup-to", self.backup_to)
+        _require("\0" not in self.backup_to, f"--backup-to {self.backup_to!r} is not a valid path")
+        if self.backup_every_ms and not self.backup_to:
+            raise BadRequest(
+                "--backup-every requires --backup-to",
+                hint="add --backup-to DIR, preferably on another disk than the data",
+            )
 
     @property
     def is_connected(self) -> bool:
@@ -453,6 +482,39 @@ def paths_of(config: ClusterConfig, environment: Mapping[str, str] = os.environ)
     return ClusterPaths(data, runtime_root(environment) / config.name)
 
 
+def check_backup_directory(directory: str, data: Path) -> None:
+    """Check that the backups would survive the loss of a data directory.
+
+    Raises:
+        BadRequest: they would not.
+    """
+    _require(os.path.isabs(directory), f"backup_to must be an absolute path, not {directory!r}")
+    if Path(os.path.realpath(directory)).is_relative_to(os.path.realpath(data)):
+        raise BadRequest(
+            f"--backup-to {directory} is inside the data directory {data}",
+            hint="use a directory outside of it, preferably on another disk",
+        )
+
+
+def check_new_backup_directory(wanted: ClusterConfig, stored: ClusterConfig | None) -> None:
+    """Check a directory that the user has just chosen. A remembered one is not touched, because
+    a cluster must start while the disk of its backups is away.
+
+    Raises:
+        BadRequest: backups cannot go there.
+    """
+    if not wanted.backup_to or (stored and stored.backup_to == wanted.backup_to):
+        return
+    check_backup_directory(wanted.backup_to, paths_of(wanted).data)
+    directory = Path(wanted.backup_to)
+    existing = next(each for each in (directory, *directory.parents) if os.path.lexists(each))
+    if not (os.path.isdir(existing) and os.access(existing, os.W_OK | os.X_OK)):
+        raise BadRequest(
+            f"--backup-to {directory}: {existing} is not a writable directory",
+            hint="mount its disk or change its permissions, or use another directory",
+        )
+
+
 class Fallback(NamedTuple):
     """The way back to the last settings that worked (`cluster.daemon.trial`)."""
 
@@ -493,9 +555,13 @@ def write(path: Path, config: ClusterConfig, identity: Identity, fallback: Fallb
     Raises:
         ValueError: `load` would refuse the file, so it stays as it is.
     """
+    settings, usual = config.document(), ClusterConfig()
+    for name in OF_BACKUPS:  # releases up to 0.8.0 refuse a file that has these
+        if settings[name] == getattr(usual, name):
+            del settings[name]
     document = {
         "format": FORMAT_VERSION,
-        "config": config.document(),
+        "config": settings,
         "cluster_id": f"{identity.cluster_id:x}",
         "members": {name: f"{member:x}" for name, member in identity.members},
         "changed": identity.changed,
@@ -578,6 +644,7 @@ def settle(wanted: ClusterConfig, stored: ClusterConfig | None) -> ClusterConfig
     Raises:
         Conflict: the directory holds a cluster of another size, engine or origin.
     """
+    check_new_backup_directory(wanted, stored)
     if stored is None:
         return wanted
     check_beginning(wanted, stored)

@@ -19,6 +19,7 @@ from conclave.cluster.settings.config import (
     Identity,
     LeaderLoss,
     Transport,
+    check_new_backup_directory,
     load,
     other_kind,
     paths_of,
@@ -26,6 +27,7 @@ from conclave.cluster.settings.config import (
 )
 from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
 from conclave.tools.settings.click_types import FILE, PathType, duration
+from conclave.tools.settings.cluster_options.backups import backup_options, chosen_backups
 from conclave.tools.settings.cluster_options.limits import (
     chosen_settings,
     chosen_ticks,
@@ -51,6 +53,7 @@ OPTION_SECTIONS = {
         *("quota-backend-bytes", "auto-compaction-mode", "auto-compaction-retention"),
         *("snapshot-count", "lease-checkpoint-interval", "corrupt-check-time"),
     ),
+    "Backups": ("backup-every", "backup-keep", "backup-to"),
     "Requests and connections": (
         *("max-request-bytes", "max-txn-ops", "max-concurrent-streams"),
         *("grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout"),
@@ -156,6 +159,7 @@ def up_options() -> list[click.Parameter]:
             type=FILE,
             help="Initialize the data from an etcd snapshot.",
         ),
+        *backup_options(),
         *tls_options(),
         *limit_options(),
     ]
@@ -235,7 +239,10 @@ def cluster_config(
     if options["leader_loss"] not in (None, base.leader_loss):
         chosen |= leader_loss_settings(engine, options["leader_loss"])
     chosen |= chosen_ticks(options, base.tick_ms)
-    return replace(base, tls=chosen_tls(options, base.tls), **chosen)
+    chosen |= chosen_backups(options, base)
+    wanted = replace(base, tls=chosen_tls(options, base.tls), **chosen)
+    check_new_backup_directory(wanted, base)
+    return wanted
 
 
 def size_of(options: Mapping[str, Any]) -> int | None:

@@ -1,0 +1,88 @@
+"""The records about a cluster's scheduled backups, outside of their directory.
+
+DATA/backups.json            `Record`. A supervisor continues its schedule from it.
+conclave/NAME.backups.json   the directory. It is beside the default data directories, so that
+                             the backups are found after a wipe.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+
+import msgspec
+
+from conclave.cluster.host.ownership import make_folder, read_own
+from conclave.cluster.host.places import data_root, parse_json, write_json
+from conclave.cluster.model.backup import ListedSnapshot
+
+
+class Record(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of the last backup."""
+
+    token: str = ""
+    """Random, and drawn before the first backup."""
+    directory: str = ""
+    """The other fields are about this directory."""
+    mount: str = ""
+    """The mount point of its file system."""
+    newest: ListedSnapshot | None = None
+    confirmed: str | None = None
+    damaged: list[str] = []
+    """The names of the files that have changed since they were written."""
+
+    def about(self, directory: str) -> Record:
+        """The record for a directory, which is empty unless the last backup went there."""
+        is_same = directory == self.directory
+        return self if is_same else Record(token=self.token, directory=directory)
+
+
+def read_record(data: Path) -> Record:
+    """A missing or damaged record is empty. The existing backups then stay for good."""
+    with suppress(OSError, ValueError):
+        return msgspec.convert(parse_json(read_own(data / "backups.json")), Record)
+    return Record()
+
+
+def write_record(data: Path, record: Record) -> None:
+    """Raises `OSError`."""
+    write_json(data / "backups.json", msgspec.to_builtins(record))
+
+
+def home_id() -> str:
+    """The `Label.home` of this user's clusters."""
+    return _on_this_machine(os.path.realpath(data_root()))
+
+
+def writer_id(data: Path, record: Record) -> str:
+    """The `Label.writer` of a cluster. A copy of its data directory has another one."""
+    return _on_this_machine(f"{record.token} {os.path.realpath(data)}")
+
+
+def _on_this_machine(text: str) -> str:
+    """machine-id(5) asks programs not to reveal the ID. Many containers have none."""
+    machine = b""
+    with suppress(OSError):
+        machine = Path("/etc/machine-id").read_bytes()
+    return sha256(machine + os.fsencode(text)).hexdigest()[:16]
+
+
+def remembered_directory(cluster: str) -> str:
+    """Where the last backup of a cluster of this name went; "" = unknown."""
+    with suppress(OSError, ValueError, KeyError, TypeError):
+        return str(parse_json(read_own(_pointer(cluster)))["directory"])
+    return ""
+
+
+def remember_directory(cluster: str, directory: str) -> None:
+    """The home directory may be read-only, so an error is ignored."""
+    if remembered_directory(cluster) != directory:
+        with suppress(OSError):
+            make_folder(data_root())
+            write_json(_pointer(cluster), {"directory": directory})
+
+
+def _pointer(cluster: str) -> Path:
+    return data_root() / f"{cluster}.backups.json"
