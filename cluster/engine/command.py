@@ -11,6 +11,7 @@ from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.node.options.settings import flag_of
 from conclave.transport.tls import ServerFiles
 
+ELECTION_MS_MAX = 50_000
 SECONDS = frozenset({"auth_token_ttl_ms"})
 """Flags of etcd that are a plain number of seconds. Other durations have a unit."""
 
@@ -92,6 +93,20 @@ def chosen_flags(config: ClusterConfig, known: Collection[str]) -> dict[str, str
             )
         chosen[flag] = _text(name, getattr(config, name))
     return chosen
+
+
+def check_timeouts(config: ClusterConfig) -> None:
+    """Check the rules that etcd has beyond conclave's (server/embed/config.go, Validate).
+
+    Raises:
+        BadRequest: etcd would not start.
+    """
+    election_ms = config.tick_ms * config.election_ticks
+    if config.election_ticks < 5 * config.heartbeat_ticks or election_ms > ELECTION_MS_MAX:
+        raise BadRequest(
+            f"etcd requires an election timeout between five heartbeat intervals and "
+            f"{ELECTION_MS_MAX} ms, not {election_ms} ms"
+        )
 
 
 def _text(name: str, value: object) -> str:

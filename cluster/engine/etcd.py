@@ -21,15 +21,15 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.engine.binary import find_etcd, flags_of
+from conclave.cluster.engine.binary import find_etcd, flags_of, release_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
-from conclave.cluster.engine.command import MemberAddress, chosen_flags, command
+from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
 from conclave.cluster.engine.observer import Observed, Observer, Tls
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.stores.etcd_log import join_refusal, start_refusal
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, StartFailed
+from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
 from conclave.cluster.process.child import REPORT_BYTES_MAX, readable, wait_exit
@@ -82,8 +82,10 @@ class EtcdEngine(Engine):
             Conflict: there are no free ports.
         """
         self._binary = find_etcd(config.etcd_path)
-        self._flags = flags_of(self._binary) if chosen_limits(config) else frozenset[str]()
-        chosen_flags(config, self._flags)
+        flags = flags_of(self._binary) if chosen_limits(config) else frozenset[str]()
+        chosen_flags(config, flags)
+        self._programs = {config.etcd_path: (self._binary, flags)}
+        """The program and its flags, for each `etcd_path` that was checked."""
         self._paths = paths
         self._token = f"conclave-{config.name}"
         self._peers = choose_peer_ports(paths.peer_ports, clients)
@@ -114,6 +116,26 @@ class EtcdEngine(Engine):
         """The IDs that the members will compute themselves."""
         members = tuple((name, member_id([self.peer_url(name)], self._token)) for name in names)
         return Identity(cluster_id([member for _, member in members]), members)
+
+    def check_settings(self, config: ClusterConfig) -> None:
+        """Another program must be of the same minor release, so that the old one can return."""
+        known = self._programs.get(config.etcd_path)
+        binary = self._binary if known and known[0] == self._binary else find_etcd(config.etcd_path)
+        if binary != self._binary and (new := release_of(binary)) != (
+            old := release_of(self._binary)
+        ):
+            raise Conflict(
+                f"etcd cannot change from {old} to {new} while the cluster runs: the old program "
+                "may not open a member's data again",
+                hint=f"use another release of etcd {old}, or follow etcd's upgrade guide",
+            )
+        flags = flags_of(binary)
+        chosen_flags(config, flags)
+        check_timeouts(config)
+        self._programs[config.etcd_path] = binary, flags
+
+    def use(self, config: ClusterConfig) -> None:
+        self._binary = self._programs[config.etcd_path][0]
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
         """Add the program, so that a restore uses the same release."""
@@ -151,15 +173,16 @@ class EtcdEngine(Engine):
             peer_url=self.peer_url(name),
             peer_socket=_socket(name),
         )
+        binary, flags = self._programs[config.etcd_path]
         arguments = command(
-            self._binary,
+            binary,
             config,
             place,
             {member: self.peer_url(member) for member, _ in identity.members},
             token=self._token,
             joins=identity.changed,
             tls=tls,
-            known=self._flags,
+            known=flags,
         )
         if bootstrap:
             refusal = join_refusal(paths.database(name), identity.member_id(name))

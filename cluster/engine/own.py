@@ -78,6 +78,18 @@ class Engine(Protocol):
         """
         return
 
+    def check_settings(self, config: ClusterConfig) -> None:
+        """Check that members with these settings can run beside the present ones. It may block.
+
+        Raises:
+            ClusterError: they cannot.
+        """
+        return
+
+    def use(self, config: ClusterConfig) -> None:
+        """Called when checked settings have become those of the cluster."""
+        return
+
     def token(self) -> str:
         """The token with which the supervisor calls the members; "" = they know none.
 

@@ -54,6 +54,16 @@ def caller_has_left() -> bool:
 
 
 @contextmanager
+def without_caller() -> Iterator[None]:
+    """Let a block go on after its client has left."""
+    token = _HAS_LEFT.set(lambda: False)
+    try:
+        yield
+    finally:
+        _HAS_LEFT.reset(token)
+
+
+@contextmanager
 def sending_progress(response: Responder) -> Iterator[None]:
     """Send the reports of a block and of its threads as interim responses (RFC 9110, 15.2)."""
     loop, transport = asyncio.get_running_loop(), response.transport

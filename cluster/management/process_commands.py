@@ -121,8 +121,6 @@ class ProcessCommands:
         return await self._commands.on_each(params, act, self._stop_waves, patience_s, harmful=True)
 
     async def _restart(self, params: RestartNodes) -> Result:
-        nodes = self._supervisor.nodes
-
         async def act(process: Subject) -> bool:
             if isinstance(process, Part):
                 await self._start_service_of(process)
@@ -137,13 +135,8 @@ class ProcessCommands:
         async def roll(node: Node | Part) -> bool:
             if isinstance(node, Part):
                 return await act(node)
-            await rolling.check(node)
-            await rolling.hand_over(node, self._commands.handler("transfer"))
-            was_away = node.state is not State.RUNNING
-            await act(node)
-            more_needed = was_away and nodes.voters_up < nodes.quorum_needed
-            if not more_needed:
-                await rolling.caught_up(node)
+            await rolling.prepare(node)
+            await rolling.restart(node, params.timeout_ms)
             return True
 
         return await rolling.run(roll)

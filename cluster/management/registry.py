@@ -67,6 +67,9 @@ class NodeRegistry:
             StartFailed: there is not enough memory.
         """
         self.config = config
+        self.started_with: dict[str, ClusterConfig] = {}
+        """The settings of each node's latest process."""
+        self._on_trial: dict[str, ClusterConfig] = {}
         self._identity = identity
         self._paths = paths
         self._reservation = reservation
@@ -152,6 +155,26 @@ class NodeRegistry:
         self._identity = identity
         self.config = replace(self.config, seed_digest=seed_digest)
 
+    def save_settings(self, config: ClusterConfig) -> None:
+        """Remember other settings. Each node gets them at its next start.
+
+        Raises:
+            OSError: the disk has failed, and nothing has changed.
+        """
+        config = config.resized(len(self._identity.members))  # etcdctl may have removed one
+        configuration.save(self._paths.config, config, self._identity)
+        self.config = config
+        self._engine.use(config)
+
+    @contextmanager
+    def trying(self, name: str, config: ClusterConfig) -> Iterator[None]:
+        """A node that starts in the block gets settings that are not remembered."""
+        self._on_trial[name] = config
+        try:
+            yield
+        finally:
+            del self._on_trial[name]
+
     @contextmanager
     def equal_stores(self) -> Iterator[None]:
         """Nodes that start in the block have copies of one state, and need not compare them."""
@@ -164,8 +187,9 @@ class NodeRegistry:
     def payload(self, name: str, *, any_node_serves: bool) -> bytes:
         """The encoded `NodeConfig` for a node's process. Creates the node's directory."""
         inner_folder(self._paths.database(name).parent)
+        config = self.started_with[name] = self._on_trial.get(name, self.config)
         process_config = self._engine.process_config(
-            self.config,
+            config,
             self._identity,
             self._paths.for_members(),
             self._resources,

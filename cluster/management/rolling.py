@@ -1,4 +1,4 @@
-"""Restarts or kills nodes one at a time, for `restart --rolling` and `kill --rolling`.
+"""Restarts or kills nodes one at a time, for `--rolling` of `restart`, `kill` and `up`.
 
     check that the others are a healthy quorum ─► restart the node ─► wait until it has caught up
 
@@ -38,12 +38,20 @@ class Rolling:
 
     Args:
         done: what the command does to a node, for messages: "restarted".
+        can_force: whether the command has the option `--force`.
 
     Raises:
         BadRequest, NoSuchNode: as `Commands.subjects`.
     """
 
-    def __init__(self, commands: Commands, params: Kill | RestartNodes | Defrag, done: str) -> None:
+    def __init__(
+        self,
+        commands: Commands,
+        params: Kill | RestartNodes | Defrag,
+        done: str,
+        *,
+        can_force: bool = True,
+    ) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
         self._nodes = commands.supervisor.nodes
@@ -52,6 +60,7 @@ class Rolling:
         self._is_rolling = isinstance(params, Defrag) or params.rolling
         self._is_forced = not isinstance(params, Defrag) and params.force
         self._is_external = commands.supervisor.config.is_connected
+        self._can_force = can_force and not self._is_external
         self._refusal: ClusterError | None = None
         self._gap_due = False
         self._places: dict[str, int] = {}
@@ -125,6 +134,11 @@ class Rolling:
             waiting = [each for each in waiting if each is not chosen]
             yield [chosen]
 
+    def first(self, waiting: Sequence[Node]) -> Node:
+        """The node whose turn has come, for a caller that knows itself which nodes wait."""
+        self._waiting = [node.name for node in waiting]
+        return min(waiting, key=self._rank)
+
     def _rank(self, subject: Subject) -> tuple[bool, int, bool, bool]:
         """The user's order comes first. Among the nodes of one selector, those that do not serve
         come first, and the leader last. A node that the quorum needs is never left waiting."""
@@ -188,13 +202,13 @@ class Rolling:
             await self.until(lambda: spared() or hopeless(), patience_ms, "health")
         self._check_caller()
         if not spared():
-            reasons = supervisor.health.look()["reasons"]
+            reasons = [e for e in supervisor.health.look()["reasons"] if e["code"] != "unfinished"]
             causes = "; ".join(each["text"] for each in reasons if each["member"] != node.name)
             raise Unsafe(
                 f"not {self._done}, because quorum would be lost: "
                 + (causes or "the other members are not confirmed to be connected to the leader"),
                 hint="conclave health"
-                + ("" if self._is_external else "; --force accepts the outage"),
+                + ("; --force accepts the outage" if self._can_force else ""),
             )
 
     async def hand_over(self, node: Node, transfer: Handler) -> None:
@@ -209,6 +223,22 @@ class Rolling:
         with suppress(ClusterError):  # the node tries again when it stops
             await transfer(Transfer(to=next(iter(successors), None)))
         await self.check(node)
+
+    async def prepare(self, node: Node) -> None:
+        """Make sure that the cluster serves without a node. Raises like `check`."""
+        await self.check(node)
+        await self.hand_over(node, self._commands.handler("transfer"))
+
+    async def restart(self, node: Node, timeout_ms: int) -> None:
+        """Restart a prepared node, and wait until it has caught up, unless that needs more nodes.
+
+        Raises:
+            ClusterError: it has not come back.
+        """
+        was_away = node.state is not State.RUNNING
+        await self._supervisor.restart(node, timeout_ms)
+        if not (was_away and self._nodes.voters_up < self._nodes.quorum_needed):
+            await self.caught_up(node)
 
     async def caught_up(self, node: Node) -> None:
         """Wait until a restarted node serves, and has applied what was committed by then.
@@ -235,8 +265,8 @@ class Rolling:
             with deadline.following(), reporting([node], self._nodes):
                 await self.until(back, deadline, f"waiting for {node.name} to recover")
         except WaitTimeout as error:
-            texts = [reason["text"] for reason in supervisor.health.look()["reasons"]]
-            raise WaitTimeout("; ".join([error.message, *texts]), hint="conclave health") from None
+            message = supervisor.with_obstacles(error.message)
+            raise WaitTimeout(message, hint="conclave health") from None
 
     def _needs_check(self, node: Node) -> bool:
         """Whether the quorum must be checked before this node goes down. Not with one or two

@@ -12,4 +12,6 @@ class Reconfigured(TypedDict):
     """The settings that have another value now."""
     restarted: list[str]
     """The nodes, in the order of their restarts."""
+    warnings: list[str]
+    """An outage, a node that is down, or an alarm that is still active."""
     ms: float

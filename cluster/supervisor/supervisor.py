@@ -99,6 +99,11 @@ class Supervisor(Processes[Node]):
         """Called for each new process of a member that others run."""
         events.follow(Throttle(self.nodes.get, self.faults.cpu_share).on_event)
 
+    def use(self, config: ClusterConfig) -> None:
+        """Take the settings that `up --rolling` has changed."""
+        self.config = config
+        self.health.use(config)
+
     def _publish_faults(self, document: bytes) -> None:
         self._post_faults(document)
         for node in self.nodes:

@@ -17,12 +17,7 @@ from conclave.cluster.directories.missing import location_warnings
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, for_cluster
-from conclave.cluster.settings.config import (
-    ANY_PORTS,
-    ClusterConfig,
-    load,
-    paths_of,
-)
+from conclave.cluster.settings.config import ClusterConfig, paths_of
 from conclave.progress import also_listening
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
@@ -32,23 +27,27 @@ from conclave.tools.cli.launch_progress import Launch, launch_cluster, ready_lin
 from conclave.tools.cli.options.setting_sources import naming_sources, preset_options
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
 from conclave.tools.cli.quick import EXTERNAL
+from conclave.tools.cli.reconfigure import changed_lines, check_rolling, reconfigure
 from conclave.tools.settings.cluster_options.config import (
     OPTION_SECTIONS,
     cluster_config,
     up_options,
 )
 
-SETTLED = ("directory", "ephemeral", "first_leader", "nodes", "seed_digest", "unsafe_no_fsync")
-"""Settings that apply only when a cluster is created. `check_settings` does not compare them."""
+ROLLING = click.Option(
+    ["--rolling"],
+    is_flag=True,
+    help="If the cluster is running, apply the options by restarting one node at a time.",
+)
 
 
-@click.command("up", cls=Command, params=up_options(), sections=OPTION_SECTIONS)
+@click.command("up", cls=Command, params=[*up_options(), ROLLING], sections=OPTION_SECTIONS)
 @click.pass_context
 def up_command(ctx: click.Context, /, **options: Any) -> None:
     """Start a cluster of N nodes, and wait until its leader has committed a write.
 
     If the cluster is already running with the same settings, this command does nothing.
-    For the name of an external etcd, it only connects again.
+    Other settings need --rolling. For the name of an external etcd, it only connects again.
     """
     session = ctx.ensure_object(Session)
     notify_socket = os.environ.pop(systemd.NOTIFY_SOCKET, "")  # services must not inherit it
@@ -58,6 +57,8 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         return
     with naming_sources(ctx, name):
         config = cluster_config(name, options, preset=preset_options(ctx))
+        if options["rolling"]:
+            check_rolling(config)
     services = []
     if session.services:
         from conclave.tools.cli.service_settings import configured, prepare
@@ -77,9 +78,11 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     status = launched.status or ClusterClient(config.name).status()
     if launched.already_up and options["attach"]:
         check_visible(config.name, status)
+    changed = None
     if launched.already_up:
-        with naming_sources(ctx, name):
-            check_settings(config, status)
+        with naming_sources(ctx, name), also_listening(start_timeout.extend):
+            changed = reconfigure(ctx, config, status, timeout_s)
+        status = ClusterClient(config.name).status() if changed else status
     if services or (status["services"] and not launched.already_up):
         from conclave.tools.cli.service_settings import start_services
 
@@ -89,9 +92,14 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
 
     def announce() -> None:
         warnings = ignored_snapshot(config) if options["seed_path"] else []
-        warnings += [*displaced, *alarm_warnings(status)]
+        warnings += [*displaced, *(changed["warnings"] if changed else ())]
+        if not any(NOSPACE in text for text in warnings):  # after a new quota, the hint differs
+            warnings += alarm_warnings(status)
         document = up_document(launched, status) | ({"warnings": warnings} if warnings else {})
-        session.done(document, ready_lines(launched, status, session.out))
+        if changed:
+            session.done(document | {"reconfigured": changed}, changed_lines(changed, session.out))
+        else:
+            session.done(document, ready_lines(launched, status, session.out))
         warn_about_byte_order_marks(session, status)
         session.warn(warnings)
 
@@ -180,28 +188,3 @@ def check_visible(name: str, status: StatusDocument) -> None:
                 cause=f"both containers use the data directory {status['directory']}",
                 hint="stop that container first, or use a separate volume for this one",
             )
-
-
-def check_settings(wanted: ClusterConfig, status: StatusDocument) -> None:
-    """Check that a running cluster has the wanted settings.
-
-    Raises:
-        Failure: it has others.
-    """
-    found = load(Path(status["directory"]) / "cluster.json")
-    running = found[0].document() if found is not None else {}
-    if wanted.port_base == ANY_PORTS:
-        running["port_base"] = ANY_PORTS  # any ports will do
-    others = [
-        name.replace("_", " ")
-        for name, value in wanted.document().items()
-        if name not in SETTLED and running.get(name, value) != value
-    ]
-    if others:
-        raise Failure(
-            f"cluster {status['cluster']!r} is already running with different settings: "
-            f"{', '.join(others)}",
-            code=Exit.CONFLICT,
-            cause="nodes read their settings only when they start",
-            hint="conclave down, then rerun this command",
-        )
