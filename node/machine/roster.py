@@ -82,6 +82,11 @@ class Roster:
         key = member_id.to_bytes(_ID_BYTES, "big")
         return [(MEMBER + key, None), (REMOVED + key, b"")]
 
+    def readmit(self, member_id: int) -> list[Operation]:
+        """Forget the removal of a member whose data becomes that of a new cluster."""
+        self._removed.discard(member_id)
+        return [(REMOVED + member_id.to_bytes(_ID_BYTES, "big"), None)]
+
     def publish(self, member: rpc.Member) -> list[Operation]:
         """Store the name and URLs that a member has published. Peer URLs that an operator has set
         are kept. Messages of removed members are ignored."""

@@ -9,7 +9,7 @@ The database is changed, and no member can start with it afterwards. Use a copy.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from hashlib import sha256
 from itertools import islice
 from pathlib import Path
@@ -17,12 +17,15 @@ from pathlib import Path
 import msgspec
 
 from conclave import progress
-from conclave.node.machine.answer import Applied
-from conclave.node.machine.envelope import unpack
+from conclave.node.machine.alarm import Alarms
+from conclave.node.machine.answer import Applied, Operation
+from conclave.node.machine.envelope import Credential, unpack
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.export import Origin, buckets
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.record import AUTH_ENABLED, CURRENT, LEASE, ROLE, USER, number
+from conclave.node.machine.restore import BATCH_BYTES
+from conclave.node.machine.roster import Roster
 from conclave.node.raft.membership import with_change
 from conclave.node.raft.message import ConfChange, EntryKind
 from conclave.node.release import SNAPSHOT_VERSION
@@ -34,6 +37,8 @@ from conclave.store.overlay import StateView
 from conclave.store.record import LogEntry
 
 RECORDS_PER_REPORT = 500
+Request = tuple[int, bytes, Credential | None]
+"""The kind of a request, its message and its user."""
 
 
 class Salvaged:
@@ -49,15 +54,35 @@ class Salvaged:
         self.image = image = log.load(tail_bytes_max=0)
         self.conf = decode_conf(image.conf)
         """The membership at the commit index, with which the member would start."""
+        self._engine = engine
         self._view = view = StateView(engine, image.generation)
         self.machine = Machine(view, image.applied.index, image.meta.member_id)
         for entry in log.read(image.applied.index + 1, image.last.index + 1):
-            if applied := self._apply(entry):
-                view.stage(list(applied.effects))
-            if view.staged_records > STAGED_RECORDS_MAX:
-                engine.write(view.seal(entry.index))
-                view.retire(entry.index)
-                progress.report("applying the log", entry.index, image.last.index)
+            self._stage(self._apply(entry), entry.index, image.last.index)
+
+    def append(self, requests: Sequence[Request]) -> None:
+        """Apply requests that follow the log. Call it at most once."""
+        first = self.image.last.index + 1
+        for index, request in enumerate(requests, first):
+            self._stage(self.machine.apply(index, *request), index, first + len(requests))
+
+    def records_alone(self) -> Iterator[list[Operation]]:
+        """All records in batches, as they are after the removal of all other members."""
+        own, conf = self.image.meta.member_id, self.conf
+        roster, alarms = Roster(self._view), Alarms(self._view)
+        listed = {*conf.voters, *conf.learners, *(each.id for each in roster.members())}
+        for other in sorted(listed - {own}):
+            self._view.stage([*roster.remove(other), *alarms.forget(other)])
+        self._view.stage(roster.readmit(own))
+        batch: list[Operation] = []
+        size = 0
+        for key, value in _reported("reading a store", self._view.scan(b"\0", b"\xff")):
+            batch.append((key, value))
+            size += len(key) + len(value)
+            if size >= BATCH_BYTES:
+                yield batch
+                batch, size = [], 0
+        yield batch
 
     def verify(self) -> bytes:
         """Read every record, which checks its block's checksum. Returns a digest of the current
@@ -76,6 +101,15 @@ class Salvaged:
         origin = Origin(last.index, last.term, conf.voters, conf.learners, SNAPSHOT_VERSION)
         found = buckets(self._view, origin)
         write_snapshot(path, ((name, _reported("reading a store", items)) for name, items in found))
+
+    def _stage(self, applied: Applied | None, index: int, last: int) -> None:
+        view = self._view
+        if applied:
+            view.stage(list(applied.effects))
+        if view.staged_records > STAGED_RECORDS_MAX:
+            self._engine.write(view.seal(index))
+            view.retire(index)
+            progress.report("applying the log", index, last)
 
     def _apply(self, entry: LogEntry) -> Applied | None:
         if entry.kind != EntryKind.NORMAL:

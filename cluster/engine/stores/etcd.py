@@ -25,6 +25,7 @@ import psutil
 from conclave import progress, syscalls
 from conclave.cluster.engine.binary import find_etcd, find_etcdutl
 from conclave.cluster.engine.stores.etcd_log import (
+    WAL,
     Log,
     append_entries,
     log_files,
@@ -72,7 +73,7 @@ class EtcdStores:
     def read(self, database: Path, scratch: Path) -> Contents:
         try:
             state, revision, log = _open_copy(database, scratch)
-            voters, learners = _members(state)
+            voters, learners = members_of(state)
         except (ConfigError, ValueError) as error:
             return Contents("lost", str(error))
         cluster, member = read_ids(scratch / "db")
@@ -81,7 +82,7 @@ class EtcdStores:
             log.damage,
             term=log.term,
             index=log.index,
-            revision=None if _requests(log) else revision,
+            revision=None if requests_of(log) else revision,
             cluster_id=cluster,
             member_id=member,
             voters=voters,
@@ -91,7 +92,7 @@ class EtcdStores:
 
     def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
         state, _, log = _open_copy(database, scratch)
-        if requests := _requests(log):
+        if requests := requests_of(log):
             state = self._apply(state, requests, scratch)
         _rewrite(state, snapshot)
 
@@ -144,11 +145,11 @@ class EtcdStores:
             "--quota-backend-bytes=-1",  # no quota
         ]
         # etcd may record an index before its entry's effects, so wait for the next entry.
-        _run(command, scratch, until=lambda: _applied_index(directory) > last)
+        _run(command, scratch, until=lambda: applied_index(directory) > last)
         return SnapshotFile.at(directory / DATABASE)
 
 
-def _applied_index(directory: Path) -> int:
+def applied_index(directory: Path) -> int:
     """The index in the database of a running etcd; 0 = it has just changed."""
     with open(directory / DATABASE, "rb") as file, suppress(Damaged):
         content = memoryview(mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ))
@@ -166,26 +167,31 @@ def _open_copy(directory: Path, scratch: Path) -> tuple[SnapshotFile, int, Log]:
         raise ConfigError("its database is missing")
     copy = scratch / "db"
     copy_unchanged(directory, copy, _version)
+    return open_data(copy, scratch)
+
+
+def open_data(directory: Path, scratch: Path, wal: Path = WAL) -> tuple[SnapshotFile, int, Log]:
+    """As `_open_copy`, for a directory that does not change. It is only read."""
     # The leader's snapshot is in INDEX.snap.db until the member has installed it.
-    readable, damage = [], "" if (copy / DATABASE).exists() else "its database is missing"
-    for file in (*copy.glob(str(DATABASE)), *copy.glob("member/snap/*.snap.db")):
+    readable, damage = [], "" if (directory / DATABASE).exists() else "its database is missing"
+    for file in (*directory.glob(str(DATABASE)), *directory.glob("member/snap/*.snap.db")):
         try:
             state = SnapshotFile.at(file)
             readable.append((state, state.summary().revision))
         except ConfigError as error:
-            damage = str(error).replace(f"{copy}/", "")
+            damage = str(error).replace(f"{directory}/", "")
     if not readable:  # the log may still begin with the first entry
         write_snapshot(scratch / "empty.db", [(b"key", ()), (b"meta", ())])
         readable.append((SnapshotFile.at(scratch / "empty.db"), 1))
     state, revision = max(readable, key=lambda each: each[0].position()[1])
-    log = read_log(copy, *state.position())
+    log = read_log(directory, *state.position(), wal)
     if not log.index or (not state.position()[1] and log.began_with_data):
         raise ConfigError(damage or "its database is empty")
     log.damage = damage or log.damage
     return state, revision, log
 
 
-def _members(state: SnapshotFile) -> tuple[frozenset[int], frozenset[int]]:
+def members_of(state: SnapshotFile) -> tuple[frozenset[int], frozenset[int]]:
     """The voters and the learners. Early releases of 3.5 record a promotion only in `confState`,
     and etcdutl leaves the old members there."""
     conf = json.loads(dict(state.items(b"meta")).get(b"confState", b"{}"))
@@ -200,7 +206,7 @@ def _version(directory: Path) -> object:
     return {path: path.stat().st_mtime_ns for path in files}
 
 
-def _requests(log: Log) -> list[bytes]:
+def requests_of(log: Log) -> list[bytes]:
     """The entries that change keys, leases, users or alarms. The others concern the old members."""
     decoded = ((data, Fields(data)) for data in log.entries)
     return [

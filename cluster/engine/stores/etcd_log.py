@@ -22,6 +22,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import dropwhile, islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -37,6 +38,8 @@ NORMAL: Final = 0
 """The type of an entry that is not a membership change."""
 WORD_BYTES: Final = 8
 SECTOR_BYTES: Final = 512
+WAL: Final = Path("member", "wal")
+"""The usual place of the log in a data directory. An absolute path replaces it, as `--wal-dir`."""
 
 
 class Record(NamedTuple):
@@ -56,21 +59,24 @@ class Log:
     """The last entry."""
     entries: list[bytes] = field(default_factory=list)
     """The data of the entries that the database lacks; b"" for a membership change."""
+    changes: dict[int, bytes] = field(default_factory=dict)
+    """The `ConfChange` of each membership change among them, by its place in `entries`."""
     damage: str = ""
     """Why the log could not be read to its end; "" = it could."""
     began_with_data: bool = False
     """It has a snapshot of term 1, which only etcdutl writes. Its entries are not all the data."""
 
 
-def log_files(directory: Path) -> list[Path]:
+def log_files(directory: Path, wal: Path = WAL) -> list[Path]:
     """The WAL files of a data directory, oldest first."""
-    return sorted(directory.glob("member/wal/*.wal"))
+    return sorted((directory / wal).glob("*.wal"))
 
 
-def read_ids(directory: Path) -> tuple[int, int]:
+def read_ids(directory: Path, wal: Path = WAL) -> tuple[int, int]:
     """The cluster ID and the member ID of a data directory; zeros = unknown."""
+    records = _records(directory, wal)
     try:
-        metadata = next(Fields(each.data) for each in _records(directory) if each.kind == METADATA)
+        metadata = next(Fields(each.data) for each in records if each.kind == METADATA)
     except (StopIteration, Damaged, ValueError):
         return 0, 0
     return metadata.number(2), metadata.number(1)
@@ -105,11 +111,32 @@ def join_refusal(directory: Path, member: int) -> str:
     return ""
 
 
-def read_log(directory: Path, term: int, applied: int) -> Log:
+def is_as_restored(directory: Path, wal: Path = WAL) -> bool:
+    """Whether a log is as `etcdutl snapshot restore` has left it, and no etcd has used it.
+
+    etcdutl writes an entry for each member, a hard state, and a snapshot of term 1. etcd appends
+    its first vote or entry. Without a quorum it appends nothing. But it allocates its next file at
+    once, and removes it only in an orderly stop, for which it must have served.
+    """
+    if any((directory / wal).glob("*.tmp")):
+        return False
+    records = _records(directory, wal)
+    try:
+        if [each.kind for each in islice(records, 3)] != [CRC, METADATA, SNAPSHOT]:
+            return False
+        after_entries = dropwhile(lambda each: each.kind == ENTRY, records)
+        rest = list(islice(after_entries, 3))
+        is_whole = [each.kind for each in rest] == [HARD_STATE, SNAPSHOT]
+        return is_whole and Fields(rest[1].data).number(2) == 1
+    except (Damaged, ValueError):
+        return False
+
+
+def read_log(directory: Path, term: int, applied: int, wal: Path = WAL) -> Log:
     """Read a log as far as it is intact. `term` and `applied` are the database's position."""
     log, reaches_database = Log(term, applied), False
     try:
-        for record in _records(directory):
+        for record in _records(directory, wal):
             if record.kind == SNAPSHOT:
                 snapshot = Fields(record.data)
                 reaches_database = reaches_database or snapshot.number(1) == applied
@@ -120,7 +147,12 @@ def read_log(directory: Path, term: int, applied: int) -> Log:
             index = entry.number(3)
             if index > log.index + 1:
                 raise Damaged(f"entry {log.index + 1} is neither in its database nor in its WAL")
-            del log.entries[max(0, index - applied - 1) :]
+            place = max(0, index - applied - 1)
+            if place < len(log.entries):
+                del log.entries[place:]
+                log.changes = {at: change for at, change in log.changes.items() if at < place}
+            if index > applied and entry.number(1) != NORMAL:
+                log.changes[place] = bytes(entry.raw(4))
             if index > applied:
                 log.entries.append(bytes(entry.raw(4)) if entry.number(1) == NORMAL else b"")
             log.term, log.index = entry.number(2), max(applied, index)
@@ -157,13 +189,13 @@ def _numbers(*values: int) -> bytes:
     return b"".join(bytes([tag << 3]) + wire.varint(value) for tag, value in enumerate(values, 1))
 
 
-def _records(directory: Path) -> Iterator[Record]:
+def _records(directory: Path, wal: Path = WAL) -> Iterator[Record]:
     """Yield all records. As in etcd, the last one may be incomplete: it was never synced.
 
     Raises:
         Damaged: another record is corrupt.
     """
-    crc, files = 0, log_files(directory)
+    crc, files = 0, log_files(directory, wal)
     for path in files:
         with open(path, "rb") as file:
             size = os.fstat(file.fileno()).st_size

@@ -44,13 +44,13 @@ class OwnStores:
     def read(self, database: Path, scratch: Path) -> Contents:
         mark = _read_mark(database, scratch)  # first: it is never ahead of a later copy
         try:
-            with _salvaged(database, scratch) as (salvaged, repaired):
+            with salvaged_copy(database, scratch) as (salvaged, repaired):
                 return _describe(salvaged, mark, repaired)
         except Damaged as damage:
             return Contents("lost", damage.what, index=mark.last_index if mark else 0)
 
     def export(self, database: Path, scratch: Path, snapshot: Path) -> None:
-        with _salvaged(database, scratch) as (salvaged, _):
+        with salvaged_copy(database, scratch) as (salvaged, _):
             salvaged.export(snapshot)
 
     def size_for(self, summary: Summary) -> int:
@@ -104,7 +104,7 @@ def _read_mark(database: Path, scratch: Path) -> MarkFigures | None:
 
 
 @contextmanager
-def _salvaged(database: Path, scratch: Path) -> Iterator[tuple[Salvaged, str]]:
+def salvaged_copy(database: Path, scratch: Path) -> Iterator[tuple[Salvaged, str]]:
     """Open a copy of a database. Also yields the damage that was repaired in the copy.
 
     Raises:

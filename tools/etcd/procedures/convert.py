@@ -1,0 +1,287 @@
+"""The command `conclave-etcd convert`: copies the data of stopped etcds into new directories.
+
+The originals are only read, so etcd can still use them. An acknowledged write may be in the logs of
+a majority only. So the command takes the directories of all members, applies the newest log, and
+gives each member the result. The IDs, the member list and the revisions stay.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shlex
+import sys
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, ExitStack, closing, suppress
+from dataclasses import replace
+from functools import partial
+from itertools import chain, count, islice
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from conclave.cluster.engine.stores.etcd import open_data
+from conclave.cluster.engine.stores.etcd_log import Log
+from conclave.cluster.host.places import is_mount_point
+from conclave.cluster.operations.stores.aside import move
+from conclave.node.errors import ConfigError
+from conclave.node.storage.restore import first_state
+from conclave.node.storage.salvage import Salvaged
+from conclave.node.storage.snapshot_file import SnapshotFile
+from conclave.store.config import OFFLINE
+from conclave.store.copy import clone_founder
+from conclave.store.leveldb import LevelDBEngine
+from conclave.tools.etcd.data_directory import UNFINISHED, DataDirectory
+from conclave.tools.etcd.errors import Refused
+from conclave.tools.etcd.identity import ClusterIdentity
+from conclave.tools.etcd.procedures.etcd_data import EtcdData, Membership
+from conclave.tools.etcd.procedures.etcd_requests import requests_after
+from conclave.tools.etcd.procedures.replacement import (
+    check_room,
+    create_store,
+    finish_directory,
+    temporary,
+)
+
+COMMAND: Final = "conclave-etcd convert"
+WHAT: Final = "the conversion"
+NEIGHBOURS_MAX: Final = 200
+"""A hint looks for the other members among this many entries of the parent directory."""
+
+
+class Source(NamedTuple):
+    """The data of one member."""
+
+    database: SnapshotFile
+    log: Log
+
+
+def refusal_of(etcd: EtcdData, *, is_running: bool, forced: bool) -> Refused:
+    """Why a member does not start on a directory that etcd has used, and the command to run."""
+    if not etcd.log_files():
+        return _without_log(etcd)
+    state = "is running on it" if is_running else "has run on it"
+    reason = f"data directory {etcd.directory} was created by etcd, and etcd {state}"
+    members: dict[int, EtcdData | None] = {etcd.ids()[1]: etcd}
+    with suppress(ConfigError, ValueError, OSError):  # the command reports it
+        listed = {} if forced else Membership(SnapshotFile.at(etcd.database)).members
+        members |= {each: _neighbour(etcd, each) for each in listed if each not in members}
+    words = [COMMAND, *["--force-new-cluster"] * forced]
+    for number, each in enumerate(members.values(), 1):
+        words.append(_flags(each) if each else _placeholders(number, etcd))
+    stop = "stop all etcd members, then " if len(members) > 1 else "stop etcd, then " * is_running
+    return Refused(reason, f"{stop}copy the data for conclave: {' '.join(words)}")
+
+
+def _without_log(etcd: EtcdData) -> Refused:
+    restore = ["etcdutl", "snapshot", "restore", str(etcd.database), "--skip-hash-check"]
+    hint = "name the directory of its WAL with --wal-dir"
+    if etcd.database.exists():
+        command = shlex.join([*restore, "--data-dir", str(_unused_target(etcd.directory))])
+        hint += f". If the WAL is lost, restore the database without its last writes: {command}"
+    place = etcd.directory / etcd.wal
+    return Refused(
+        f"data directory {etcd.directory} was created by etcd, but there is no WAL in {place}", hint
+    )
+
+
+def _neighbour(etcd: EtcdData, member_id: int) -> EtcdData | None:
+    """The directory of another member, if exactly one is beside this one."""
+    wanted, found = (etcd.ids()[0], member_id), []
+    with suppress(OSError):
+        for path in islice(etcd.directory.absolute().parent.iterdir(), NEIGHBOURS_MAX):
+            with suppress(OSError):
+                found += [EtcdData(path)] * (EtcdData(path).ids() == wanted)
+    return found[0] if len(found) == 1 and not etcd.wal_directory else None
+
+
+def _flags(etcd: EtcdData) -> str:
+    wal = ["--wal-dir", str(etcd.wal)] if etcd.wal_directory else []
+    directory = etcd.directory.absolute()
+    return shlex.join(["--data-dir", str(directory), *wal, "--to", str(_unused_target(directory))])
+
+
+def _placeholders(number: int, etcd: EtcdData) -> str:
+    wal = f" --wal-dir WAL_OF_MEMBER_{number}" if etcd.wal_directory else ""
+    return f"--data-dir DATA_OF_MEMBER_{number}{wal} --to NEW_DIRECTORY_{number}"
+
+
+def _unused_target(directory: Path) -> Path:
+    """A path beside a directory, or inside it if only that is on the same volume or writable."""
+    directory = Path(os.path.abspath(directory))
+    inside = is_mount_point(directory) or not os.access(directory.parent, os.W_OK)
+    first = directory / "conclave" if inside else Path(f"{directory}.conclave")
+    paths = chain([first], (Path(f"{first}{number}") for number in count(2)))
+    return next(path for path in paths if not os.path.lexists(path))
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the command, and return its exit code."""
+    parser = _parser()
+    try:
+        given = parser.parse_args(arguments)
+        if len(given.to) != len(given.data_dir) or len(given.wal_dir) not in (0, len(given.to)):
+            parser.error("each --data-dir needs one --to, and either all or none have a --wal-dir")
+    except SystemExit as end:
+        return int(end.code or 0)
+    members = list(map(EtcdData, given.data_dir, given.wal_dir or [None] * len(given.to)))
+    os.umask(0o077)
+    try:
+        revision, keys = convert(members, given.to, forced=given.force_new_cluster)
+    except (Refused, OSError) as error:
+        hint = f"hint: {error.hint}\n" if isinstance(error, Refused) and error.hint else ""
+        sys.stderr.write(f"error: {error}\n{hint}")
+        return 1
+    sys.stdout.write(f"Converted {keys} {'key' if keys == 1 else 'keys'} at revision {revision}.\n")
+    for etcd, target in zip(members, given.to, strict=True):
+        flag = shlex.join(["--data-dir", str(target)])
+        sys.stdout.write(f"Start the member of {etcd.directory} with {flag}\n")
+    return 0
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog=COMMAND,
+        description="Copy the data of a stopped etcd cluster into new directories for "
+        "conclave-etcd. Repeat the flags for each member. etcd's directories are not changed.",
+        allow_abbrev=False,
+    )
+    add = partial(parser.add_argument, action="append", type=Path, metavar="DIRECTORY")
+    add("--data-dir", required=True, help="the data directory of an etcd member")
+    add("--wal-dir", default=[], help="its WAL directory, if etcd had this flag")
+    add("--to", required=True, help="its new data directory, which must be empty or missing")
+    parser.add_argument(
+        "--force-new-cluster",
+        action="store_true",
+        help="leave out the other members, and the writes that only they have",
+    )
+    return parser
+
+
+def convert(
+    members: Sequence[EtcdData], targets: Sequence[Path], *, forced: bool = False
+) -> tuple[int, int]:
+    """Fill a new directory for each member. Returns the revision and the number of keys.
+
+    Raises:
+        Refused, OSError: the members cannot be converted.
+    """
+    _check_targets(targets)
+    with ExitStack() as stack:
+        for etcd in members:
+            _check_member(etcd, is_free=stack.enter_context(etcd.locked()))
+        ids = _check_one_cluster(members)
+        new = [DataDirectory(stack.enter_context(_building(each))) for each in targets]
+        scratch = new[0].directory
+        sources = [_read(etcd, each.directory) for etcd, each in zip(members, new, strict=True)]
+        newest = max(sources, key=lambda each: (each.log.term, each.log.index))
+        try:
+            identity, learners = _identity(newest, ids, forced=forced)
+            snapshot = _with_log(newest, identity, scratch)
+        except ValueError as error:
+            raise Refused(f"etcd's data is damaged: {error}") from error
+        summary = snapshot.summary()
+        state = partial(first_state, snapshot)
+        for each, (_, member_id) in zip(new, ids, strict=True):
+            check_room(WHAT, each.directory.parent, summary.state_bytes)
+            if each is new[0]:
+                create_store(each.database, identity, state, learners=learners)
+            else:  # a copy has the same records, which members compare
+                clone_founder(new[0].database, each.database, identity.cluster_id, member_id)
+            finish_directory(each, replace(identity, member_id=member_id), guarded=True)
+        for each, target in zip(new, targets, strict=True):
+            move(each.member, target / "member")
+    return summary.revision, summary.keys
+
+
+def _building(target: Path) -> AbstractContextManager[Path]:
+    target.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return temporary(target / UNFINISHED, WHAT)
+
+
+def _check_targets(targets: Sequence[Path]) -> None:
+    if len({each.resolve() for each in targets}) < len(targets):
+        raise Refused("two members have the same --to", "give each member its own directory")
+    for target in targets:
+        if target.exists() and any(each.name != "lost+found" for each in target.iterdir()):
+            raise Refused(f"{target} is not empty", "name a new directory with --to")
+
+
+def _check_member(etcd: EtcdData, *, is_free: bool) -> None:
+    if not DataDirectory(etcd.directory).is_of_etcd:
+        raise Refused(
+            f"{etcd.directory} is not a data directory of etcd",
+            "use the path that etcd has as --data-dir; it contains member/snap",
+        )
+    if not is_free:
+        raise Refused(f"etcd is running on {etcd.directory}", "stop it, then run the command again")
+    if not etcd.log_files():
+        raise _without_log(etcd)
+
+
+def _check_one_cluster(members: Sequence[EtcdData]) -> list[tuple[int, int]]:
+    ids = [etcd.ids() for etcd in members]
+    for at, (etcd, (cluster_id, member_id)) in enumerate(zip(members, ids, strict=True)):
+        if not member_id:
+            raise _damaged(etcd, "its WAL is corrupt")
+        if cluster_id != ids[0][0]:
+            raise Refused(f"{members[0].directory} and {etcd.directory} are of different clusters")
+        if (cluster_id, member_id) in ids[:at]:
+            raise Refused(f"two directories are those of member {member_id:x}")
+    return ids
+
+
+def _read(etcd: EtcdData, scratch: Path) -> Source:
+    try:
+        database, _, log = open_data(etcd.directory, scratch, etcd.wal)
+    except ConfigError as error:
+        raise _damaged(etcd, str(error)) from error
+    if log.damage:
+        raise _damaged(etcd, log.damage)
+    return Source(database, log)
+
+
+def _damaged(etcd: EtcdData, damage: str) -> Refused:
+    return Refused(
+        f"the data in {etcd.directory} is damaged: {damage}",
+        "convert only the other members, with --force-new-cluster, or restore a backup",
+    )
+
+
+def _identity(
+    newest: Source, ids: Sequence[tuple[int, int]], *, forced: bool
+) -> tuple[ClusterIdentity, frozenset[int]]:
+    """The new cluster as its first member sees it, and its learners."""
+    membership = Membership(newest.database)
+    membership.apply(newest.log.changes.values())
+    listed, given = membership.members, {member_id for _, member_id in ids}
+    if removed := given - listed.keys():
+        raise Refused(
+            f"member {min(removed):x} is not in the cluster's member list",
+            "leave out its directory, and use those of the other members",
+        )
+    if (missing := sorted(listed.keys() - given)) and not forced:
+        names = ", ".join(listed[each].name or f"{each:x}" for each in missing)
+        raise Refused(
+            f"the cluster has more members, which may have writes that these lack: {names}",
+            "add --data-dir and --to for each of them. If their data is lost, add "
+            "--force-new-cluster",
+        )
+    learners = frozenset() if given <= membership.learners else given & membership.learners
+    members = tuple(listed[each] for each in sorted(given))
+    return ClusterIdentity(*ids[0], members), frozenset(learners)
+
+
+def _with_log(source: Source, identity: ClusterIdentity, scratch: Path) -> SnapshotFile:
+    """The state after the last entry of a member's log."""
+    requests = requests_after(source.database, source.log)
+    if not requests:
+        return source.database
+    size = source.database.summary().state_bytes + 2 * sum(len(each[1]) for each in requests)
+    check_room(WHAT, scratch.parent, size, copies=3)
+    database, file = scratch / "applied", scratch / "applied.db"
+    create_store(database, identity, partial(first_state, source.database))
+    with closing(LevelDBEngine(database, OFFLINE)) as engine:
+        salvaged = Salvaged(engine)
+        salvaged.append(requests)
+        salvaged.export(file)
+    return SnapshotFile.at(file)
