@@ -45,7 +45,7 @@ GUARD_TEXT: Final = (
 NEW: Final = (GUARD, "db", "db.mark", "conclave.json")
 """The guard is first, so that etcd cannot start on a part of its files."""
 WITHOUT_SUCCESSOR: Final = ("wal", "db.fatal")
-FAILURES: Final[tuple[type[Exception], ...]] = (StoreError, *LevelDBEngine.failures)
+FAILURES: Final[tuple[type[Exception], ...]] = (ConfigError, StoreError, *LevelDBEngine.failures)
 
 
 def check_room(what: str, directory: Path, store_bytes: int, copies: int = 1) -> None:
@@ -77,7 +77,7 @@ def temporary(folder: Path, what: str) -> Iterator[Path]:
             yield folder
         finally:
             shutil.rmtree(folder, ignore_errors=True)
-    except (ConfigError, *FAILURES) as error:
+    except FAILURES as error:
         reason = str(error) if isinstance(error, ConfigError) else describe_failure(error)
         raise Refused(f"{what} failed, and the old data is unchanged: {reason}") from error
 
