@@ -276,7 +276,7 @@ def test_data_of_etcd_is_refused_and_left_alone(tmp_path: Path, seat: Seat) -> N
         [said] = [json.loads(line) for line in ran.stderr.splitlines() if '"fatal"' in line]
         assert ran.returncode == 1
         assert "was created by etcd" in said["error"]
-        assert "--from-snapshot" in said["hint"]
+        assert "conclave-etcd convert" in said["hint"]
         assert sorted(tmp_path.rglob("*")) == before
     finally:
         etcd.close()

@@ -59,6 +59,10 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
             "use Linux 5.3 or newer, and allow these calls in the container's seccomp profile",
         )
     data_dir = DataDirectory(settings.directory)
+    if data_dir.is_of_etcd or data_dir.is_being_replaced or settings.force_new_cluster:
+        from conclave.tools.etcd.procedures.start import run_procedures  # rare, and slow to load
+
+        run_procedures(data_dir, settings, journal)
     data_dir.lock()
     if settings.generated_certs is not None and not settings.generated_certs.exists():
         from conclave.cluster.settings.certificate import make_certificates

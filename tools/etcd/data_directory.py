@@ -4,6 +4,8 @@
       conclave.json         the identity of the member, written before all other files
       conclave.lock         locked by the member's process
       db  db.mark  …        the store
+      snap                  after a conversion: a file that keeps etcd from starting here
+      staged/  removed/     a new store, and the data that was set aside (`procedures.replacement`)
 
 As in etcd, a member with data takes its identity from here, and ignores the flags about the initial
 cluster.
@@ -24,6 +26,8 @@ from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
 from conclave.transport.claim import Claim, Claimed
 
 FORMAT = 1
+UNFINISHED = "converting"
+"""`conclave-etcd convert` builds the directory `member` in here."""
 HELD_SECONDS_MAX = 5.0
 """Time to wait for the lock of the directory. A killed process may need a moment to end."""
 
@@ -50,6 +54,11 @@ class DataDirectory:
         self._claim: Claim | None = None
 
     @property
+    def member(self) -> Path:
+        """The directory with all files of the member."""
+        return self._member
+
+    @property
     def database(self) -> Path:
         """The path of the store."""
         return self._member / "db"
@@ -57,7 +66,12 @@ class DataDirectory:
     @property
     def is_of_etcd(self) -> bool:
         """Whether a real etcd has kept its data here."""
-        return (self._member / "wal").exists() or (self._member / "snap").exists()
+        return (self._member / "wal").exists() or (self._member / "snap").is_dir()
+
+    @property
+    def is_being_replaced(self) -> bool:
+        """Whether a new store waits to take the place of the old data."""
+        return any((self._member / name).exists() for name in ("building", "staged"))
 
     def lock(self) -> None:
         """Create the directory if needed, and lock it until this process ends.
@@ -109,12 +123,11 @@ class DataDirectory:
         write_json(self._record, _document(record))
 
     def _refuse_others(self) -> None:
-        """Refuse a directory with data of another program."""
-        if self.is_of_etcd:
+        """Refuse a directory that another program uses. `procedures.start` handles etcd's."""
+        if (self.directory / UNFINISHED).exists() and not self._member.exists():
             raise Refused(
-                f"data directory {self.directory} was created by etcd; conclave cannot use etcd's "
-                "files directly",
-                "etcdctl snapshot save FILE against etcd, then: conclave up --from-snapshot FILE",
+                f"the conversion into data directory {self.directory} has not finished",
+                "wait for conclave-etcd convert, or run it again with a new directory as --to",
             )
         if (self.directory / "cluster.json").exists():
             raise Refused(

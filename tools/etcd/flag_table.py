@@ -62,6 +62,7 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
     "Member": (
         Flag("name", TEXT, "default", "Name of this member."),
         Flag("data-dir", TEXT, "", "Data directory. Default: NAME.etcd."),
+        Flag("wal-dir", TEXT, "", "Where etcdutl has restored the WAL. conclave writes none."),
         Flag(
             "listen-peer-urls", URLS, "http://localhost:2380", "URL to listen on for peer traffic."
         ),
@@ -86,7 +87,6 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         _setting("grpc-keepalive-timeout"),
         *_idle(
             LEVELDB,
-            ("wal-dir", TEXT, ""),
             ("max-wals", COUNT, "5"),
             ("max-snapshots", COUNT, "5"),
             ("memory-mlock", SWITCH, "false"),
@@ -380,6 +380,9 @@ USAGE = """Usage:
 
   conclave-etcd [flags]
     Start one member, configured by etcd's flags and ETCD_* environment variables.
+
+  conclave-etcd convert --data-dir DIRECTORY --to NEW-DIRECTORY
+    Copy the data of a stopped etcd for conclave-etcd.
 
   conclave-etcd --version
     Show the etcd version that conclave implements.

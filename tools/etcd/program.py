@@ -32,6 +32,7 @@ from conclave.tools.etcd.flag_table import FLAGS, USAGE, help_lines
 from conclave.tools.etcd.journal import Journal, open_targets
 from conclave.tools.etcd.listeners import Listeners
 from conclave.tools.etcd.settings import Settings, build_settings
+from conclave.tools.etcd.subcommands import SUBCOMMANDS, run_subcommand
 from conclave.tools.etcd.url import Url, texts
 from conclave.transport.text_file import BadText, read_text
 
@@ -89,6 +90,8 @@ def run(
     arguments: Sequence[str], environment: Mapping[str, str], prepare: Prepare = usual_settings
 ) -> int:
     """Run the program, and return its exit code, if it returns."""
+    if arguments and arguments[0] in SUBCOMMANDS:
+        return run_subcommand(arguments[0], arguments[1:])
     journal = Journal([2], "info", "json")  # until the flags are known
     try:
         path = file_of(arguments, environment, FLAGS)

@@ -74,6 +74,8 @@ class Settings:
     """Listeners that accept no client until authentication is enabled."""
     snapshot: Path | None = None
     """The data with which a new cluster begins."""
+    wal_directory: Path | None = None
+    """Where etcd or etcdutl has written the log that belongs to `directory`."""
     force_new_cluster: bool = False
     """Whether to remove the other members, and continue alone."""
 
@@ -126,6 +128,7 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
         log_level=_one_of("log-level", parsed.text("log-level"), LEVELS),
         log_format=_one_of("log-format", parsed.text("log-format"), LOG_FORMATS),
         log_outputs=_log_outputs(parsed),
+        wal_directory=Path(parsed.text("wal-dir")) if parsed.text("wal-dir") else None,
         force_new_cluster=parsed.switch("force-new-cluster"),
     )
 

@@ -71,7 +71,7 @@ def _prepare(
     _default_urls(parsed, for_others or variables.of_bitnami or directory == container.BITNAMI_DATA)
     settings = build_settings(parsed, peers_on_network=True)
     account.become(*account.owner_of(directory), needs=_files(settings, variables))
-    _check_data(directory)
+    _check_data(directory, settings.wal_directory)
     for message, facts in warnings_for(variables, arguments, directory):
         journal.write("warn", message, facts)
     folder = container.private_folder()
@@ -101,11 +101,14 @@ def _files(settings: Settings, variables: Variables) -> dict[Path, int]:
     }
 
 
-def _check_data(directory: Path) -> None:
-    """Raises Refused if the directory is that of a real etcd, or of another account."""
+def _check_data(directory: Path, wal_directory: Path | None) -> None:
+    """Raises Refused if a real etcd has run on the directory, or another account owns it."""
     with suppress(PermissionError):
         if DataDirectory(directory).is_of_etcd:
-            raise Refused(f"{directory} contains etcd data in an incompatible format", IMPORT)
+            from conclave.tools.etcd.procedures.etcd_data import EtcdData  # slow to load
+
+            if not EtcdData(directory, wal_directory).is_as_restored():
+                raise Refused(f"{directory} contains etcd data in an incompatible format", IMPORT)
     folder = account.existing(directory)
     owner = folder.stat().st_uid
     if owner != os.geteuid() and not os.access(folder, os.W_OK | os.X_OK):

@@ -97,7 +97,6 @@ def test_command_line_beside_a_configuration_file_has_to_be_readable() -> None:
         (["gateway"], {}, '"gateway" is not a valid flag'),
         (["-"], {}, '"-" is not a valid flag'),
         (["--", "--name=a"], {}, '"--name=a" is not a valid flag'),
-        (["--force-new-cluster"], {}, "--from-snapshot"),
         (["--discovery=http://x"], {}, "--initial-cluster"),
     ],
 )
@@ -192,10 +191,10 @@ def test_mistyped_feature_gate_is_refused(gates: str, text: str) -> None:
 
 def test_unserved_flag_is_warned_about_unless_it_changes_nothing() -> None:
     silent = parse("--wal-dir=", "--pre-vote=true", "--max-wals=5", "--force-new-cluster=false")
-    loud = parse("--wal-dir=w", ETCD_MAX_WALS="6")
+    loud = parse("--max-snapshots=6", ETCD_MAX_WALS="6")
 
     assert silent.warnings == []
-    assert [facts["flag"] for _, facts in loud.warnings] == ["max-wals", "wal-dir"]
+    assert [facts["flag"] for _, facts in loud.warnings] == ["max-snapshots", "max-wals"]
 
 
 def test_unprotected_peer_port_causes_one_warning() -> None:

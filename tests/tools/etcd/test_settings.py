@@ -387,12 +387,7 @@ def test_record_that_cannot_be_used_is_refused(data_dir: DataDirectory, content:
 
 
 @pytest.mark.parametrize(
-    ("foreign", "text"),
-    [
-        ("member/wal", "was created by etcd"),
-        ("member/snap", "created by etcd"),
-        ("cluster.json", "up"),
-    ],
+    ("foreign", "text"), [("cluster.json", "up"), ("converting", "has not finished")]
 )
 def test_data_directory_of_another_program_is_refused(
     tmp_path: Path, foreign: str, text: str
