@@ -51,6 +51,7 @@ from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.members.commands import MemberCommands
 from conclave.cluster.management.members.controller import Controller
+from conclave.cluster.management.members.reconfiguration import Reconfiguration
 from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.management.params import Params
 from conclave.cluster.management.process_commands import ProcessCommands
@@ -218,7 +219,8 @@ class Daemon:
             self._connect_engine()
         self._seeding = Seeding(config, replacement, worker)
         self.supervisor.await_stores = self._seeding.complete
-        self._turns.reconcilers += [replacement, controller]
+        reconfiguration = Reconfiguration(self._commands, self._registry, paths, self._turns)
+        self._turns.reconcilers += [replacement, controller, reconfiguration]
         self.supervisor.health.unfinished = lambda: [each.text for each in self._turns.unfinished()]
         self._certificates: ConnectionCheck | None = None
         if credentials is not None and not config.target:

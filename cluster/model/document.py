@@ -56,7 +56,7 @@ ReasonCode: TypeAlias = Literal[
     "warning",
 ]
 WarningCode: TypeAlias = Literal["disk-low", "quota-near", "backup-overdue", "certificate-expiring"]
-Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore"]
+Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore", "reconfigure"]
 EVENT_SNAPSHOT = "snapshot"
 """Type of the first line of a followed event stream, which has `seq` and `status`."""
 

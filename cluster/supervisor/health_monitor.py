@@ -91,10 +91,8 @@ class HealthMonitor:
         events: EventLog,
         slowest_clock_rate: Callable[[], float],
     ) -> None:
-        election_ms = config.tick_ms * config.election_ticks
-        self._election_ms = ETCD_ELECTION_MS if config.target else election_ms
+        self.use(config)
         self._slowest_clock_rate = slowest_clock_rate
-        self._config = config
         self._nodes = nodes
         self._readiness = readiness
         self._events = events
@@ -107,6 +105,12 @@ class HealthMonitor:
         self.certificates: Callable[[], list[HealthReason]] = list
         """Returns `ClusterFacts.access`."""
         self.remote: RemoteView | None = None
+
+    def use(self, config: ClusterConfig) -> None:
+        """Take the cluster's present settings."""
+        election_ms = config.tick_ms * config.election_ticks
+        self._election_ms = ETCD_ELECTION_MS if config.target else election_ms
+        self._config = config
 
     @property
     def limits(self) -> Limits:

@@ -556,7 +556,7 @@ class Cluster(Nodes):
             dry_run=dry_run,
         )
 
-    def reconfigure(self, **settings: Any) -> Reconfigured:
+    def reconfigure(self, /, **settings: Any) -> Reconfigured:
         """Restart the nodes one at a time with other settings, as `conclave up --rolling`.
 
         Args:
