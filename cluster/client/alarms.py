@@ -11,7 +11,7 @@ from conclave.cluster.client.permission import check_owned
 from conclave.cluster.model.document import Alarm, StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import check_maintenance
-from conclave.cluster.model.hints import FREE_SPACE
+from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.config import QUOTA_BYTES
 from conclave.node.proto import rpc
@@ -88,10 +88,13 @@ def _check_space(status: StatusDocument, token: str, login: tuple[str, str] | No
         with as_owner(what, status, token, login, endpoints=[node["client"]]) as client:
             size = client.status().dbSize
         if 0 < quota <= size:
+            larger = (
+                "raise etcd's --quota-backend-bytes" if "connection" in status else LARGER_QUOTA
+            )
             raise Conflict(
                 f"the database of {node['name']} still exceeds the quota: {size} of {quota} bytes",
                 hint=f"{FREE_SPACE}; if that is not enough, first delete keys that you do not "
-                "need, or start the cluster with a larger --quota-backend-bytes",
+                f"need, or {larger}",
             )
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, duration, listed, percent, size
 from conclave.cluster.diagnosis.sample import Measurements, MemberSample
 from conclave.cluster.diagnosis.signals import Member, Signals
-from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
+from conclave.cluster.model.hints import FREE_SPACE_HINT, LARGER_QUOTA, for_cluster
 
 NEARLY_FULL: Final = 0.8
 HALF_FULL: Final = 0.5
@@ -103,10 +103,12 @@ def _finding(
     measured = seen.measured
     if measured.is_external:
         step = "compact and defragment, as in 'Maintenance' in etcd's operations guide"
+        larger = "raise --quota-backend-bytes"
     else:
+        larger = for_cluster(measured.cluster, LARGER_QUOTA, others_run=True)
         step = for_cluster(measured.cluster, FREE_SPACE_HINT, others_run=True)
     if details.get("kind") == "keys":
-        step = f"raise --quota-backend-bytes, or delete keys that are not needed. Then: {step}"
+        step = f"{larger}, or delete keys that are not needed. Then: {step}"
     return Finding(
         cause="space",
         node=None,

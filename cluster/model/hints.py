@@ -14,6 +14,7 @@ NOSPACE = "the NOSPACE alarm is active: puts fail because a database has reached
 FREE_SPACE = "conclave compact && conclave defrag followers leader && conclave alarm disarm"
 """Not `defrag all`, which fails for a learner and for a node that is down."""
 FREE_SPACE_HINT = f"{FREE_SPACE}  # discards old revisions, keeps current values"
+LARGER_QUOTA = "conclave up --rolling --quota-backend-bytes SIZE"
 VERBS = (
     "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait|status"
     "|compact|defrag|alarm disarm|snapshot save FILE|snapshot restore (?:FILE|/[^\\s,;]+)"

@@ -4,7 +4,8 @@ The "leader" is the process that holds a lock in the run directory, and writes i
 that file. A "write" is a byte that the client port returns. The file `orders` beside the data
 directory changes its behaviour: "refuse" (quarantined, exit 71), "crash" (exit 1), "late" (serves
 after LATE_S), "stubborn" (ignores SIGTERM), "nameless" (publishes its name only when the file has
-changed). After SIGUSR1 it reports that it stepped down, and no longer updates its status page.
+changed), "picky" (exit 1 unless `max_txn_ops` has its default). After SIGUSR1 it reports that it
+stepped down, and no longer updates its status page.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from conclave.cluster.management.member_client import Members
 from conclave.cluster.management.program import NODE
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.process.child_main import Descriptor, leave_parents
-from conclave.node.config import NodeConfig
+from conclave.node.config import Limits, NodeConfig
 from conclave.node.metrics.status_page import NodeStatus, StatusPage
 from conclave.node.raft.ready import Role
 
@@ -142,6 +143,9 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
             os.write(report.fileno(), json.dumps(line).encode() + b"\n")
             code = 71
         case "crash":
+            code = 1
+        case "picky" if config.limits.max_txn_ops != Limits().max_txn_ops:
+            os.write(1, b"only the usual max_txn_ops\n")
             code = 1
         case order:
             if order == "late":

@@ -69,6 +69,7 @@ def _progress(client: ClusterClient, began: float) -> str:
         f"'{event['command']} {event['node']}' is complete"
         for event in client.events()
         if event["type"] == "change.finished" and event["t_ms"] >= since_ms
+        if event["command"] in RECORDED
     ]
     lines += [
         f"the supervisor goes on: {reason['text']}"

@@ -38,7 +38,7 @@ from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.members.settings_change import SettingsChange
 from conclave.cluster.operations.turns import Turns, Unfinished
-from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, check_new_backup_directory
 from conclave.cluster.settings.live_change import differences, needs_restart, refusal
 from conclave.cluster.supervisor.table import Node
 from conclave.node.config import QUOTA_BYTES
@@ -128,6 +128,7 @@ class Reconfiguration:
     async def _check(self, old: ClusterConfig, new: ClusterConfig) -> None:
         if error := refusal(old, new):
             raise error
+        await asyncio.to_thread(check_new_backup_directory, new, old)
         if not needs_restart(old, new):
             return
         await asyncio.to_thread(self._commands.engine.check_settings, new)

@@ -99,8 +99,8 @@ EVENTS: Mapping[str, str] = {
     "node.disk_lost": "its data was moved to the directory `set_aside`",
     "node.power_lost": "`bytes` of unsynced data were discarded",
     "member.added, member.promoted, member.removed": "membership changes",
-    "change.finished, change.cancelled": "the `command` add, remove or replace is complete, or has "
-    "ended without an effect",
+    "change.finished, change.cancelled": "the `command` add, remove, replace or reconfigure is "
+    "complete, or has ended without an effect",
     "fault.set, fault.hit, fault.cleared, fault.expired": "`fault` is its ID",
     "service.starting, service.spawned, service.ready": "a service starts",
     "service.unavailable, service.available": "its probe detects the start or end of an outage",
