@@ -14,7 +14,7 @@ from conclave.cluster.client.etcd_access import connect
 from conclave.cluster.directories.space import check_room, keeping_reserve
 from conclave.cluster.host.log_file import size_of
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError
-from conclave.cluster.model.hints import FREE_SPACE, for_cluster
+from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, for_cluster
 from conclave.cluster.operations.backups.read import NO_CHECKSUM, Input, private_copy, reading
 from conclave.cluster.operations.stores.prepare import Bump, Source, bytes_for, source_in
 from conclave.cluster.operations.stores.scratch import disk_refusal
@@ -100,6 +100,6 @@ def _quota_warning(site: Site, source: Source) -> str:
         return ""
     return (
         f"the data needs about {size} bytes, which exceeds the quota of {quota}, so puts will fail "
-        f"with NOSPACE; afterwards, start the cluster with a larger --quota-backend-bytes, or run "
+        f"with NOSPACE; afterwards, run {for_cluster(site.config.name, LARGER_QUOTA)}, or "
         f"{for_cluster(site.config.name, FREE_SPACE)}"
     )
