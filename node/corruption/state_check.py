@@ -152,6 +152,7 @@ class StateChecker:
         self._written_at_check = 0
         self._measured: tuple[int, int] | None = None
         """(size of the state, `bytes_written`) at the index of the newest finished check."""
+        self._compacted_at_measurement = NEVER_COMPACTED
         self._checked_index = 0
         self._checked_state: int | None = None
         self._compacted_at_check = NEVER_COMPACTED
@@ -188,6 +189,11 @@ class StateChecker:
             return None
         size, written = self._measured
         return size + self._bytes_written() - written
+
+    @property
+    def is_size_outdated(self) -> bool:
+        """Whether `bytes_in_use` has missed a compaction. The next check corrects it."""
+        return self._compacted_at_measurement != self._machine().compact_revision
 
     def may_serve(self) -> bool:
         """Whether clients may connect: the state from the start is checked, or the wait is over."""
@@ -239,6 +245,7 @@ class StateChecker:
             if state_hash.step():
                 self.figures.records = state_hash.records
                 self._measured = state_hash.bytes, self._written_at_check
+                self._compacted_at_measurement = self._compacted_at_check
                 self._finish(state_hash.crc)
                 return
             if self._clock() >= until:

@@ -44,6 +44,7 @@ class TotalsMeter:
         if now - self._sized_at >= interval:
             self._size = parts.disk.state_size()
             self._sized_at, self._sized_syncs = now, syncs.count
+        in_use = self._size if in_use is None else max(0, min(self._size, in_use))
         return Totals(
             process=self._incarnation,
             wakeups=self._wakeups,
@@ -54,7 +55,7 @@ class TotalsMeter:
             sent_bytes=sent,
             received_bytes=received,
             database_bytes=self._size,
-            in_use_bytes=self._size if in_use is None else max(0, min(self._size, in_use)),
+            in_use_bytes=0 if parts.state_checker.is_size_outdated else in_use,
             quota_bytes=max(0, self._quota_bytes),
             is_defragmenting=int(parts.defragmentation.busy),
             requests=tuple(requests.values()),

@@ -77,7 +77,8 @@ class Growth:
         if member.process is None and b.cpu_ns:  # else the kernel knows better
             member.cpu_ms = round(cpu_ns / 1e6, 1)
         member.database_bytes = _between(a.database_bytes, b.database_bytes, share)
-        member.in_use_bytes = _between(a.in_use_bytes, b.in_use_bytes, share)
+        if a.in_use_bytes and b.in_use_bytes:  # 0 = not measured
+            member.in_use_bytes = _between(a.in_use_bytes, b.in_use_bytes, share)
         member.quota_bytes, member.is_defragmenting = b.quota_bytes, bool(b.is_defragmenting)
 
     def _parts(self, began_s: float, ended_s: float) -> Iterator[Part]:
