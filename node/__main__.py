@@ -50,6 +50,7 @@ from conclave.node.metrics.status_page import NodeStatus, StatusPage
 from conclave.node.peers.addresses import AddressBook
 from conclave.node.peers.host_names import HostNames
 from conclave.node.peers.messages import PARCEL_BYTES_MAX
+from conclave.node.peers.ports import PeerPorts
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
 from conclave.node.storage.disk import decode_conf, encode_conf
@@ -92,6 +93,8 @@ class ProcessContext:
     """A pipe that closes when the supervisor ends; None = no supervisor."""
     listening_sockets: tuple[ListeningSocket, ...] = ()
     """Listening sockets for clients; () = listen at the configured address."""
+    peer_ports: PeerPorts | None = None
+    """None = the peers use sockets in the run directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,10 +184,10 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
         store.close()
         raise Quarantined("the data is from before a restore of the cluster")
     check_not_removed(store, config.member_id)
-    book = AddressBook(
-        config.cluster_id, config.members, HostNames() if config.peers_on_network else None
-    )
-    plain_mesh = open_mesh(config, incarnation, book, reporter)
+    peer_ports = context.peer_ports
+    hosts = HostNames(on_network=config.peers_on_network) if peer_ports else None
+    book = AddressBook(config.cluster_id, config.members, hosts)
+    plain_mesh = open_mesh(config, incarnation, book, reporter, peer_ports)
     mesh: MeshPort = plain_mesh
     page = StatusPage(config.page_path) if config.page_path else StatusPage.private()
     events = uvloop.new_event_loop()
@@ -255,10 +258,14 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
     process = Process(events, loop, parts, port, status_writer, reporter, fatal)
     if faults is not None:
         process.on_notice = faults.look
+    wakeups = {**dict.fromkeys(mesh.filenos(), loop.wake), store.writer.fileno(): loop.written}
+    if peer_ports is not None:
+        tunnel = peer_ports.tunnel
+        wakeups[tunnel.fileno()] = partial(run_guarded, reporter, fatal, tunnel.read_log)
     stopped_by = process.serve(
         spec.client_host,
         spec.client_port,
-        {**dict.fromkeys(mesh.filenos(), loop.wake), store.writer.fileno(): loop.written},
+        wakeups,
         context.lifeline_fd,
         listening_sockets=context.listening_sockets or tuple(client_sockets(config)),
         tick_seconds=config.ticks.tick_ms / 1000,
@@ -289,17 +296,26 @@ def client_sockets(config: NodeConfig) -> Iterator[ListeningSocket]:
         )
 
 
-def open_mesh(config: NodeConfig, incarnation: int, book: AddressBook, reporter: Reporter) -> Mesh:
-    """Open the connections to the other members: TCP if configured, else unix sockets."""
+def open_mesh(
+    config: NodeConfig,
+    incarnation: int,
+    book: AddressBook,
+    reporter: Reporter,
+    ports: PeerPorts | None,
+) -> Mesh:
+    """Open the connections to the other members: at `ports`, or else in the run directory."""
     routes: Routes = UnixRoutes(
         config.run_directory, config.member_id, book.address, book.set_announced
     )
-    if config.peer_address:
+    if ports is not None:
 
         def own_address() -> str:
             return config.announced_address or book.advertised(config.member_id)
 
-        routes = TcpRoutes(config.peer_address, book.address, own_address, book.set_announced)
+        listeners = ports.open(only_this_host=not config.peers_on_network)
+        routes = TcpRoutes(
+            listeners, book.address, own_address, book.set_announced, ports.tunnel.path_to
+        )
     mesh_config = MeshConfig(
         cluster_id=config.cluster_id,
         member_id=config.member_id,

@@ -184,10 +184,9 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     machine and its containers (*guests*) only."""
     open_to_network: bool = False
     """Whether clients of other machines may connect although there are no users."""
-    peer_address: str = ""
-    """The "host:port" for the other members; "" = sockets in the run directory."""
     peers_on_network: bool = False
-    """Peer URLs may name other containers of this machine. Otherwise only loopback counts."""
+    """Peer URLs may name other containers of this machine. Otherwise only its own addresses
+    count."""
     shared_memory: bool = True
     """The log goes through shared memory to members in the run directory. False = ZeroMQ only."""
     announced_address: str = ""

@@ -15,7 +15,6 @@ Source: etcd client/pkg/transport/listener_tls.go, server/embed/etcd.go ("reject
 from __future__ import annotations
 
 import asyncio
-import os
 import ssl
 from collections import Counter, deque
 from collections.abc import Callable
@@ -24,6 +23,7 @@ from typing import Protocol
 from conclave.transport.tls.admission import Admission
 from conclave.transport.tls.context import BadCertificate, server_context
 from conclave.transport.tls.files import ServerFiles
+from conclave.transport.tls.files import file_stamp as file_stamp
 
 HANDSHAKE_SECONDS = 0.005
 LOG_SECONDS = 1.0
@@ -178,15 +178,6 @@ class HandshakeQueue:
 
     def _run_next(self) -> None:
         (self._begun or self._new).popleft()()
-
-
-def file_stamp(path: str) -> tuple[int, int, int]:
-    """A value that changes when a file changes; zeros if the file is missing."""
-    try:
-        found = os.stat(path)
-    except OSError:
-        return (0, 0, 0)
-    return (found.st_mtime_ns, found.st_ino, found.st_size)
 
 
 def address_of(transport: asyncio.BaseTransport) -> str:

@@ -1,7 +1,7 @@
 """Addresses of the other members.
 
 Nodes of one supervisor find each other by sockets in a directory, which their peer URLs name.
-Members that are started one by one listen on TCP ports. They are started with the addresses of the
+Members that are started one by one listen at their peer URLs. They start with the addresses of the
 other members and later follow the *roster*, the replicated member list. A member that was down may
 not find the current leader in its roster. It then learns the leader's address from a peer
 (`node.peers.connections`).
@@ -14,6 +14,7 @@ Source: etcd server/etcdserver/cluster_util.go (GetClusterFromRemotePeers).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 from urllib.parse import quote, unquote, urlsplit
 
@@ -22,9 +23,20 @@ import msgspec
 from conclave.node.config import MemberSpec
 from conclave.node.metrics.status import MemberRecord
 from conclave.node.peers.host_names import HostNames, machine_id
-from conclave.transport.mesh.route import is_port, loopback_address, socket_address
+from conclave.transport.mesh.route import (
+    TLS,
+    UNIX,
+    is_own_address,
+    is_port,
+    loopback_address,
+    socket_address,
+    split_tls,
+)
 
 SOCKET_SCHEME = "unix"
+SUPERVISED_PATH = re.compile(r"/.*/[0-9a-f]{16}", re.DOTALL)
+"""The path in the peer URL of a supervised node. Any other path is a single socket."""
+WILDCARDS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104
 ANNOUNCED_MAX = 64
 """Bounds the announced addresses: any process on this host can claim to be a member."""
 
@@ -59,8 +71,13 @@ class AddressBook:
         """`configured` are the members that this one was started with. Without `hosts`, all members
         are on loopback."""
         self._find = hosts.address if hosts else None
+        self._on_network = hosts is not None and hosts.on_network
         self._cluster_id = cluster_id
         self._configured = {spec.id: spec for spec in configured}
+        self._supervised = hosts is None or any(
+            is_supervised(spec.peer_urls) for spec in self._configured.values()
+        )
+        """Supervised nodes have the URL unix://NAME until they start. It names no socket."""
         self._leader_address: dict[int, str] = {}
         self._announced: dict[int, str] = {}
         self.members: Callable[[], Iterable[MemberRecord]] = tuple
@@ -73,7 +90,8 @@ class AddressBook:
     def advertised(self, member: int) -> str:
         """Return the address without the member's own announcement; "" = unknown."""
         for record in self.members():
-            if record.id == member and (address := address_of(record.peer_urls, self._find)):
+            address = address_of(record.peer_urls, self._find) if record.id == member else ""
+            if address and not (self._supervised and address.startswith(UNIX)):
                 return address
         spec = self._configured.get(member)
         configured = address_of(spec.peer_urls, self._find) if spec else ""
@@ -94,7 +112,7 @@ class AddressBook:
 
     def set_leader_address(self, leader: int, address: str) -> None:
         """Remember the leader's address as given by a peer, for use if nothing better is known."""
-        if _is_local(address) or (self._find and is_port(address)):
+        if _is_local(address) or (self._on_network and _host_of(address)):
             self._leader_address = {leader: address}
 
     def introduction(self) -> bytes:
@@ -112,11 +130,22 @@ class AddressBook:
 
 
 def _is_local(address: str) -> bool:
-    """Whether an address is a socket path or a port of loopback."""
-    if not is_port(address):
-        return bool(address)
-    host, _, port = address.rpartition(":")
-    return port.isdecimal() and loopback_address(host.strip("[]"), int(port)) == address
+    """Whether an address is a socket path or a port of this machine."""
+    beneath = split_tls(address)[1]
+    return beneath.startswith(("/", UNIX)) or is_own_address(_host_of(address))
+
+
+def _host_of(address: str) -> str:
+    """Return the host of an address with a valid port, with or without TLS; else ""."""
+    beneath = split_tls(address)[1]
+    host, _, port = beneath.rpartition(":")
+    valid = is_port(beneath) and port.isdecimal() and 0 < int(port) < 1 << 16
+    return host.strip("[]") if valid else ""
+
+
+def is_supervised(urls: Iterable[str]) -> bool:
+    """Return whether peer URLs are those of a node of `conclave up`."""
+    return address_of(urls).startswith("/")
 
 
 def socket_url(directory: str, member: int) -> str:
@@ -130,16 +159,23 @@ def address_of(urls: Iterable[str], find: Callable[[str], str] | None = None) ->
     Args:
         find: returns the address of any other host, or "". With it, such hosts count too.
     """
-    for url in urls:
-        try:
-            parts = urlsplit(url)
-            host, port = parts.hostname or "", parts.port or 0
-        except ValueError:
-            continue
-        if parts.scheme == SOCKET_SCHEME and not parts.netloc and parts.path:
-            return unquote(parts.path)
-        if parts.scheme == "http" and (address := loopback_address(host, port)):
-            return address
-        if parts.scheme == "http" and find and host and port and (address := find(host)):
-            return f"{address}:{port}"
-    return ""
+    return next(filter(None, (_address_of_url(url, find) for url in urls)), "")
+
+
+def _address_of_url(url: str, find: Callable[[str], str] | None) -> str:
+    try:
+        parts = urlsplit(url)
+        scheme, host = parts.scheme, parts.hostname or ""
+        port = parts.port or 0 if scheme in ("http", "https") else 0
+    except ValueError:
+        return ""
+    path = parts.netloc + parts.path
+    if scheme == SOCKET_SCHEME and SUPERVISED_PATH.fullmatch(path):
+        return unquote(path)
+    if scheme in ("unix", "unixs"):
+        address = f"{UNIX}{path}" if path else ""
+    else:
+        address = loopback_address(WILDCARDS.get(host, host), port)
+        if not address and find and host and port and (found := find(host)):
+            address = f"{found}:{port}"
+    return f"{TLS}{host}@{address}" if address and scheme in ("https", "unixs") else address

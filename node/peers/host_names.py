@@ -13,6 +13,8 @@ import time
 from pathlib import Path
 from threading import Thread
 
+from conclave.transport.mesh.route import is_own_address
+
 VALID_S = 2.0
 """Age limit of a result: Docker or Podman may give a stopped container's address to another one."""
 NAMES_MAX = 64
@@ -21,7 +23,9 @@ NAMES_MAX = 64
 class HostNames:
     """The current address of each name that was asked for."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, on_network: bool = True) -> None:
+        """Unless `on_network`, only addresses of this machine count."""
+        self.on_network = on_network
         self._found: dict[str, tuple[str, float]] = {}
         """Name → its address, and when that was found."""
 
@@ -35,18 +39,23 @@ class HostNames:
 
     def _resolve_forever(self, name: str) -> None:
         while True:
-            self._found[name] = look_up(name), time.monotonic()
+            self._found[name] = look_up(name, on_network=self.on_network), time.monotonic()
             time.sleep(0.5)
 
 
-def look_up(name: str) -> str:
-    """Resolve a host name to the host part of "host:port", IPv4 if possible; "" = unknown."""
+def look_up(name: str, *, on_network: bool = True) -> str:
+    """Resolve a host name to the host part of "host:port", IPv4 if possible; "" = unknown.
+
+    Unless `on_network`, only addresses of this machine count.
+    """
     try:
         found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except (OSError, ValueError):
         return ""
-    family, address = min((each[0], each[4][0]) for each in found)
-    return f"[{address}]" if family == socket.AF_INET6 else str(address)
+    for family, address in sorted((each[0], str(each[4][0])) for each in found):
+        if on_network or is_own_address(address):
+            return f"[{address}]" if family == socket.AF_INET6 else address
+    return ""
 
 
 def machine_id() -> str:

@@ -42,7 +42,6 @@ REMARKS = {
 WORDS = {
     Use.SERVED: "supported",
     Use.IDLE: "no effect",
-    Use.UNPROTECTED: "no effect",
     Use.GONE: "no effect",
     Use.REFUSED: "rejected",
 }

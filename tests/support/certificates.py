@@ -18,6 +18,7 @@ from conclave.cluster.settings.certificate import (
     write_private,
 )
 from conclave.transport.tls import ClientFiles, ServerFiles
+from conclave.transport.tls.files import PeerFiles
 
 
 class ServerCertificates:
@@ -39,6 +40,22 @@ class ServerCertificates:
 
     def client(self, file: str, name: str) -> tuple[Path, Path]:
         return self._write(file, *self.authority.client(name))
+
+    def peer(self, name: str, hosts: Iterable[str] = LOCAL_NAMES) -> PeerFiles:
+        """Return the files of a member with this common name, which verifies its peers."""
+        cert, key = self._write(name, *self.authority.server(name, hosts, also_client=True))
+        server = ServerFiles(cert_file=str(cert), key_file=str(key), trusted_ca_file=str(self.ca))
+        return PeerFiles(server=server)
+
+    def peer_flags(self, name: str, hosts: Iterable[str] = LOCAL_NAMES) -> list[str]:
+        """Return the same as flags of etcd."""
+        server = self.peer(name, hosts).server
+        return [
+            f"--peer-cert-file={server.cert_file}",
+            f"--peer-key-file={server.key_file}",
+            f"--peer-trusted-ca-file={self.ca}",
+            "--peer-client-cert-auth",
+        ]
 
     def server_files(self, *, client_cert_auth: bool = False) -> ServerFiles:
         return ServerFiles(

@@ -109,11 +109,11 @@ class Fixture:
 class Seat:
     """The flags of one member that keeps its ports."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, peers: str = "http://127.0.0.1") -> None:
         self.name = name
         client, peer = free_ports(2)
         self.endpoint = f"127.0.0.1:{client}"
-        self.client_url, self.peer_url = f"http://{self.endpoint}", f"http://127.0.0.1:{peer}"
+        self.client_url, self.peer_url = f"http://{self.endpoint}", f"{peers}:{peer}"
 
     def flags(self, *seats: Seat, existing: bool = False) -> list[str]:
         """Flags for a cluster of `seats`, or of this member alone."""
@@ -153,10 +153,11 @@ class Seat:
 class Trio:
     """Three members, up."""
 
-    def __init__(self, fixture: Fixture, *flags: str) -> None:
+    def __init__(self, fixture: Fixture, *flags: str, peers: str = "http://127.0.0.1") -> None:
+        """`peers` are the scheme and the host of the peer URLs."""
         self.fixture = fixture
         self.flags = flags
-        self.seats = [Seat(name) for name in ("m1", "m2", "m3")]
+        self.seats = [Seat(name, peers) for name in ("m1", "m2", "m3")]
         self.started = [self.start(seat) for seat in self.seats]
         for started in self.started:
             started.ready()

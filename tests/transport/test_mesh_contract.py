@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import select
+import socket
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -17,7 +18,8 @@ from conclave.transport.errors import InvariantViolated
 from conclave.transport.mesh.fault_mesh import FaultMesh
 from conclave.transport.mesh.memory import MemoryNetwork
 from conclave.transport.mesh.mesh import Channel, Mesh, MeshConfig, MeshPort, Received, Unsent
-from conclave.transport.mesh.route import TcpRoutes
+from conclave.transport.mesh.route import TcpRoutes, socket_target
+from conclave.transport.mesh.zeromq import Bound
 from tests.support.impairment import impaired
 from tests.support.mesh_member import DEADLINE_S, receive_until
 
@@ -83,7 +85,8 @@ class TcpNetwork(ZeroMqNetwork):
         self._addresses = {member: f"127.0.0.1:{port}" for member, port in ports}
 
     def join(self, member: int, incarnation: int, cluster: int = CLUSTER) -> MeshPort:
-        routes = TcpRoutes(self._addresses[member], lambda peer: self._addresses.get(peer, ""))
+        listener = Bound(socket.create_server(socket_target(self._addresses[member])[1]))
+        routes = TcpRoutes([listener], lambda peer: self._addresses.get(peer, ""))
         config = MeshConfig(cluster_id=cluster, member_id=member, incarnation=incarnation)
         mesh = Mesh(config, routes)
         self._meshes.append(mesh)

@@ -12,8 +12,10 @@ from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -38,10 +40,12 @@ from conclave.tools.etcd.settings import Settings
 from conclave.tools.etcd.url import texts
 from conclave.transport.mesh.frame import Channel
 from conclave.transport.mesh.mesh import MEMBER_LIST_QUERY
-from conclave.transport.mesh.route import endpoint_of, is_port
+from conclave.transport.mesh.route import TLS, endpoint_of, socket_target, split_tls
+from conclave.transport.mesh.tunnel.process import Tunnel, TunnelEnded
 from conclave.transport.mesh.zeromq import ThreadsRefused, ask
 
 ASK_SECONDS = 1.0
+ASK_TLS_SECONDS = 2.0
 JOIN_SECONDS = 10.0
 """Time limit until the members agree that this one was added."""
 
@@ -70,15 +74,16 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
         settings.generated_certs.parent.mkdir(mode=0o700, exist_ok=True)
         host = next(url.bind_host for url in settings.client_urls if url.secure)
         make_certificates(settings.generated_certs, settings.name, [host or "localhost"])
+    _prepare_peer_certificates(settings)
     record = data_dir.load()
     if settings.peers_on_network:
-        _check_one_machine(settings)
+        _check_one_machine(settings, journal)
     facts = {"data-dir": str(settings.directory)}
     if record is not None:
         journal.write("info", "server has already been initialized", facts)
     else:
         journal.write("info", "Initialize and start etcd server", facts)
-        record = Record(identity=_new_identity(settings), join=settings.existing)
+        record = Record(identity=_new_identity(settings, journal), join=settings.existing)
         data_dir.save(record)
     ids = {
         "local-member-id": f"{record.identity.member_id:x}",
@@ -99,17 +104,15 @@ def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> 
     first = min(member.id for member in identity.members)
     # After a member has moved, its stored member list may have its old address. Advertised URLs
     # that differ from the listener belong to a proxy, or are left over from before the move.
-    advertises_itself = (
-        settings.announces_chosen_port
-        or address_of(texts(settings.peer_urls)) == settings.peer_address
-    )
+    listening = [address_of([url.text]) for url in settings.peer_listen_urls]
+    advertised = address_of(texts(settings.peer_urls))
+    announced = advertised if advertised in listening else ""
     return NodeConfig(
         cluster_id=identity.cluster_id,
         member_id=identity.member_id,
         members=tuple(_specs(settings, identity)),
         data_directory=str(data_dir.database),
-        peer_address=settings.peer_address,
-        announced_address=settings.peer_address if advertises_itself else "",
+        announced_address=listening[0] if settings.announces_chosen_port else announced,
         peers_on_network=settings.peers_on_network,
         bootstrap=not record.served,
         seed_path=str(snapshot or ""),
@@ -131,10 +134,39 @@ def _digest_of(snapshot: Path) -> str:
         raise Refused(str(error), "use another backup") from error
 
 
-def _check_one_machine(settings: Settings) -> None:
+def _prepare_peer_certificates(settings: Settings) -> None:
+    """Generate the peer certificate if it is due, and check the files if the member uses TLS."""
+    files = settings.peer_tls
+    listed = (url for urls in settings.members.values() for url in urls)
+    dials_tls = len(settings.members) > 1 and any(url.secure for url in listed)
+    if not dials_tls and not any(url.secure for url in settings.peer_listen_urls):
+        return
+    from conclave.transport.tls.context import BadCertificate
+    from conclave.transport.tls.peer import PeerContexts
+
+    generated = Path(files.server.cert_file).parent
+    if files.self_signed and files.server.cert_file and not generated.exists():
+        from conclave.cluster.settings.certificate import make_certificates
+
+        generated.parent.mkdir(mode=0o700, exist_ok=True)
+        hosts = [url.bind_host for url in settings.peer_listen_urls if url.host]
+        make_certificates(generated, settings.name, hosts)
+    try:
+        PeerContexts(files)
+    except BadCertificate as error:
+        fix = (
+            f"delete {generated}" if files.self_signed else "correct the --peer-* flag of the file"
+        )
+        raise Refused(f"cannot use peer TLS: {error}", fix) from error
+
+
+def _check_one_machine(settings: Settings, journal: Journal) -> None:
     """Refuse to join members that run on another machine, because their clocks differ."""
-    others = _peer_addresses(settings) if settings.name in settings.members else []
-    if any(each.machine not in ("", machine_id()) for each in _introductions(others)):
+    if settings.name not in settings.members:
+        return
+    with closing(_tunnel(settings, journal)) as tunnel:
+        machines = {each.machine for each in _introductions(settings, tunnel)}
+    if machines - {"", machine_id()}:
         raise Refused(
             "a member in --initial-cluster is running on another machine",
             "run all containers of a cluster on one machine, or use etcd instead of conclave",
@@ -162,24 +194,27 @@ def _specs(settings: Settings, identity: ClusterIdentity) -> Iterator[MemberSpec
         )
 
 
-def _new_identity(settings: Settings) -> ClusterIdentity:
+def _new_identity(settings: Settings, journal: Journal) -> ClusterIdentity:
     members, name = settings.members, settings.name
     if settings.existing:
         check_members(members, name)
-        return _join(settings)
+        with closing(_tunnel(settings, journal)) as tunnel:
+            return _join(settings, tunnel)
     identity = new_cluster(
         members, settings.token, name, settings.peer_urls, settings.peers_on_network
     )
-    for introduction in _introductions(_peer_addresses(settings)):
-        check_new(identity, introduction)
+    with closing(_tunnel(settings, journal)) as tunnel:
+        for introduction in _introductions(settings, tunnel):
+            check_new(identity, introduction)
     if settings.announces_chosen_port and len(identity.members) == 1:
         # The ID is still computed from the flags, so that it equals etcd's.
-        own = replace(identity.members[0], peer_urls=(f"http://{settings.peer_address}",))
+        url = settings.peer_listen_urls[0]
+        own = replace(identity.members[0], peer_urls=(f"{url.scheme}://{url.address}",))
         return replace(identity, members=(own,))
     return identity
 
 
-def _join(settings: Settings) -> ClusterIdentity:
+def _join(settings: Settings, tunnel: Tunnel) -> ClusterIdentity:
     """Find this member in a running cluster. A member that lags may not know it yet, so all members
     are asked repeatedly."""
     until = time.monotonic() + JOIN_SECONDS
@@ -189,7 +224,7 @@ def _join(settings: Settings) -> ClusterIdentity:
             "the given URLs",
             "start the members listed in --initial-cluster; etcdctl member list shows their URLs",
         )
-        for introduction in _introductions(_peer_addresses(settings)):
+        for introduction in _introductions(settings, tunnel):
             try:
                 return joined_cluster(
                     settings.members, settings.name, introduction, settings.peers_on_network
@@ -205,23 +240,27 @@ def _peer_addresses(settings: Settings) -> list[str]:
     """Return the addresses of the other members of `--initial-cluster`, where a URL gives one."""
     own = urls_key(texts(settings.members[settings.name]))
     lists = [texts(urls) for urls in settings.members.values() if urls_key(texts(urls)) != own]
-    find = look_up if settings.peers_on_network else None
+    find = partial(look_up, on_network=settings.peers_on_network)
     return [address for urls in lists if (address := address_of(urls, find))]
 
 
-def _introductions(addresses: Iterable[str]) -> Iterator[Introduction]:
+def _tunnel(settings: Settings, journal: Journal) -> Tunnel:
+    return Tunnel(settings.peer_tls, str(settings.directory), journal.write)
+
+
+def _introductions(settings: Settings, tunnel: Tunnel) -> Iterator[Introduction]:
     """Yield what running members report about their cluster. Members that do not listen are
     skipped.
 
     Raises:
         Refused: a member's sockets belong to another account, or its answer is invalid.
     """
-    for address in addresses:
-        if not _listens(address):
+    for address in _peer_addresses(settings):
+        if not _listens(split_tls(address)[1]):
             continue
         try:
-            answer = ask(endpoint_of(address, Channel.CONTROL), MEMBER_LIST_QUERY, ASK_SECONDS)
-        except ThreadsRefused as error:
+            answer = _ask(address, tunnel)
+        except (ThreadsRefused, TunnelEnded) as error:
             raise Refused(str(error)) from error
         if answer:
             try:
@@ -230,18 +269,27 @@ def _introductions(addresses: Iterable[str]) -> Iterator[Introduction]:
                 raise Refused(f"{address} did not respond as a cluster member") from error
 
 
+def _ask(address: str, tunnel: Tunnel) -> bytes | None:
+    """Ask one member for the member list. The reason for a failed handshake is logged."""
+    if not address.startswith(TLS):
+        return ask(endpoint_of(address, Channel.CONTROL), MEMBER_LIST_QUERY, ASK_SECONDS)
+    path = tunnel.path_to(address)
+    tunnel.wait_until_started()
+    answer = ask(path, MEMBER_LIST_QUERY, ASK_TLS_SECONDS)
+    tunnel.read_log()
+    return answer
+
+
 def _listens(address: str) -> bool:
+    family, target = socket_target(address)
     try:
-        if is_port(address):
-            host, _, port = address.rpartition(":")
-            socket.create_connection((host.strip("[]"), int(port)), ASK_SECONDS).close()
-            return True
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
-            probe.connect(endpoint_of(address, Channel.CONTROL))
+        with socket.socket(family) as probe:
+            probe.settimeout(ASK_SECONDS)
+            probe.connect(target)
     except PermissionError as error:
         raise Refused(
-            f"the sockets {address}.* of a member belong to another user",
-            "start conclave-etcd as the user that ran conclave up",
+            f"the socket {target} of a member belongs to another user",
+            "start conclave-etcd as the user that runs the other members",
         ) from error
     except OSError:
         return False

@@ -62,9 +62,6 @@ class Use(Enum):
     SERVED = auto()
     IDLE = auto()
     """Accepted without effect. A value other than the default causes a warning."""
-    UNPROTECTED = auto()
-    """Accepted without effect, although it would protect the peer port. One warning names all of
-    them."""
     GONE = auto()
     """Accepted without effect and with a warning, because etcd no longer has the flag."""
     REFUSED = auto()
@@ -156,10 +153,6 @@ def read(
             if flag.use is Use.GONE:
                 facts = {"flag": flag.name, "reason": flag.help}
                 parsed.warnings.append(("flag was removed from etcd and has no effect", facts))
-        unprotected = [flag for flag in changed if flag.use is Use.UNPROTECTED]
-        if unprotected:
-            named = " ".join(f"--{flag.name}" for flag in unprotected)
-            parsed.warnings.append((unprotected[0].help, {"flags": named}))
     return parsed
 
 

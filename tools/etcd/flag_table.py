@@ -17,8 +17,7 @@ TEXT, SWITCH, COUNT, NUMBER = Kind.TEXT, Kind.SWITCH, Kind.COUNT, Kind.NUMBER
 SPAN, URLS = Kind.SPAN, Kind.URLS
 LEVELDB = "data is stored in LevelDB, and every write is synced"
 ALWAYS = "always enabled"
-LOOPBACK = "members use ZeroMQ over loopback, without TLS"
-PEER_PORT_IS_OPEN = "the peer port does not use TLS and is open to all users of this machine"
+ZEROMQ = "members use ZeroMQ, which keeps idle connections open"
 FIXED = "not configurable"
 ABSENT = "not supported"
 NO_V2 = "the v2 API has been removed"
@@ -48,12 +47,6 @@ def _gone(reason: str, *flags: tuple[str, Kind, str]) -> tuple[Flag, ...]:
     return tuple(Flag(name, kind, default, reason, Use.GONE) for name, kind, default in flags)
 
 
-def _unprotected(reason: str, *flags: tuple[str, Kind, str]) -> tuple[Flag, ...]:
-    return tuple(
-        Flag(name, kind, default, reason, Use.UNPROTECTED) for name, kind, default in flags
-    )
-
-
 def _refused(reason: str, *flags: tuple[str, Kind, str]) -> tuple[Flag, ...]:
     return tuple(Flag(name, kind, default, reason, Use.REFUSED) for name, kind, default in flags)
 
@@ -64,7 +57,7 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         Flag("data-dir", TEXT, "", "Data directory. Default: NAME.etcd."),
         Flag("wal-dir", TEXT, "", "Where etcdutl has restored the WAL. conclave writes none."),
         Flag(
-            "listen-peer-urls", URLS, "http://localhost:2380", "URL to listen on for peer traffic."
+            "listen-peer-urls", URLS, "http://localhost:2380", "URLs to listen on for peer traffic."
         ),
         Flag(
             "listen-client-urls",
@@ -102,7 +95,7 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
             ("socket-reuse-address", SWITCH, "false"),
         ),
         *_idle("feature gates are not configurable", ("feature-gates", Kind.GATES, "")),
-        *_idle(LOOPBACK, ("raft-read-timeout", SPAN, "5s"), ("raft-write-timeout", SPAN, "5s")),
+        *_idle(ZEROMQ, ("raft-read-timeout", SPAN, "5s"), ("raft-write-timeout", SPAN, "5s")),
     ),
     "Clustering": (
         Flag(
@@ -201,19 +194,38 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
             ("client-key-file", TEXT, ""),
             ("self-signed-cert-validity", COUNT, "1"),
         ),
-        *_unprotected(
-            PEER_PORT_IS_OPEN,
-            ("peer-cert-file", TEXT, ""),
-            ("peer-key-file", TEXT, ""),
-            ("peer-client-cert-auth", SWITCH, "false"),
-            ("peer-client-cert-file", TEXT, ""),
-            ("peer-client-key-file", TEXT, ""),
-            ("peer-trusted-ca-file", TEXT, ""),
-            ("peer-cert-allowed-cn", TEXT, ""),
-            ("peer-cert-allowed-hostname", TEXT, ""),
-            ("peer-auto-tls", SWITCH, "false"),
-            ("peer-crl-file", TEXT, ""),
-            ("peer-skip-client-san-verification", SWITCH, "false"),
+        Flag("peer-cert-file", TEXT, "", "Path to the TLS certificate for peer connections."),
+        Flag("peer-key-file", TEXT, "", "Path to the TLS key for peer connections."),
+        Flag("peer-client-cert-auth", SWITCH, "false", "Require certificates from peers."),
+        Flag(
+            "peer-client-cert-file", TEXT, "", "Path to a separate certificate for dialing peers."
+        ),
+        Flag("peer-client-key-file", TEXT, "", "Path to the key of --peer-client-cert-file."),
+        Flag("peer-trusted-ca-file", TEXT, "", "Path to the CA that verifies peer certificates."),
+        Flag(
+            "peer-cert-allowed-cn",
+            TEXT,
+            "",
+            "Allowed common names in peer certificates; empty allows any.",
+        ),
+        Flag(
+            "peer-cert-allowed-hostname",
+            TEXT,
+            "",
+            "Allowed host names in peer certificates; empty allows any.",
+        ),
+        Flag(
+            "peer-auto-tls",
+            SWITCH,
+            "false",
+            "Encrypt peer connections with a generated certificate, without authentication.",
+        ),
+        Flag("peer-crl-file", TEXT, "", "Path to the peer certificate revocation list."),
+        Flag(
+            "peer-skip-client-san-verification",
+            SWITCH,
+            "false",
+            "Accept a peer whose certificate does not name the address it connects from.",
         ),
     ),
     "Auth": (
@@ -359,7 +371,6 @@ FLAGS = {flag.name: flag for flags in SECTIONS.values() for flag in flags}
 NOTES = {
     Use.SERVED: "",
     Use.IDLE: "Has no effect: ",
-    Use.UNPROTECTED: "Has no effect: ",
     Use.GONE: "Has no effect: ",
     Use.REFUSED: "Not supported: ",
 }

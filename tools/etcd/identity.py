@@ -15,11 +15,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 
+from conclave.node.config import IN_POD_VARIABLE
 from conclave.node.options.founding_id import cluster_id, member_id
-from conclave.node.peers.addresses import Introduction, address_of
+from conclave.node.peers.addresses import Introduction, address_of, is_supervised
+from conclave.node.peers.host_names import look_up
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.url import Url, texts
+from conclave.transport.mesh.route import is_port
 
 Members = Mapping[str, tuple[Url, ...]]
 """Name → peer URLs."""
@@ -114,18 +118,26 @@ def check_new(identity: ClusterIdentity, introduction: Introduction) -> None:
 
 
 def check_reachable(initial: Sequence[InitialMember], on_network: bool) -> None:
-    """Check that all members can be reached: over loopback or, if `on_network`, at any host.
+    """Check that all members can be reached: on this machine or, if `on_network`, at any host.
 
     Raises:
         Refused: a member has another address.
     """
-    way, host = ("plain TCP", "etcd1") if on_network else ("loopback", "127.0.0.1")
+    find = str if on_network else partial(look_up, on_network=False)
+    supervised = any(is_supervised(member.peer_urls) for member in initial)
     for member in initial:
-        if not address_of(member.peer_urls, str if on_network else None):
+        unreachable = f"member {member.name} at {','.join(member.peer_urls)} is unreachable"
+        if not address_of(member.peer_urls, find):
             raise Refused(
-                f"member {member.name} at {','.join(member.peer_urls)} is unreachable: all "
-                f"members must run on one machine and use {way}",
-                f"use peer URLs such as http://{host}:2380, without TLS",
+                f"{unreachable}: all members must run on one machine, because they share its clock",
+                "use addresses of this machine in all peer URLs; if the members are in network "
+                f"namespaces of this machine, set {IN_POD_VARIABLE}=1 for each of them",
+            )
+        known = is_supervised(member.peer_urls) or is_port(address_of(member.peer_urls))
+        if supervised and not known:
+            raise Refused(
+                f"{unreachable}: the nodes of `conclave up` dial only loopback, without TLS",
+                "use a peer URL such as http://127.0.0.1:2380",
             )
 
 

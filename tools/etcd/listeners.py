@@ -12,13 +12,15 @@ import errno
 import os
 import socket
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import NamedTuple
 
+from conclave.node.peers.host_names import look_up
 from conclave.tools.etcd.settings import Settings
-from conclave.tools.etcd.url import Url, read_url
+from conclave.tools.etcd.url import Url
+from conclave.transport.tcp_socket import ANY_ADDRESS
 
 BACKLOG = 512
 
@@ -45,12 +47,10 @@ class Listeners:
             OSError: with Go's text; an address is in use, or not of this host.
         """
         with ExitStack() as undo:
-            peer = read_url(f"http://{settings.peer_address}")
-            # This socket never listens. It reserves the port until ZeroMQ takes it.
-            self._peer, peer = _bind_peer(peer, former_peer_port)
-            undo.callback(self._peer.close)
             self.clients: list[Listener] = []
-            undo.callback(self._close_clients)
+            self.peers: list[tuple[socket.socket, Url]] = []
+            """They do not listen yet, so that a member that starts too need not wait for them."""
+            undo.callback(self.close)
             for urls, metrics_only in (
                 (settings.client_urls, False),
                 (settings.metrics_urls, True),
@@ -59,21 +59,31 @@ class Listeners:
                     bound = bind(url)
                     waits = url in settings.closed_without_users
                     self.clients.append(Listener(bound, _as_bound(url, bound), metrics_only, waits))
+            for url in settings.peer_listen_urls:
+                self._bind_peer(url, settings, former_peer_port)
             undo.pop_all()
-        self.settings = _with_ports(settings, peer, self.clients)
+        peers = tuple(url for _, url in self.peers)
+        self.settings = _with_ports(settings, peers, self.clients)
         """The settings with the ports that the system chose."""
 
     def close(self) -> None:
         """Close all sockets, and delete their files."""
-        self._peer.close()
-        self._close_clients()
-
-    def _close_clients(self) -> None:
-        for listener in self.clients:
-            listener.socket.close()
-            if listener.url.unix:
+        for bound, url in [*self.peers, *((each.socket, each.url) for each in self.clients)]:
+            bound.close()
+            if url.unix:
                 with suppress(OSError):
-                    os.unlink(listener.url.path)
+                    os.unlink(url.path)
+
+    def _bind_peer(self, url: Url, settings: Settings, former_port: int) -> None:
+        for each in _narrowed(url, settings):
+            if not each.any_port and any(each.address == had.address for _, had in self.peers):
+                continue
+            bound = None
+            if each.any_port and former_port and not self.peers:
+                with suppress(OSError):
+                    bound = bind(each.with_port(former_port), listen=False)
+            bound = bound or bind(each, listen=False)
+            self.peers.append((bound, _as_bound(each, bound)))
 
 
 def bind(url: Url, *, listen: bool = True) -> socket.socket:
@@ -117,19 +127,27 @@ def _remove_stale(path: str) -> None:
             os.unlink(path)
 
 
-def _bind_peer(url: Url, former_port: int) -> tuple[socket.socket, Url]:
-    if not url.port and former_port:
-        with suppress(OSError):
-            return bind(url.with_port(former_port), listen=False), url.with_port(former_port)
-    bound = bind(url, listen=False)
-    return bound, _as_bound(url, bound)
+def _narrowed(url: Url, settings: Settings) -> Iterator[Url]:
+    """Yield the URLs to bind for a peer URL. Without TLS, 0.0.0.0 means loopback and the advertised
+    addresses, unless peers may be in other containers."""
+    if url.secure or url.host not in ANY_ADDRESS or settings.peers_on_network:
+        yield url
+        return
+    yield url.with_host("127.0.0.1")
+    for advertised in settings.peer_urls:
+        if advertised.scheme == "http" and url.port and advertised.port == url.port:
+            host = "::1" if advertised.host == "::" else advertised.bind_host
+            if address := look_up(host, on_network=False):
+                yield url.with_host(address)
 
 
 def _as_bound(url: Url, bound: socket.socket) -> Url:
     return url if url.unix or url.port else url.with_port(bound.getsockname()[1])
 
 
-def _with_ports(settings: Settings, peer: Url, listeners: Sequence[Listener]) -> Settings:
+def _with_ports(
+    settings: Settings, peers: tuple[Url, ...], listeners: Sequence[Listener]
+) -> Settings:
     clients = tuple(each.url for each in listeners if not each.metrics_only)
 
     def advertised(url: Url) -> Url:
@@ -148,5 +166,5 @@ def _with_ports(settings: Settings, peer: Url, listeners: Sequence[Listener]) ->
         client_urls=clients,
         metrics_urls=tuple(each.url for each in listeners if each.metrics_only),
         advertised_urls=tuple(map(advertised, settings.advertised_urls)),
-        peer_address=peer.address,
+        peer_listen_urls=peers,
     )

@@ -31,6 +31,7 @@ from conclave.tools.etcd.flag import ParsedFlags, file_of, read
 from conclave.tools.etcd.flag_table import FLAGS, USAGE, help_lines
 from conclave.tools.etcd.journal import Journal, open_targets
 from conclave.tools.etcd.listeners import Listeners
+from conclave.tools.etcd.peer_settings import peer_warnings
 from conclave.tools.etcd.settings import Settings, build_settings
 from conclave.tools.etcd.subcommands import SUBCOMMANDS, run_subcommand
 from conclave.tools.etcd.url import Url, texts
@@ -44,6 +45,8 @@ EXIT_USAGE = 2
 INIT = 1
 """The PID of a container's first process. Signals have no default action for it."""
 NAME = "conclave-etcd"
+SHARED_TLS = ("cipher-suites", "tls-min-version", "tls-max-version")
+"""Flags for the TLS of both clients and peers."""
 TLS_ONLY = (
     "cert-file",
     "key-file",
@@ -51,9 +54,7 @@ TLS_ONLY = (
     "trusted-ca-file",
     "client-crl-file",
     "client-cert-allowed-hostname",
-    "cipher-suites",
-    "tls-min-version",
-    "tls-max-version",
+    *SHARED_TLS,
 )
 """Flags without effect at a URL without TLS."""
 SECURE = "serving client traffic securely"
@@ -65,7 +66,7 @@ Prepare = Callable[[ParsedFlags], Settings]
 
 
 def usual_settings(parsed: ParsedFlags) -> Settings:
-    """Members use loopback, unless each of them has the network of a pod."""
+    """Members use this machine's addresses, unless each of them has the network of a pod."""
     return build_settings(parsed, peers_on_network=IN_POD_VARIABLE in os.environ)
 
 
@@ -138,9 +139,11 @@ def read_file(path: Path, journal: Journal) -> ParsedFlags:
 
 def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal, prepare: Prepare) -> int:
     """Start the member, and return the exit code, unless a signal ends it."""
-    for message, facts in parsed.warnings:
+    for message, facts in (*parsed.warnings, *peer_warnings(parsed)):
         journal.write("warn", message, facts)
-    ignored = " ".join(f"--{name}" for name in TLS_ONLY if name in parsed.set_by_user)
+    shared = SHARED_TLS if any(url.secure for url in parsed.urls("listen-peer-urls")) else ()
+    given = [name for name in TLS_ONLY if name in parsed.set_by_user and name not in shared]
+    ignored = " ".join(f"--{name}" for name in given)
     for url in parsed.urls("listen-client-urls") if ignored else ():
         if not url.secure:
             what = "scheme is http while TLS flags are set; ignoring them for this URL"
@@ -153,13 +156,17 @@ def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal, prepa
     journal = Journal(targets, settings.log_level, settings.log_format)
     journal.write("info", "Running: ", {"args": [NAME, *arguments]})
     if "data-dir" not in parsed.set_by_user:
-        facts = {"data-dir": str(settings.directory)}
-        journal.write("warn", "'data-dir' was empty; using default", facts)
-    journal.write("info", "configuring peer listeners", listening("peer", [settings.peer_url]))
+        default = {"data-dir": str(settings.directory)}
+        journal.write("warn", "'data-dir' was empty; using default", default)
+    journal.write(
+        "info", "configuring peer listeners", listening("peer", settings.peer_listen_urls)
+    )
     journal.write("info", "configuring client listeners", listening("client", settings.client_urls))
     try:
         # Bind first, so that the data directory records no peer URL whose port cannot be bound.
-        with closing(Listeners(settings, former_peer_port(settings.directory))) as listeners:
+        chooses_port = settings.peer_listen_urls[0].any_port
+        former_port = former_peer_port(settings.directory) if chooses_port else 0
+        with closing(Listeners(settings, former_port)) as listeners:
             end = run_member(listeners, journal)
     except (Refused, OSError) as error:
         return refuse(journal, "failed to start etcd", error)
@@ -179,8 +186,10 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
     from conclave.node.__main__ import ProcessContext, run_until_end
     from conclave.node.api.server import ListeningSocket
     from conclave.node.kernel import name_process
+    from conclave.node.peers.ports import PeerPorts
     from conclave.tools.etcd.bootstrap import bootstrap, node_config
     from conclave.tools.etcd.start_progress import StartProgress
+    from conclave.transport.mesh.tunnel.process import Tunnel
 
     settings = listeners.settings
     os.umask(0o077)  # the data is for this user alone
@@ -190,7 +199,8 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
         config = node_config(settings, data_dir, record)
 
     def serving() -> None:
-        journal.write("info", "serving peer traffic", {"address": settings.peer_address})
+        for url in settings.peer_listen_urls:
+            journal.write("info", "serving peer traffic", {"address": url.address})
         for url in settings.metrics_urls:
             journal.write("info", "serving metrics", {"address": url.text})
         if not record.served:
@@ -209,8 +219,14 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
         for each in listeners.clients
     )
     start.watch(data_dir.database)
-    with start.listening():
-        return run_until_end(config, ProcessContext(journal, listening_sockets=listening_sockets))
+    peer_ports = PeerPorts(
+        plain=[bound for bound, url in listeners.peers if not url.secure],
+        secure=[bound for bound, url in listeners.peers if url.secure],
+        tunnel=Tunnel(settings.peer_tls, str(settings.directory), journal.write),
+    )
+    context = ProcessContext(journal, listening_sockets=listening_sockets, peer_ports=peer_ports)
+    with start.listening(), closing(peer_ports.tunnel):
+        return run_until_end(config, context)
 
 
 def end_by_signal(number: int) -> None:

@@ -17,11 +17,10 @@ from conclave.node.options.settings import SETTINGS, flag_of, items_of
 from conclave.node.options.token_option import parse as parse_token_option
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import ParsedFlags
+from conclave.tools.etcd.peer_settings import peer_files
 from conclave.tools.etcd.url import Url, read_members, texts
-from conclave.transport.mesh.route import loopback_address
-from conclave.transport.tcp_socket import ANY_ADDRESS
 from conclave.transport.tls.ciphers import CIPHERS
-from conclave.transport.tls.files import VERSIONS, ServerFiles, Version
+from conclave.transport.tls.files import VERSIONS, PeerFiles, ServerFiles, Version
 
 TICK_MS_MAX = 10
 """Longest Raft tick: short enough for any timeout, and cheap."""
@@ -30,8 +29,6 @@ NEVER_MS = 365 * 24 * 3_600_000
 LEVELS = ("debug", "info", "warn", "error", "dpanic", "panic", "fatal")
 LOG_FORMATS = ("json", "console")
 DEFAULT_NAME = "default"
-ANY_PORT = 1
-"""Replaces port 0 in checks that only concern the host."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,12 +43,11 @@ class Settings:
     """URLs that are announced to clients."""
     metrics_urls: tuple[Url, ...]
     """Listeners for metrics and health checks."""
-    peer_url: Url
-    """The listener for other members, as the flag has it."""
-    peer_address: str
-    """Its address, "host:port"; port 0 = the system chooses."""
+    peer_listen_urls: tuple[Url, ...]
+    """Listeners for other members."""
+    peer_tls: PeerFiles
     peers_on_network: bool
-    """Other members may be in other containers of this machine. Otherwise all use loopback."""
+    """Other members may be in other containers of this machine. Otherwise all use its addresses."""
     peer_urls: tuple[Url, ...]
     """URLs that are announced to other members."""
     announces_chosen_port: bool
@@ -100,21 +96,28 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
         raise Refused(
             "--advertise-client-urls is required when --listen-client-urls is set explicitly"
         )
-    peer_address = _peer_address(peers, peers_on_network)
-    if peer_address in {url.address for url in client_urls if url.port}:
-        raise Refused(f"{peer_address} cannot be used for both client and peer traffic")
+    if both := _fixed_addresses(peers) & _fixed_addresses(client_urls):
+        raise Refused(f"{min(both)} cannot be used for both client and peer traffic")
+    secure_peers = [url for url in peers if url.secure]
+    plain_peers = [url for url in peers if not url.secure]
+    if both := _fixed_addresses(secure_peers) & _fixed_addresses(plain_peers):
+        raise Refused(f"peer URLs at {min(both)} use the same port with and without TLS")
     name = parsed.text("name")
     directory = Path(parsed.text("data-dir") or f"{name}.etcd")
     generated_certs = _generated_certs_directory(parsed, directory)
     tls = _tls(parsed, client_urls, generated_certs)
+    oldest, newest, ciphers = _versions_and_ciphers(parsed)
+    common = ServerFiles(
+        cert_file="", key_file="", version_min=oldest, version_max=newest, ciphers=ciphers
+    )
     return Settings(
         name=name,
         directory=directory,
         client_urls=client_urls,
         advertised_urls=parsed.urls("advertise-client-urls"),
         metrics_urls=_metrics_urls(parsed, tls),
-        peer_url=peers[0],
-        peer_address=peer_address,
+        peer_listen_urls=peers,
+        peer_tls=peer_files(parsed, directory, common),
         peers_on_network=peers_on_network,
         peer_urls=parsed.urls("initial-advertise-peer-urls"),
         announces_chosen_port=_announces_chosen_port(parsed),
@@ -143,42 +146,17 @@ def _members(parsed: ParsedFlags, name: str) -> dict[str, tuple[Url, ...]]:
         raise Refused(f"error setting up initial cluster: {error}") from error
 
 
-def _peer_address(urls: Sequence[Url], on_network: bool) -> str:
-    """Return the peer address, which is on loopback unless `on_network`.
-
-    Raises:
-        Refused: the URL has another host.
-    """
-    if len(urls) > 1:
-        raise Refused(
-            f"--listen-peer-urls has {len(urls)} URLs, but only one is supported",
-            "specify a single URL",
-        )
-    [url] = urls
-    if on_network and url.scheme == "http" and url.port:
-        return url.address
-    if on_network and url.secure:
-        raise Refused(
-            f"--listen-peer-urls {url.text} is not supported: peer traffic does not use TLS",
-            "use http:// in all peer URLs, and do not publish their ports",
-        )
-    host = "127.0.0.1" if url.host in ANY_ADDRESS else url.host
-    address = "" if url.secure else loopback_address(host, url.port or ANY_PORT)
-    if not address:
-        raise Refused(
-            f"--listen-peer-urls {url.text} is not supported: all members must run on one "
-            "machine and communicate over loopback without TLS",
-            f"--listen-peer-urls http://127.0.0.1:{url.port or 2380}",
-        )
-    return address if url.port else f"{address.rpartition(':')[0]}:0"
+def _fixed_addresses(urls: Sequence[Url]) -> set[str]:
+    """Return the addresses of the URLs, except those whose port the system chooses."""
+    return {url.address for url in urls if not url.any_port}
 
 
 def _announces_chosen_port(parsed: ParsedFlags) -> bool:
     """Return whether to advertise the peer port that the system chooses, because a flag has port 0
     and no flag advertises another one."""
     flag = "initial-advertise-peer-urls"
-    unsaid = flag not in parsed.set_by_user and not parsed.urls("listen-peer-urls")[0].port
-    return unsaid or any(not url.port for url in parsed.urls(flag))
+    unsaid = flag not in parsed.set_by_user and parsed.urls("listen-peer-urls")[0].any_port
+    return unsaid or any(url.any_port for url in parsed.urls(flag))
 
 
 def _ticks(heartbeat_ms: int, election_ms: int) -> Ticks:

@@ -40,6 +40,11 @@ class Url:
         return self.scheme in ("unix", "unixs")
 
     @property
+    def any_port(self) -> bool:
+        """Whether the system chooses the port."""
+        return not self.unix and not self.port
+
+    @property
     def bind_host(self) -> str:
         """The address to bind. As in Go, localhost is 127.0.0.1."""
         return "127.0.0.1" if self.host == "localhost" else self.host
@@ -60,6 +65,10 @@ class Url:
         except ValueError:
             return self.unix
         return True
+
+    def with_host(self, host: str) -> Url:
+        """Return the URL with another host."""
+        return replace(self, host=host.strip("[]")).with_port(self.port)
 
     def with_port(self, port: int) -> Url:
         """Return the URL with another port."""

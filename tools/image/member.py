@@ -95,8 +95,10 @@ def _files(settings: Settings, variables: Variables) -> dict[Path, int]:
     """Return the files that a member uses besides its data, each with the access that it needs."""
     tls = settings.tls
     read = (tls.cert_file, tls.key_file, tls.trusted_ca_file, tls.crl_file) if tls else ()
+    uses_peer_files = any(url.secure for url in settings.peer_listen_urls)
+    peer = settings.peer_tls.paths if uses_peer_files and not settings.peer_tls.self_signed else []
     logs = (Path(each) for each in settings.log_outputs if each.startswith("/"))
-    return {Path(each): os.R_OK for each in (*read, variables.snapshot) if each} | {
+    return {Path(each): os.R_OK for each in (*read, *peer, variables.snapshot) if each} | {
         account.existing(each): os.W_OK for each in logs
     }
 

@@ -1,28 +1,38 @@
 """The addresses at which the members of a cluster listen for each other.
 
-    127.0.0.1:2380          a port, for all channels
-    /run/conclave/c/1f      the sockets 1f.0, 1f.1 … of a member in a directory
+    127.0.0.1:2380              a port, for all channels
+    unix:peer.sock              a unix socket, for all channels
+    tls:m1@127.0.0.1:2380       TLS to the server named m1, at either of these
+    /run/conclave/c/1f          the sockets 1f.0, 1f.1 … of a member in a directory
 
 - **Started by one supervisor:** members share a private directory. Member m has the unix sockets
   `<directory>/<m as 16 hex digits>.<channel number>`, one per channel, one that ends with `.r` to
   receive rings, and a lock file.
-- **Started one by one:** each member has a TCP port for all channels. Its address may change while
-  the others run.
+- **Started one by one:** each member has ports or sockets for all channels. Its address may change
+  while the others run. TLS goes through `transport.mesh.tunnel`.
 
-Both kinds can be in one cluster. Ports are always on loopback, because the incarnations of a member
-are ordered by the host's clock (`transport.mesh.peer_connection`).
+Both kinds can be in one cluster. All members are on one machine, because the incarnations of a
+member are ordered by the host's clock (`transport.mesh.peer_connection`).
 """
 
 from __future__ import annotations
 
 import ipaddress
 import os
-from collections.abc import Callable
-from typing import Protocol
+import socket
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Protocol
 
 from conclave.transport.claim import Claim
 from conclave.transport.mesh.frame import Channel
 
+if TYPE_CHECKING:
+    from conclave.transport.mesh.zeromq import Bound
+
+UNIX = "unix:"
+TLS = "tls:"
+ANNOUNCED_BYTES_MAX = 200
+"""An announced address must fit into a routing ID of ZeroMQ."""
 BYTES_MAX = 105
 """Limit of an address. With a channel number, it must fit into `sockaddr_un`."""
 
@@ -37,7 +47,7 @@ class Routes(Protocol):
             Claimed: another process uses them.
         """
 
-    def own(self) -> list[tuple[Channel | None, str]]:
+    def own(self) -> Sequence[tuple[Channel | None, str | Bound]]:
         """Return this member's addresses and the channel of each; None = all channels."""
 
     def to(self, member: int, channel: Channel) -> str:
@@ -48,7 +58,7 @@ class Routes(Protocol):
 
     @property
     def announced(self) -> str:
-        """The address that this member sends to others, "host:port"; "" = they know it."""
+        """The address that this member sends to others; "" = they know it."""
 
     def heard(self, member: int, address: str) -> None:
         """Process the address that a member has sent."""
@@ -109,21 +119,24 @@ class UnixRoutes:
 
 
 class TcpRoutes:
-    """One loopback port for each member."""
+    """Ports or unix sockets, each for all channels."""
 
     def __init__(
         self,
-        address: str,
+        listeners: Sequence[Bound],
         address_of: Callable[[int], str],
         announced: Callable[[], str] = str,
         heard: Callable[[int, str], object] = lambda member, address: None,
+        tunnel_to: Callable[[str], str] = lambda address: "",
     ) -> None:
-        """Listen at `address`, "host:port". `address_of` returns the address of a member, or "".
+        """The mesh takes over `listeners`. `address_of` returns the address of a member, or "".
 
+        `tunnel_to` returns the path of a socket that leads to a TLS address, or raises OSError.
         `announced` returns the address that this member sends to others, if known. `heard` is
         called with the addresses that they send.
         """
-        self._address = address
+        self._listeners = listeners
+        self._tunnel_to = tunnel_to
         self._address_of = address_of
         self._announced = announced
         self._heard = heard
@@ -131,14 +144,19 @@ class TcpRoutes:
     def claim(self) -> None:
         """No effect: a port cannot be bound twice."""
 
-    def own(self) -> list[tuple[Channel | None, str]]:
-        """Return the one address."""
-        return [(None, f"tcp://{self._address}")]
+    def own(self) -> list[tuple[Channel | None, Bound]]:
+        """Return the listeners."""
+        return [(None, listener) for listener in self._listeners]
 
     def to(self, member: int, channel: Channel) -> str:
         """Return a member's port, the same for every channel, or its socket. A path that is too
         long for a socket is treated as unknown, because the log may contain one."""
         address = self._address_of(member)
+        if address.startswith(TLS):
+            try:
+                return self._tunnel_to(address)
+            except OSError:  # the mesh asks again while the member is not connected
+                return ""
         return endpoint_of(address, channel) if len(os.fsencode(address)) <= BYTES_MAX else ""
 
     def ring_socket(self, member: int) -> str:
@@ -148,7 +166,8 @@ class TcpRoutes:
     @property
     def announced(self) -> str:
         """Return the address that is known now."""
-        return self._announced()
+        address = self._announced()
+        return address if address.isascii() and len(address) <= ANNOUNCED_BYTES_MAX else ""
 
     def heard(self, member: int, address: str) -> None:
         """Report the address of a member."""
@@ -161,15 +180,49 @@ def socket_address(directory: str, member: int) -> str:
 
 
 def is_port(address: str) -> bool:
-    """Return whether an address is "host:port", not a path or ""."""
-    return bool(address) and not address.startswith("/")
+    """Return whether an address is "host:port", without TLS."""
+    return bool(address) and not address.startswith(("/", UNIX, TLS))
+
+
+def split_tls(address: str) -> tuple[str, str]:
+    """Return the server's name and the address beneath TLS; "" and `address` if it has no TLS."""
+    if not address.startswith(TLS):
+        return "", address
+    name, _, beneath = address.removeprefix(TLS).partition("@")
+    return name, beneath
+
+
+def socket_target(address: str) -> tuple[socket.AddressFamily, str | tuple[str, int]]:
+    """Return the family and the argument of `connect` for an address without TLS."""
+    if not is_port(address):
+        return socket.AF_UNIX, endpoint_of(address, Channel.CONTROL)
+    host, _, port = address.rpartition(":")
+    return socket.AF_INET6 if ":" in host else socket.AF_INET, (host.strip("[]"), int(port))
 
 
 def endpoint_of(address: str, channel: Channel) -> str:
-    """Return an address in the form of `transport.mesh.zeromq`; "" = unknown."""
+    """Return an address without TLS in the form of `transport.mesh.zeromq`; "" = unknown."""
     if is_port(address):
         return f"tcp://{address}"
+    if address.startswith(UNIX):
+        path = address.removeprefix(UNIX)
+        return f"./{path}" if path.startswith("@") else path  # ZeroMQ reads @ as abstract
     return f"{address}.{channel.value}" if address else ""
+
+
+def is_own_address(host: str) -> bool:
+    """Return whether an IP address belongs to this machine, in this network namespace."""
+    try:
+        address = ipaddress.ip_address(host)
+        if address.is_loopback or address.is_multicast or address.is_unspecified:
+            return address.is_loopback
+        family = socket.AF_INET6 if address.version == 6 else socket.AF_INET
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.bind((host, 0))
+            probe.connect((host, 1))  # sends nothing; `bind` alone passes with ip_nonlocal_bind
+    except (OSError, ValueError):
+        return False
+    return True
 
 
 def loopback_address(host: str, port: int) -> str:

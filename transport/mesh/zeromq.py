@@ -18,10 +18,11 @@ from __future__ import annotations
 
 import os
 import select
+import socket as system_socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 import zmq
 
@@ -72,6 +73,20 @@ class ThreadsRefused(TransportError):
             "ZeroMQ needs the system call sched_setscheduler, which is blocked: allow it in "
             "the container's seccomp profile, or in SystemCallFilter= of the systemd unit"
         )
+
+
+class Bound(NamedTuple):
+    """A TCP or unix socket that is bound already."""
+
+    socket: system_socket.socket
+    sources: tuple[str, ...] = ()
+    """The IP addresses from which it accepts connections; () = any."""
+
+    @property
+    def name(self) -> str:
+        """Its "host:port", or its path."""
+        name = self.socket.getsockname()
+        return f"{name[0]}:{name[1]}" if isinstance(name, tuple) else str(name)
 
 
 class Listener:
@@ -192,8 +207,8 @@ class Sockets:
         self._epoll.unregister(descriptor)
         del self._watched[descriptor]
 
-    def listen(self, address: str, *, queue_messages_max: int) -> Listener:
-        """Bind `address`. The socket file of a dead process is replaced.
+    def listen(self, address: str | Bound, *, queue_messages_max: int) -> Listener:
+        """Bind `address`, or take over a socket. The socket file of a dead process is replaced.
 
         ZeroMQ would also replace the file of a living process and take over its traffic. So the
         caller must hold the claim on the path (see `transport.claim`).
@@ -210,10 +225,14 @@ class Sockets:
         # By default, ZeroMQ ignores it while the old one exists.
         socket.set(zmq.ROUTER_HANDOVER, 1)
         socket.set(zmq.SNDHWM, REPLIES_MAX)
+        name = address if isinstance(address, str) else address.name
         try:
-            socket.bind(_endpoint(address))
-        except zmq.ZMQError as error:
-            raise CannotListen(address, os.strerror(error.errno or 0)) from error
+            if isinstance(address, Bound):
+                _take_over(socket, address)
+            else:
+                socket.bind(_endpoint(address))
+        except (zmq.ZMQError, OSError) as error:
+            raise CannotListen(name, os.strerror(error.errno or 0)) from error
         listener = Listener(socket)
         self._watch(socket, listener)
         return listener
@@ -301,6 +320,18 @@ def ask(address: str, question: bytes, timeout_seconds: float) -> bytes | None:
         if not socket.poll(int(timeout_seconds * 1000)):
             return None
         return b"".join(socket.recv_multipart())
+
+
+def _take_over(socket: zmq.Socket[bytes], bound: Bound) -> None:
+    """Let ZeroMQ accept at a socket, and close it in the end. The endpoint only names its kind."""
+    family = bound.socket.family
+    bound.socket.listen()
+    bound.socket.setblocking(False)
+    socket.set(zmq.IPV6, family == system_socket.AF_INET6)  # the family of the filters
+    for source in bound.sources:
+        socket.set(zmq.TCP_ACCEPT_FILTER, source.encode())
+    socket.set(zmq.USE_FD, bound.socket.detach())
+    socket.bind("ipc://bound" if family == system_socket.AF_UNIX else "tcp://*:*")
 
 
 def _context() -> zmq.Context[zmq.Socket[bytes]]:

@@ -1,7 +1,8 @@
-"""TLS between clients and a member.
+"""TLS between clients and a member, and between members.
 
     files        the names of certificate and key files
     context      turns the files into `ssl` contexts
+    peer         the contexts between members
     admission    judges certificates of clients: revoked ones, allowed host names
     ciphers      the names of cipher suites
     connection   TLS for one connection of asyncio

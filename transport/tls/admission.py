@@ -1,13 +1,15 @@
 """Judges a client's certificate beyond its signature: is it revoked, and does it name an allowed
 host?
 
-Source: etcd client/pkg/transport/listener_tls.go (checkCRL), listener.go (AllowedHostnames), Go
-crypto/x509/verify.go (VerifyHostname).
+Source: etcd client/pkg/transport/listener_tls.go (checkCRL, checkCertSAN), listener.go
+(AllowedHostnames), Go crypto/x509/verify.go (VerifyHostname).
 """
 
 from __future__ import annotations
 
+import socket
 import ssl
+from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -74,6 +76,28 @@ def names_host(certificate: dict[str, Any] | None, host: str) -> bool:
         return any(kind == "IP Address" and _address(name) == address for kind, name in names)
     wanted = host.lower().removesuffix(".").split(".")
     return any(kind == "DNS" and _matches(name, wanted) for kind, name in names)
+
+
+def names_address(certificate: dict[str, Any], address: str) -> bool:
+    """Return whether a peer with this certificate may connect from an IP address. It may if the
+    certificate has the address, a DNS name of the address, or no names. DNS queries block."""
+    names = certificate.get("subjectAltName", ())
+    hosts = [name for kind, name in names if kind == "DNS"]
+    if names_host(certificate, address):
+        return True
+    if not hosts:
+        return not any(kind == "IP Address" for kind, _ in names)
+    for host in (host for host in hosts if not host.startswith("*.")):
+        with suppress(OSError, ValueError):
+            found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            if _address(address) in [_address(str(each[4][0])) for each in found]:
+                return True
+    try:
+        first, aliases, _ = socket.gethostbyaddr(address)
+    except (OSError, ValueError):
+        return False
+    suffixes = tuple(host[1:] for host in hosts if host.startswith("*."))
+    return any(name in hosts or name.endswith(suffixes) for name in (first, *aliases))
 
 
 def _matches(pattern: str, wanted: list[str]) -> bool:

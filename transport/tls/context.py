@@ -36,7 +36,7 @@ def server_context(files: ServerFiles) -> ssl.SSLContext:
         BadCertificate: a file cannot be read or used.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    _set_versions_and_ciphers(context, files)
+    set_versions_and_ciphers(context, files)
     context.options |= ssl.OP_NO_RENEGOTIATION
     context.set_alpn_protocols(ALPN)
     if files.crl_file:  # a resumed session would not show all certificates again
@@ -49,7 +49,12 @@ def server_context(files: ServerFiles) -> ssl.SSLContext:
     return context
 
 
-def _set_versions_and_ciphers(context: ssl.SSLContext, files: ServerFiles) -> None:
+def set_versions_and_ciphers(context: ssl.SSLContext, files: ServerFiles) -> None:
+    """Apply the TLS versions and cipher suites of `files`.
+
+    Raises:
+        BadCertificate: OpenSSL has none of the suites.
+    """
     context.minimum_version = _VERSIONS[files.version_min or "TLS1.2"]
     if files.version_max:
         context.maximum_version = _VERSIONS[files.version_max]

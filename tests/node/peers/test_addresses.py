@@ -60,7 +60,17 @@ def test_leader_address_of_a_peer_is_used_last(book: AddressBook) -> None:
 
 
 @pytest.mark.parametrize(
-    "address", ["", ":", "10.0.0.1:80", "localhost:80", "127.0.0.1:0", "127.0.0.1:x", "x" * 99]
+    "address",
+    [
+        "",
+        ":",
+        "203.0.113.1:80",
+        "tls:a@203.0.113.1:80",
+        "localhost:80",
+        "127.0.0.1:0",
+        "127.0.0.1:x",
+        "x" * 99,
+    ],
 )
 def test_leader_address_outside_this_host_is_ignored(book: AddressBook, address: str) -> None:
     book.set_leader_address(9, address)
@@ -93,9 +103,15 @@ def test_introduction_names_started_members(book: AddressBook) -> None:
         ([], ""),
         (["http://localhost:2380"], "127.0.0.1:2380"),
         (["http://10.1.1.1:2380", "http://[::1]:2380"], "[::1]:2380"),
-        (["https://127.0.0.1:2380"], ""),
-        (["unix://n1"], ""),
-        (["unix:///run/a%20b/1f"], "/run/a b/1f"),
+        (["http://0.0.0.0:2380"], "127.0.0.1:2380"),
+        (["https://localhost:2380"], "tls:localhost@127.0.0.1:2380"),
+        (["https://[::1]:2380"], "tls:::1@[::1]:2380"),
+        (["unix://localhost:20001"], "unix:localhost:20001"),
+        (["unix:///run/peer.sock"], "unix:/run/peer.sock"),
+        (["unixs://localhost:1"], "tls:localhost@unix:localhost:1"),
+        (["unixs:///run/peer.sock"], "tls:@unix:/run/peer.sock"),
+        (["unix:///run/a%20b/000000000000001f"], "/run/a b/000000000000001f"),
+        (["ftp://127.0.0.1:1"], ""),
         (["http://127.0.0.1"], ""),
         (["http://127.0.0.1:99999", "http://[::1:1"], ""),
     ],

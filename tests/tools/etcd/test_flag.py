@@ -197,17 +197,6 @@ def test_unserved_flag_is_warned_about_unless_it_changes_nothing() -> None:
     assert [facts["flag"] for _, facts in loud.warnings] == ["max-snapshots", "max-wals"]
 
 
-def test_unprotected_peer_port_causes_one_warning() -> None:
-    arguments = ["--peer-cert-file=c", "--peer-key-file=k", "--peer-auto-tls=false"]
-
-    assert read(arguments, {}, FLAGS).warnings == [
-        (
-            "the peer port does not use TLS and is open to all users of this machine",
-            {"flags": "--peer-cert-file --peer-key-file"},
-        )
-    ]
-
-
 def test_help_and_version_win_over_the_environment() -> None:
     assert parse("--help", "--nonsense", ETCD_ELECTION_TIMEOUT="x").help_wanted
     assert parse("--version", ETCD_ELECTION_TIMEOUT="x").switch("version")

@@ -44,9 +44,9 @@ def test_settings_name_the_ports_that_were_chosen(opened: list[Listeners]) -> No
     port = client.socket.getsockname()[1]
     assert texts(settings.client_urls) == (f"http://127.0.0.1:{port}",)
     assert texts(settings.advertised_urls) == (f"http://localhost:{port}",)
-    host, _, peer_port = settings.peer_address.rpartition(":")
-    assert host == "127.0.0.1"
-    assert int(peer_port) not in (0, port)
+    [peer] = settings.peer_listen_urls
+    assert peer.host == "127.0.0.1"
+    assert peer.port not in (0, port)
 
 
 def test_ports_that_were_named_stay(opened: list[Listeners]) -> None:
@@ -59,7 +59,7 @@ def test_ports_that_were_named_stay(opened: list[Listeners]) -> None:
 
 def test_chosen_peer_port_is_the_former_one_if_that_is_free(opened: list[Listeners]) -> None:
     first = listeners_of(opened, *client_flags(ANY, ANY))
-    former = int(first.settings.peer_address.rpartition(":")[2])
+    former = first.settings.peer_listen_urls[0].port
     first.close()
 
     again = listeners_of(opened, *client_flags(ANY, ANY), former=former)
@@ -67,8 +67,8 @@ def test_chosen_peer_port_is_the_former_one_if_that_is_free(opened: list[Listene
         taken = server.getsockname()[1]
         other = listeners_of(opened, *client_flags(ANY, ANY), former=taken)
 
-    assert again.settings.peer_address == first.settings.peer_address
-    assert other.settings.peer_address != f"127.0.0.1:{taken}"
+    assert again.settings.peer_listen_urls == first.settings.peer_listen_urls
+    assert other.settings.peer_listen_urls[0].port != taken
 
 
 def test_unix_socket_is_a_file_as_long_as_it_is_served(

@@ -39,7 +39,7 @@ def test_defaults_are_etcds() -> None:
 
     assert settings.directory == Path("default.etcd")
     assert settings.members == {"default": read_urls("http://localhost:2380")}
-    assert settings.peer_address == "127.0.0.1:2380"
+    assert [url.address for url in settings.peer_listen_urls] == ["127.0.0.1:2380"]
     assert settings.ticks == Ticks(tick_ms=10, heartbeat=10, election=100)
     assert settings.limits == Limits()
 
@@ -102,9 +102,8 @@ def test_keepalive_of_zero_is_off() -> None:
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        (["--listen-peer-urls=http://10.0.0.1:2380"], "communicate over loopback"),
-        (["--listen-peer-urls=https://127.0.0.1:2380"], "without TLS"),
-        (["--listen-peer-urls=http://127.0.0.1:1,http://127.0.0.1:2"], "only one is supported"),
+        (["--listen-peer-urls=https://127.0.0.1:2380"], "KeyFile and CertFile are not presented"),
+        (["--listen-peer-urls=http://127.0.0.1:1,https://localhost:1"], "with and without TLS"),
         (["--initial-cluster=a=b"], "error setting up initial cluster"),
         (["--log-outputs=default,x"], "is not supported"),
         (["--log-format=xml"], "--log-format"),
@@ -249,11 +248,6 @@ def test_chosen_peer_port_is_announced_if_no_other_is_set(
     )
 
 
-@pytest.mark.parametrize("host", ["0.0.0.0", "[::]", "127.0.0.1"])
-def test_peers_are_listened_to_on_loopback_wherever_they_may_come_from(host: str) -> None:
-    assert settled(f"--listen-peer-urls=http://{host}:7").peer_address == "127.0.0.1:7"
-
-
 # Identity.
 
 
@@ -294,8 +288,9 @@ def test_token_makes_another_cluster() -> None:
         (members(ONE), TWO, "--initial-cluster has n1=.* but missing"),
         (members(ONE), f"{ONE},{TWO}", "--initial-advertise-peer-urls has .* but missing"),
         (members(ONE, ONE), ONE, "duplicate url"),
-        (members(ONE, "http://10.0.0.1:2"), ONE, "member n2 at http://10.0.0.1:2 is unreachable"),
-        (members(ONE, "https://127.0.0.1:2"), ONE, "member n2 .* is unreachable"),
+        (members(ONE, "http://203.0.113.1:2"), ONE, "n2 at http://203.0.113.1:2 is unreachable"),
+        (members(ONE, "https://203.0.113.1:2"), ONE, "n2 .* must run on one machine"),
+        (members(ONE, f"unix:///run/{1:016x}", "unix://n3:1"), ONE, "n3 .* dial only loopback"),
         ({}, ONE, 'couldn\'t find local name "n1"'),
     ],
 )

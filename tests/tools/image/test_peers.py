@@ -20,7 +20,9 @@ from tests.support.polling import until
 def test_host_counts_only_with_a_way_to_find_it():
     assert address_of(["http://etcd1:2380"]) == ""
     assert address_of(["http://etcd1:2380"], {"etcd1": "10.89.0.2"}.get) == "10.89.0.2:2380"
-    assert address_of(["https://etcd1:2380"], str) == ""
+    assert (
+        address_of(["https://etcd1:2380"], {"etcd1": "10.89.0.2"}.get) == "tls:etcd1@10.89.0.2:2380"
+    )
 
 
 def test_name_is_looked_up_in_the_background():

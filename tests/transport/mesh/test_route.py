@@ -3,6 +3,7 @@ list."""
 
 from __future__ import annotations
 
+import socket
 import threading
 import time
 from collections.abc import Iterator
@@ -13,8 +14,8 @@ import pytest
 
 from conclave.tools.bench.etcd import free_ports
 from conclave.transport.mesh.mesh import MEMBER_LIST_QUERY, Channel, Mesh, MeshConfig, Unsent
-from conclave.transport.mesh.route import TcpRoutes, UnixRoutes, loopback_address
-from conclave.transport.mesh.zeromq import CannotListen, ask
+from conclave.transport.mesh.route import TcpRoutes, UnixRoutes, loopback_address, socket_target
+from conclave.transport.mesh.zeromq import Bound, CannotListen, ask
 
 DEADLINE_S = 30.0
 
@@ -25,18 +26,23 @@ class Members:
     def __init__(self, stack: ExitStack) -> None:
         self._stack = stack
         self.addresses: dict[int, str] = {}
+        self.listening: dict[int, str] = {}
         self._lives = 0
 
     def settle(self, member: int, *, tell: bool = True) -> Mesh:
         """Start a new incarnation of a member at a free address. `tell` announces it to the
         others."""
         address = f"127.0.0.1:{free_ports(1)[0]}"
+        self.listening[member] = address
         if tell:
             self.addresses[member] = address
         self._lives += 1
         mesh = Mesh(
             MeshConfig(cluster_id=7, member_id=member, incarnation=self._lives),
-            TcpRoutes(address, lambda peer: self.addresses.get(peer, "")),
+            TcpRoutes(
+                [Bound(socket.create_server(socket_target(address)[1]))],
+                lambda peer: self.addresses.get(peer, ""),
+            ),
             introduce=lambda: b"members: 1",
         )
         self._stack.callback(mesh.close)
@@ -86,7 +92,7 @@ def test_peer_without_an_address_is_heard_and_answered_once_it_has_one(members: 
         one.receive(10)
         assert not one.send(2, Channel.CONTROL, b"x")
 
-    members.addresses[2] = two._routes.own()[0][1].removeprefix("tcp://")
+    members.addresses[2] = members.listening[2]
     one.refresh()
 
     send_until_received(one, two, 2, b"now")
@@ -104,12 +110,14 @@ def test_refresh_keeps_peers_that_have_not_moved(members: Members) -> None:
     assert one._dials == dials
 
 
-def test_taken_port_is_an_error_at_start(members: Members) -> None:
-    one = members.settle(1)
-    address = one._routes.own()[0][1].removeprefix("tcp://")
+def test_taken_port_is_an_error_at_start() -> None:
+    with socket.socket() as late:
+        late.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        late.bind(("127.0.0.1", 0))
+        config = MeshConfig(cluster_id=7, member_id=2, incarnation=9)
 
-    with pytest.raises(CannotListen, match="Address already in use"):
-        Mesh(MeshConfig(cluster_id=7, member_id=2, incarnation=9), TcpRoutes(address, lambda _: ""))
+        with socket.create_server(late.getsockname()), pytest.raises(CannotListen, match="in use"):
+            Mesh(config, TcpRoutes([Bound(late)], lambda _: ""))
 
 
 def test_non_member_gets_the_member_list(members: Members) -> None:
@@ -188,4 +196,4 @@ def test_member_without_a_socket_here_is_dialled_at_its_port(tmp_path: Path) -> 
     [("/run/c/b", "/run/c/b.2"), ("127.0.0.1:7", "tcp://127.0.0.1:7"), ("/" + "x" * 105, "")],
 )
 def test_member_with_a_port_dials_sockets_too(address: str, endpoint: str) -> None:
-    assert TcpRoutes("127.0.0.1:1", lambda _: address).to(11, Channel.BULK) == endpoint
+    assert TcpRoutes((), lambda _: address).to(11, Channel.BULK) == endpoint

@@ -1,0 +1,234 @@
+"""Clusters of `conclave-etcd` with peer TLS, and with each kind of peer URL."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import psutil
+import pytest
+
+from conclave.tools.bench.etcd import free_ports
+from conclave.transport.mesh.mesh import MEMBER_LIST_QUERY
+from conclave.transport.mesh.zeromq import ask
+from tests.support.certificates import ServerCertificates
+from tests.support.dropin import TERMINATED, Fixture, Seat, Started, Trio, get, written
+from tests.support.installation import Installation, package_at
+from tests.support.other_host import ONLY_ROOT, OtherHost, own_network
+from tests.support.polling import until
+
+HTTPS = "https://127.0.0.1"
+REJECTED = "rejected connection on peer endpoint"
+RELEASE_0_8 = "84c4c3d6"
+
+
+@pytest.fixture
+def fixture(clusters: None, tmp_path: Path) -> Iterator[Fixture]:
+    with closing(Fixture(tmp_path)) as fixture:
+        yield fixture
+
+
+@pytest.fixture
+def authority(tmp_path: Path) -> ServerCertificates:
+    return ServerCertificates(tmp_path / "pki")
+
+
+def assert_replicates(seats: list[Seat], value: str) -> None:
+    for writer in seats:
+        with writer.client() as client:
+            written(client, writer.name, value)
+    for reader in seats:
+        with reader.client() as client:
+            assert [get(client, seat.name) for seat in seats] == [value] * len(seats)
+
+
+def errors_of(member: Started, message: str) -> str:
+    return "\n".join(line["error"] for line in member.lines() if line["msg"] == message)
+
+
+def has_ended(process: psutil.Process) -> bool:
+    try:
+        return process.status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return True
+
+
+def test_members_with_peer_tls_survive_a_kill_and_exclude_strangers(
+    fixture: Fixture, authority: ServerCertificates
+) -> None:
+    trio = Trio(fixture, *authority.peer_flags("member"), peers=HTTPS)
+    leader = trio.leader()
+    [tunnel] = psutil.Process(trio.started[leader].pid).children()
+
+    trio.started[leader].kill()
+    until(lambda: has_ended(tunnel))
+    trio.started[leader] = trio.start(trio.seats[leader]).ready()
+
+    assert_replicates(trio.seats, "x" * 1_000_000)
+    assert ask(trio.seats[0].peer_url.replace("https", "tcp"), MEMBER_LIST_QUERY, 0.3) is None
+    assert trio.started[0].line(REJECTED)["level"] == "warn"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "peers",
+    [
+        "unix://localhost",
+        "unixs://localhost",
+        "https://localhost",
+        "https://[::1]",
+        "http://0.0.0.0",
+    ],
+)
+def test_members_form_a_cluster_at_each_kind_of_url(
+    fixture: Fixture, authority: ServerCertificates, peers: str
+) -> None:
+    trio = Trio(fixture, *authority.peer_flags("member"), peers=peers)
+
+    trio.started[0].kill()
+    trio.started[0] = trio.start(trio.seats[0]).ready()
+
+    assert_replicates(trio.seats, "1")
+    assert [started.terminate() for started in trio.started] == [TERMINATED] * 3
+    assert not [path for path in fixture.directory.rglob("*") if path.is_socket()]
+
+
+@pytest.mark.long
+def test_members_generate_their_peer_certificates(fixture: Fixture) -> None:
+    trio = Trio(fixture, "--peer-auto-tls", peers=HTTPS)
+
+    assert_replicates(trio.seats, "1")
+    assert (fixture.directory / "m1.etcd/fixtures/peer/server.crt").exists()
+
+
+@pytest.mark.long
+def test_member_listens_at_all_its_peer_urls(fixture: Fixture) -> None:
+    seat, (plain, secure) = Seat("m1"), free_ports(2)
+    urls = f"{seat.peer_url},http://127.0.0.1:{plain},{HTTPS}:{secure},unix://peer.sock"
+    fixture.start(*seat.flags(), f"--listen-peer-urls={urls}", "--peer-auto-tls").ready()
+
+    for address in (f"tcp://127.0.0.1:{plain}", str(fixture.directory / "peer.sock")):
+        assert b"m1" in (ask(address, MEMBER_LIST_QUERY, 60) or b"")
+    assert ask(f"tcp://127.0.0.1:{secure}", MEMBER_LIST_QUERY, 0.3) is None
+
+
+@pytest.mark.long
+def test_member_of_another_authority_does_not_get_in(
+    fixture: Fixture, authority: ServerCertificates, tmp_path: Path
+) -> None:
+    first, joiner = Seat("m1", HTTPS), Seat("m2", HTTPS)
+    member = fixture.start(*first.flags(), *authority.peer_flags("m1")).ready()
+    first.etcdctl.done("member", "add", "m2", "--learner", f"--peer-urls={joiner.peer_url}")
+    flags = joiner.flags(first, joiner, existing=True)
+    foreign = ServerCertificates(tmp_path / "other").peer_flags("m2")
+
+    stranger = fixture.start(*flags, *foreign, f"--peer-trusted-ca-file={authority.ca}")
+
+    assert stranger.ended() == 1
+    assert "remote error: tls:" in errors_of(stranger, "failed to connect to peer")
+    assert "failed to verify certificate" in errors_of(member, REJECTED)
+    assert "m2" not in first.members()
+    fixture.start(*flags, *authority.peer_flags("m2")).ready()
+
+
+@pytest.mark.long
+def test_cluster_moves_to_tls_one_member_at_a_time(
+    fixture: Fixture, authority: ServerCertificates
+) -> None:
+    trio = Trio(fixture, *authority.peer_flags("member"))
+    rows = trio.seats[0].members()
+
+    for at, seat in enumerate(trio.seats):
+        seat.peer_url = seat.peer_url.replace("http", "https")
+        update = ["member", "update", f"{rows[seat.name]['ID']:x}", f"--peer-urls={seat.peer_url}"]
+        until(lambda seat=seat, update=update: seat.etcdctl.run(update).code == 0)
+        trio.started[at].terminate()
+        trio.started[at] = trio.start(seat).ready()
+
+        assert_replicates(trio.seats, seat.name)
+
+
+@pytest.mark.long
+def test_members_of_0_8_are_upgraded_one_at_a_time(fixture: Fixture, tmp_path: Path) -> None:
+    (tmp_path / "old").mkdir()
+    old = Installation(tmp_path / "venv", package_at(RELEASE_0_8, tmp_path / "old"))
+    program = (str(old.python), "-I", "-m", "conclave.tools.etcd")
+    with closing(Fixture(tmp_path / "old", program)) as former:
+        assert "Has no effect: the peer port" in former.run("--help").stdout
+        trio = Trio(former)
+
+        for at, seat in enumerate(trio.seats):
+            trio.started[at].terminate()
+            data = f"--data-dir=old/{seat.name}.etcd"
+            fixture.start(*seat.flags(*trio.seats), data).ready()
+
+            assert_replicates(trio.seats, seat.name)
+
+
+@pytest.mark.long
+def test_paused_leader_is_replaced_and_catches_up(fixture: Fixture) -> None:
+    trio = Trio(fixture, "--peer-auto-tls", peers=HTTPS)
+    leader = trio.leader()
+
+    trio.started[leader].process.send_signal(signal.SIGSTOP)
+    assert_replicates([seat for seat in trio.seats if seat is not trio.seats[leader]], "x" * 10**6)
+    trio.started[leader].process.send_signal(signal.SIGCONT)
+
+    assert_replicates(trio.seats, "1")
+
+
+@pytest.mark.long
+def test_tunnel_outlasts_the_members_signals_but_not_the_member(fixture: Fixture) -> None:
+    seat = Seat("m1", HTTPS)
+    member = fixture.start(*seat.flags(), "--peer-auto-tls").ready()
+    [tunnel] = psutil.Process(member.pid).children()
+
+    tunnel.terminate()
+    ask(seat.peer_url.replace("https", "tcp"), MEMBER_LIST_QUERY, 0.3)
+    member.line(REJECTED)
+    tunnel.kill()
+
+    assert member.ended() == 72
+    assert "the peer TLS process has exited" in errors_of(member, "etcd failed")
+
+
+@pytest.mark.long
+def test_missing_peer_key_is_named_at_the_start(
+    fixture: Fixture, authority: ServerCertificates
+) -> None:
+    flags = (*Seat("m1", HTTPS).flags(), *authority.peer_flags("m1"), "--peer-key-file=gone.key")
+
+    result = fixture.run(*flags)
+
+    assert result.returncode == 1
+    assert "cannot use peer TLS: cannot read key gone.key" in result.stderr
+
+
+@pytest.mark.long
+@ONLY_ROOT
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_address_of_this_machine_serves_only_this_machine(fixture: Fixture, scheme: str) -> None:
+    with own_network(), OtherHost("machine") as other:
+        seats = [Seat(name, f"{scheme}://{other.gateway}") for name in ("m1", "m2")]
+        members = [
+            fixture.start(
+                *seat.flags(*seats),
+                f"--listen-peer-urls={seat.peer_url.replace(other.gateway, '0.0.0.0')}",
+                "--peer-auto-tls",
+            )
+            for seat in seats
+        ]
+        for member in members:
+            member.ready()
+        assert_replicates(seats, "1")
+
+        port = seats[0].peer_url.rpartition(":")[2]
+        script = f"exec 3<>/dev/tcp/{other.gateway}/{port} && head -c1 <&3 | wc -c"
+        greeting = subprocess.check_output(other.command(["bash", "-c", script]), timeout=60)
+
+        assert greeting == b"0\n"
+        if scheme == "https":
+            assert members[0].line(REJECTED)["error"] == "all members must run on one machine"

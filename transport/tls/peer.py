@@ -1,0 +1,80 @@
+"""The `ssl` contexts between members, each of which is both server and client.
+
+Source: etcd client/pkg/transport/listener.go (ServerConfig, ClientConfig).
+"""
+
+from __future__ import annotations
+
+import ssl
+
+from conclave.transport.tls.admission import Admission, names_host
+from conclave.transport.tls.context import (
+    client_context,
+    common_name_of,
+    server_context,
+    set_versions_and_ciphers,
+)
+from conclave.transport.tls.files import ClientFiles, PeerFiles, ServerFiles
+
+
+class PeerContexts:
+    """The contents of a member's peer files at one moment."""
+
+    def __init__(self, files: PeerFiles) -> None:
+        """Read the files.
+
+        Raises:
+            BadCertificate: a file cannot be used.
+        """
+        self._files = files
+        server = files.server
+        self.accepting = _accepting(server) if server.cert_file else None
+        """None = the member has no certificate."""
+        self.dialing = _dialing(files)
+        self.dialing_path = _dialing(files)
+        """For a unix socket whose URL has no host name to check."""
+        self.dialing_path.check_hostname = False
+        self._revoked = Admission(ServerFiles(cert_file="", key_file="", crl_file=server.crl_file))
+
+    def refusal(self, tls: ssl.SSLObject) -> str:
+        """Return why a peer is refused after its handshake; "" = it is admitted. As in etcd, the
+        allowed names apply to both the dialer and the listener."""
+        if tls.context.verify_mode == ssl.CERT_NONE:
+            return ""
+        certificate = tls.getpeercert()
+        names, hosts = self._files.allowed_common_names, self._files.server.allowed_hostnames
+        if names and (name := common_name_of(certificate)) not in names:
+            return f"client certificate authentication failed: common name {name!r} is not allowed"
+        if hosts and not any(names_host(certificate, host) for host in hosts):
+            return "client certificate authentication failed: it has no allowed host name"
+        return self._revoked.refusal(tls)
+
+
+def _accepting(files: ServerFiles) -> ssl.SSLContext:
+    context = server_context(files)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Go trusts each certificate in the file
+    context.options |= ssl.OP_NO_TICKET
+    context.num_tickets = 0
+    if files.client_cert_auth and not files.trusted_ca_file:
+        context.load_default_certs(ssl.Purpose.CLIENT_AUTH)
+        context.verify_mode = ssl.CERT_REQUIRED
+    return context
+
+
+def _dialing(files: PeerFiles) -> ssl.SSLContext:
+    server = files.server
+    if files.self_signed:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    else:
+        context = client_context(
+            ClientFiles(
+                cacert=server.trusted_ca_file,
+                cert=files.client_cert_file or server.cert_file,
+                key=files.client_key_file or server.key_file,
+            )
+        )
+        context.hostname_checks_common_name = False  # as in Go
+    set_versions_and_ciphers(context, server)
+    return context
