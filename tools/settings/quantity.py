@@ -9,14 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-MILLISECONDS: Mapping[str, float] = {
-    "us": 0.001,
-    "ms": 1,
-    "s": 1_000,
-    "m": 60_000,
-    "h": 3_600_000,
-    "d": 86_400_000,
-}
+from conclave.cluster.model.duration import BARE, NUMBER
+from conclave.cluster.model.duration import parse_duration as parse_duration
+
 BYTES: Mapping[str, int] = {
     "B": 1,
     "kB": 1_000,
@@ -26,41 +21,15 @@ BYTES: Mapping[str, int] = {
     "MiB": 1 << 20,
     "GiB": 1 << 30,
 }
-DURATION_MS_MAX = 100 * 365 * 86_400_000
 SIZE_MAX = 1 << 60
 # The patterns are compiled on first use: most commands only format quantities.
-NUMBER = r"[0-9]+(?:\.[0-9]+)?"
-DURATION_PART = rf"({NUMBER})(us|ms|s|m|h|d)"
-DURATION = rf"(?:{NUMBER}(?:us|ms|s|m|h|d))+"
 SIZE = rf"({NUMBER})\s*(B|kB|MB|GB|KiB|MiB|GiB)"
-BARE = rf"-?{NUMBER}"
 SHARE = rf"({NUMBER})\s*%"
 BITS = rf"({NUMBER})\s*([kmg])bit"
 """Bits per second, as tc writes them."""
 BITS_UNITS = {"k": "kB", "m": "MB", "g": "GB"}
 """Units of bytes with the same factor."""
 RATE = rf"({NUMBER})\s*/\s*s"
-
-
-def parse_duration(text: str) -> float:
-    """Milliseconds of a duration such as `250ms`, `2s` or `1m30s`; `0` alone needs no unit.
-
-    Raises:
-        ValueError: the message shows a correct form.
-    """
-    text = text.strip()
-    if text == "0":
-        return 0.0
-    if re.fullmatch(BARE, text):
-        number = text.lstrip("-")
-        raise ValueError(f"{text!r} has no unit: use {number}s for seconds or {number}ms")
-    if not re.fullmatch(DURATION, text):
-        raise ValueError(f"{text!r} is not a duration: use a value such as 250ms, 2s, 1m30s or 1h")
-    parts = re.findall(DURATION_PART, text)
-    milliseconds = sum(float(number) * MILLISECONDS[unit] for number, unit in parts)
-    if milliseconds > DURATION_MS_MAX:
-        raise ValueError(f"duration {text[:20]!r} is too long: the maximum is 100 years")
-    return milliseconds
 
 
 def parse_offset(text: str) -> float:
