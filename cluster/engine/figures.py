@@ -136,4 +136,5 @@ def page_of(
         applied=answer.raftAppliedIndex,
         alarms=sum(raised),
         corrupt=int(corrupt),
+        revision=answer.header.revision,
     )

@@ -87,6 +87,8 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The end of its log."""
     disk_wait_ns: int = 0
     """Lower bound for the age of the oldest write that is not on disk yet."""
+    revision: int = 0
+    """The revision of its keys. It has a section of its own, which older pages lack."""
 
 
 class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -133,7 +135,7 @@ class _Heartbeats(msgspec.Struct, frozen=True, gc=False):
 
 PUBLISH_NS: Final = 10_000_000
 """Shortest time between two updates with the heartbeats of one peer."""
-_STATUS_FIELDS: Final = len(NodeStatus.__struct_fields__)
+_STATUS_FIELDS: Final = len(NodeStatus.__struct_fields__) - 1
 _HEAD_FIELDS: Final = len(_Heartbeats.__struct_fields__)
 _FAULTS: Final = PEERS_MAX + 1
 SHAPE_WITHOUT_LOGS: Final = Shape(
@@ -142,8 +144,9 @@ SHAPE_WITHOUT_LOGS: Final = Shape(
 """The pages of a running supervisor of 0.7.0, which starts nodes from the installed files."""
 SHAPE_WITHOUT_TOTALS: Final = Shape((*SHAPE_WITHOUT_LOGS.sections, *([LOG_FIELDS] * PEERS_MAX)))
 """Those of a supervisor before 0.11.0."""
-SHAPE: Final = Shape((*SHAPE_WITHOUT_TOTALS.sections, TOTALS_FIELDS))
-_TOTALS: Final = len(SHAPE.sections) - 1
+SHAPE: Final = Shape((*SHAPE_WITHOUT_TOTALS.sections, TOTALS_FIELDS, 1))
+_TOTALS: Final = len(SHAPE_WITHOUT_TOTALS.sections)
+_REVISION: Final = _TOTALS + 1
 
 
 def _shape_of(path: str) -> Shape:
@@ -330,7 +333,10 @@ class StatusPage:
 
     def publish(self, status: NodeStatus) -> None:
         """Replace the status. Takes a few microseconds."""
-        self._writer.update(0, msgspec.structs.astuple(status))
+        fields = msgspec.structs.astuple(status)
+        if self._shape is SHAPE:  # first, so that a reader gets no revision older than the status
+            self._writer.update(_REVISION, fields[-1:])
+        self._writer.update(0, fields[:-1])
 
     def publish_totals(self, totals: Totals) -> None:
         """Replace the totals, if the page has them."""
@@ -422,7 +428,9 @@ class StatusPageReader:
         image = self._reader.read(0)
         if image is None or not any(image.fields):
             return None
-        return NodeStatus(**dict(zip(NodeStatus.__struct_fields__, image.fields, strict=True)))
+        last = self._reader.read(_REVISION) if self._shape is SHAPE else None
+        fields = (*image.fields, last.fields[0] if last else 0)
+        return NodeStatus(**dict(zip(NodeStatus.__struct_fields__, fields, strict=True)))
 
     def totals(self) -> Totals | None:
         """Return the last totals; None = the node has not written any."""
