@@ -1,13 +1,84 @@
-"""The JSON document of `conclave kv restore`."""
+"""The JSON documents of `conclave kv restore`."""
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import Final, Literal, NotRequired, TypeAlias, TypedDict, get_args
+
+KeyOutcome: TypeAlias = Literal[
+    "created",
+    "changed",
+    "deleted",
+    "unchanged",
+    "extras",
+    "newer",
+    "expired",
+    "conflicts",
+    "too_large",
+]
+"""The field of `RestoredKeys` that counts a key."""
+OUTCOMES: Final[tuple[KeyOutcome, ...]] = get_args(KeyOutcome)
+WRITTEN: Final[tuple[KeyOutcome, ...]] = ("created", "changed", "deleted")
+
+
+class RevisionAt(TypedDict):
+    """The cluster's revision at a time."""
+
+    time: str
+    """The time that was asked for, in RFC 3339."""
+    revision: int
+    """The cluster had reached it by that time."""
+    uncertain_ms: float
+    """It may lack the writes of this period before that time; 0 = it is exact."""
+
+
+class ListedKey(TypedDict):
+    """A key, and what the restore does with it."""
+
+    outcome: KeyOutcome
+    key: NotRequired[str]
+    key_base64: NotRequired[str]
+    """Instead of `key`, if that is not UTF-8."""
 
 
 class RestoredKeys(TypedDict):
     """What a restore of keys has changed, or after a dry run what it would change."""
 
+    dry_run: bool
+    source_revision: int
+    """The revision of the cluster, or of the snapshot, to which the keys return."""
+    snapshot: str | None
+    at: RevisionAt | None
     created: int
     changed: int
     deleted: int
+    unchanged: int
+    """Keys that already have the value and the lease of the source."""
+    extras: int
+    """Keys that the source lacks. They stay without `delete_extras`."""
+    newer: int
+    """Keys that stay because they have changed after the revision `until`."""
+    expired: int
+    """Keys that are left out because their lease has expired."""
+    conflicts: int
+    """Keys that stay because they have changed after the plan was made."""
+    too_large: int
+    """Keys that the cluster's `--max-request-bytes` does not permit."""
+    unknown: int
+    """Keys of a transaction that got no response."""
+    remaining: int
+    """Keys that were not sent, because the restore has stopped."""
+    keys: list[ListedKey]
+    """Up to 20 keys for each outcome, except `unchanged`."""
+    transactions: int
+    """The restore is atomic if it has only one."""
+    revision: int
+    """The cluster's revision after the last write, or at the plan."""
+    undo: str | None
+    """The command that takes the restore back; null = nothing was written."""
+    warnings: list[str]
+    ms: float
+
+
+def count_of_keys(count: int) -> str:
+    """`1 key`, `2 keys`."""
+    return f"{count} key{'' if count == 1 else 's'}"

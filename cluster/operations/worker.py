@@ -26,6 +26,10 @@ IDLE_MS: Final = 1_800_000
 """Time limit without progress. One sync of large stores can take minutes."""
 
 
+class WorkerExited(ClusterError):
+    """The child has exited without a result."""
+
+
 class Worker:
     """Runs the jobs of one supervisor."""
 
@@ -64,7 +68,7 @@ class Worker:
             child.close()
         if outcome is None:
             text = "the process that reads the data has exited, and no store was changed"
-            raise ClusterError(text, hint=hint)
+            raise WorkerExited(text, hint=hint)
         if "error" in outcome:
             raise error_from(outcome["error"])
         return outcome["result"]

@@ -133,6 +133,10 @@ class EtcdClient:
         self._login = name, password
         self.close()  # the old connection uses the old token
 
+    def keep_logged_in(self) -> None:
+        """Repeat the last login whenever a member refuses the token."""
+        self._renews_token = True
+
     def change_auth(self, method: str, request: Message) -> None:
         """Call a method of the service Auth that changes users or roles, such as `UserAdd`."""
         self._write(f"Auth/{method}", request.SerializeToString())
@@ -144,9 +148,14 @@ class EtcdClient:
     def range_stream(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
         """Read keys that arrive in parts (since etcd 3.7). The timeout applies to each part."""
         answer = rpc.RangeResponse()
-        for part in self._stream("KV/RangeStream", request.SerializeToString()):
-            answer.MergeFrom(rpc.RangeStreamResponse.FromString(part).range_response)
+        for part in self.range_parts(request):
+            answer.MergeFrom(part)
         return answer
+
+    def range_parts(self, request: rpc.RangeRequest) -> Iterator[rpc.RangeResponse]:
+        """Yield the parts of `range_stream`. Uses a connection of its own."""
+        for part in self._stream("KV/RangeStream", request.SerializeToString()):
+            yield rpc.RangeStreamResponse.FromString(part).range_response
 
     def put(self, request: rpc.PutRequest) -> rpc.PutResponse:
         """Write a key."""

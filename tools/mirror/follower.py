@@ -22,6 +22,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Literal, TypeVar
 
+from conclave.cluster.operations.keys.ranges import PAGE_KEYS, is_transient, next_limit, paged
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.node.client.position import COMPACTED, Fingerprint, HistoryChanged, Position
 from conclave.node.machine.interval import prefix_end
@@ -45,13 +46,7 @@ from conclave.tools.mirror.plan import (
 )
 from conclave.transport.grpc import Status
 
-PAGE_KEYS = 64
-PAGE_KEYS_MAX = 4_096
-PAGE_BYTES = 1 << 20
-"""Target size of a page. The number of keys is derived from the size of earlier pages."""
 PAUSE_S = 0.05
-PASSING = (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED)
-"""gRPC statuses after which a call is repeated, as it is after "too many requests"."""
 Answer = TypeVar("Answer")
 
 
@@ -228,14 +223,11 @@ class Mirror:
     def _dest_keys(self, key: bytes, range_end: bytes) -> Iterator[kv_pb2.KeyValue]:
         """Yield the keys of the destination in a range. Only this mirror writes there, so the
         pages may have different revisions."""
-        limit = PAGE_KEYS
-        while True:
-            request = rpc.RangeRequest(key=key, range_end=range_end, limit=limit)
-            page = self._repeat_until_answered(lambda request=request: self._dest.range(request))  # type: ignore[misc]
-            yield from page.kvs
-            if not page.more:
-                return
-            key, limit = page.kvs[-1].key + b"\0", next_limit(page)
+
+        def read(request: rpc.RangeRequest) -> rpc.RangeResponse:
+            return self._repeat_until_answered(lambda: self._dest.range(request))
+
+        return paged(read, key, range_end)
 
     # Follow.
 
@@ -366,19 +358,6 @@ class Mirror:
         time.sleep(PAUSE_S)
 
 
-def is_transient(error: ClientError) -> bool:
-    """Return whether the same call may succeed a moment later."""
-    if isinstance(error, CallFailed):
-        return error.status in PASSING or "too many requests" in error.text
-    return isinstance(error, Unreachable)
-
-
 def describe_prefix(prefix: bytes) -> str:
     """The keys with a prefix, for messages."""
     return f"prefix {prefix.decode(errors='backslashreplace')!r}" if prefix else "all keys"
-
-
-def next_limit(page: rpc.RangeResponse) -> int:
-    """Return how many keys to request next, from the size of the last page."""
-    size = page.ByteSize() // max(1, len(page.kvs))
-    return max(1, min(PAGE_KEYS_MAX, PAGE_BYTES // max(1, size)))

@@ -23,6 +23,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
+from conclave.cluster.operations.keys.ranges import is_same, paired
 from conclave.node.client.position import Fingerprint
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv_pb2, rpc
@@ -167,23 +168,21 @@ def difference(
     delete_extras: bool,
 ) -> tuple[list[Change], int]:
     """Return the changes that make a window of the destination equal to the source's, in the order
-    of keys, and the number of keys that only the destination has.
+    of keys, and the number of keys that only the destination has. Both are sorted.
 
     A key that has a lease in the destination is always written, or it would end with that lease.
     """
-    wanted = {names.mapped(kv.key): kv.value for kv in source if names.copied(kv.key)}
+    wanted = (
+        kv_pb2.KeyValue(key=names.mapped(kv.key), value=kv.value)
+        for kv in source
+        if names.copied(kv.key)
+    )
     changes, extras = [], 0
-    for kv in dest:
-        if kv.key.startswith(RESERVED):
-            continue
-        if kv.key not in wanted:
-            extras += 1
-            if delete_extras:
-                changes.append(Change(kv.key, None))
-        elif kv.value == wanted[kv.key] and not kv.lease:
-            del wanted[kv.key]
-    changes += [Change(key, value) for key, value in wanted.items()]
-    return sorted(changes, key=lambda change: change.key), extras
+    for key, new, old in paired(wanted, (kv for kv in dest if not kv.key.startswith(RESERVED))):
+        extras += new is None
+        if not is_same(new, old) and (new is not None or delete_extras):
+            changes.append(Change(key, None if new is None else new.value))
+    return changes, extras
 
 
 def copy_steps(

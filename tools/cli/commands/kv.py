@@ -1,7 +1,7 @@
-"""`conclave kv get|put|del|watch`: keys, with the flags of etcdctl.
+"""`conclave kv get|put|del|watch|restore`: keys, with the flags of etcdctl.
 
 With `-w`, the output is that of etcdctl (`tools.cli.kv_output`). The work of `get` and `put` is
-in `tools.cli.quick.kv`.
+in `tools.cli.quick.kv`, and that of `restore` in `tools.cli.backup.keys`.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session, write_bytes
 from conclave.tools.cli.options.connection import connected, connected_for_write, connection_options
 from conclave.tools.cli.quick.kv import TARGETS, form_of, get, one_range, put, write
+from conclave.tools.settings.click_types import PathType
 from conclave.tools.terminal.view import kv_view
 
 if TYPE_CHECKING:
@@ -28,12 +29,13 @@ if TYPE_CHECKING:
 
 
 ORDERS = ("ASCEND", "DESCEND")
+REVISION = click.IntRange(1, 2**63 - 1)
 WATCH_ENDED = "the server canceled the watch"
 
 
 @click.group("kv", cls=CommandGroup)
 def kv_command() -> None:
-    """Read, write and watch keys, using the same flags as etcdctl."""
+    """Read, write and watch keys, using the same flags as etcdctl, or restore them."""
 
 
 key_options = option_group(
@@ -153,6 +155,49 @@ def del_command(session: Session, /, **options: Any) -> None:
         return
     session.line(str(answer.deleted))
     write(kv_view.pair_chunks(answer.prev_kvs), options["in_hex"])
+
+
+@kv_command.command("restore", cls=Command, short_help="Write keys again as they were.")
+@click.argument("key")
+@click.option("--prefix", is_flag=True, help="Match all keys with the prefix KEY.")
+@click.option("--rev", type=REVISION, metavar="N", help="As they were at this revision.")
+@click.option(
+    "--at",
+    metavar="TIME",
+    help="As they were at this time: 10m for ten minutes ago, 14:05, or a date and time in ISO "
+    "8601. The default zone is the local one. Not with --endpoints.",
+)
+@click.option(
+    "--from",
+    "snapshot",
+    type=PathType(dir_okay=False, allow_dash=True),
+    metavar="SNAPSHOT",
+    help="As they are in this file, or in the `latest` scheduled backup. With --rev, as they were "
+    "at that revision of the file.",
+)
+@click.option(
+    "--until",
+    type=REVISION,
+    metavar="N",
+    help="Keep the keys that have changed after this revision.",
+)
+@click.option("--delete-extras", is_flag=True, help="Delete the keys that were created since.")
+@click.option("--dry-run", is_flag=True, help="Only print the plan. With -v, it lists all keys.")
+@click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
+@connection_options
+@pass_session
+def restore_command(session: Session, /, **options: Any) -> None:
+    """Take back wrong writes to KEY. Other keys stay, and watchers see ordinary writes.
+
+    The command prints its plan, asks, and then prints the command that undoes it. A key that
+    changes after the plan is not overwritten, and the exit code is then 5. Keys whose lease has
+    expired are left out. A plan above one transaction's limit is not atomic, and can be repeated.
+
+    A connected cluster needs `conclave connect --allow-maintenance`.
+    """
+    from conclave.tools.cli.backup.keys import restore_keys  # so that `--help` stays fast
+
+    restore_keys(session, options)
 
 
 @kv_command.command("watch", cls=Command, short_help="Watch keys for changes.")

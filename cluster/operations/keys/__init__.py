@@ -1,0 +1,12 @@
+"""`conclave kv restore`: writes keys again as they were, with ordinary transactions.
+
+request     the keys and their source, and the command line that says the same
+ranges      reads a range of keys, and pairs the keys of two ranges; the mirror uses it too
+sources     the keys at a revision of the cluster, or in a snapshot
+plan        the writes that would make the keys equal to the source
+writer      sends the writes, each guarded by the key's revision at the plan
+restore     these steps in their order, and their report
+job         a restore for the management socket
+spool       keeps the plan on disk if it is large
+timeline    the supervisor's record of revisions by time, for `--at`; see also `moment`
+"""

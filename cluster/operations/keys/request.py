@@ -1,0 +1,90 @@
+"""What a restore of keys is asked to do, and the command line that asks for the same. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+
+import msgspec
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.node.machine.interval import prefix_range
+
+
+class Request(msgspec.Struct, frozen=True, kw_only=True):
+    """The keys and their source."""
+
+    key: bytes
+    prefix: bool = False
+    revision: int = 0
+    """The keys return to this revision of the cluster, or of the snapshot; 0 = the snapshot's."""
+    snapshot: str = ""
+    until: int = 0
+    """Keys that have changed after this revision of the cluster stay; 0 = the newest."""
+    delete_extras: bool = False
+    connection: tuple[str, ...] = ()
+    """The options with which a command reaches the same cluster. They have no password."""
+
+    @property
+    def range(self) -> tuple[bytes, bytes]:
+        """`key` and `range_end` for etcd's API."""
+        return prefix_range(self.key) if self.prefix else (self.key, b"")
+
+    def command(self, *options: str, **changes: object) -> str:
+        """The command line of this request, with other values for some fields."""
+        own = msgspec.structs.replace(self, **changes)
+        words = ["--prefix"] if own.prefix else []
+        for name, value in (("from", own.snapshot), ("rev", own.revision), ("until", own.until)):
+            words += [f"--{name}", str(value)] if value else []
+        words += ["--delete-extras"] if own.delete_extras else []
+        return self.key_command("restore", *words, *options)
+
+    def key_command(self, verb: str, *options: str) -> str:
+        """A command of `conclave kv` for the key."""
+        key, words = self.key.decode(errors="surrogateescape"), (*options, *self.connection)
+        words = (*words, "--", key) if key.startswith("-") else (key, *words)
+        return joined(("conclave", "kv", verb, *words))
+
+
+def check_arguments(
+    key: str, prefix: bool, revision: int | None, at: str | None, snapshot: str | None
+) -> None:
+    """Raise `BadRequest` unless the arguments name some keys and one source."""
+    if not key and not prefix:
+        raise BadRequest("the key is empty", hint="for all keys, use '' with --prefix")
+    if revision is None and at is None and snapshot is None:
+        raise BadRequest(
+            "a revision, a time or a snapshot is required",
+            hint="add --at 10m for ten minutes ago, --rev N, or --from SNAPSHOT",
+        )
+    if at is not None and revision is not None:
+        raise BadRequest("a time and a revision are mutually exclusive", hint="omit --at or --rev")
+    if at is not None and snapshot is not None:
+        raise BadRequest(
+            "a time and a snapshot are mutually exclusive",
+            hint="omit --from; after a compaction, the error names the backup for that time",
+        )
+
+
+def joined(words: Iterable[str]) -> str:
+    """A command line for a POSIX shell, in printable characters."""
+    return " ".join(map(quoted, words))
+
+
+def quoted(word: str) -> str:
+    """A word for a shell. Unprintable bytes need the quoting of POSIX.1-2024, as in `$'\\377'`.
+
+    Commands in a word are escaped too, because the adaptation of hints would change them.
+    """
+    if word.isprintable() and not any(part in word for part in ("##", "::", "conclave ")):
+        return shlex.quote(word)
+    plain = (chr(b) if 32 < b < 127 and b not in b"\\'#:" else f"\\{b:03o}" for b in as_bytes(word))
+    return f"$'{''.join(plain)}'"
+
+
+def as_bytes(text: str) -> bytes:
+    """The bytes of an argument. As in `sys.argv`, U+DC80 to U+DCFF stand for bytes."""
+    try:
+        return text.encode(errors="surrogateescape")
+    except UnicodeEncodeError:
+        raise BadRequest(f"{text!a} is not valid Unicode") from None

@@ -1,0 +1,288 @@
+"""Restores keys in two steps: a plan that the user can confirm, and then exactly its writes.
+
+with closing(KeyRestore(client, request, status)) as restore:
+    show(restore.make_plan())
+    show(restore.apply())
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any, Final, cast
+
+import msgspec
+
+from conclave import progress
+from conclave.cluster.client.permission import check_owned
+from conclave.cluster.model.backup import LATEST
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import (
+    BadRequest,
+    ClusterError,
+    Degraded,
+    OutcomeUnknown,
+    PartlyDone,
+)
+from conclave.cluster.model.external import check_maintenance
+from conclave.cluster.model.hints import NOSPACE
+from conclave.cluster.model.restored_keys import (
+    OUTCOMES,
+    WRITTEN,
+    ListedKey,
+    RestoredKeys,
+    RevisionAt,
+    count_of_keys,
+)
+from conclave.cluster.operations.keys import backup_choice
+from conclave.cluster.operations.keys.plan import Plan, Tally, listed
+from conclave.cluster.operations.keys.ranges import is_transient
+from conclave.cluster.operations.keys.request import Request, joined
+from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot
+from conclave.cluster.operations.keys.writer import Limits, Writer, operations_max
+from conclave.node.client.etcd_client import ClientError, EtcdClient
+
+OTHERS_WROTE: Final = (
+    "other clients wrote during the restore, and the undo also takes back their changes to these "
+    "keys; to list each key first, add --dry-run -v"
+)
+
+
+def check_permitted(status: StatusDocument) -> None:
+    """Raise a `ClusterError` unless conclave may restore keys in a cluster."""
+    if "connection" in status:
+        check_maintenance(status, "kv.restore")
+    else:
+        check_owned(status, "kv restore")
+
+
+class KeyRestore:
+    """One restore. Close it to free the plan."""
+
+    def __init__(
+        self,
+        client: EtcdClient,
+        request: Request,
+        status: StatusDocument | None,
+        at: RevisionAt | None = None,
+    ) -> None:
+        """Resolve `latest`.
+
+        Args:
+            status: that of the cluster; None = the user has named the endpoints.
+            at: the time from which the request's revision was derived.
+        """
+        self._warnings: list[str] = []
+        if request.snapshot == LATEST:
+            path, self._warnings = backup_choice.latest(status)
+            request = msgspec.structs.replace(request, snapshot=path)
+        client.keep_logged_in()  # a token may expire while the user reads the plan
+        self._request, self._status, self._at = request, status, at
+        self._history = History(client, request)
+        self._plan, self._limits = Plan(), Limits()
+        self._planned_at = self._source_revision = self._transactions = 0
+        self._began_s = time.monotonic()
+        self._writer: Writer | None = None
+        self._done = Tally()
+
+    def close(self) -> None:
+        self._plan.close()
+
+    # The plan.
+
+    def make_plan(self) -> RestoredKeys:
+        """Compare the keys, and return the report of a dry run.
+
+        Raises:
+            BadRequest: a revision does not exist yet, or the snapshot is unusable.
+            Conflict: a revision has been compacted.
+            ClientError: a read failed.
+        """
+        request, history = self._request, self._history
+        snapshot = Snapshot(request) if request.snapshot else None
+        self._planned_at = history.newest()
+        self._source_revision = revision = request.revision or (snapshot.newest if snapshot else 0)
+        self._check_revisions(snapshot)
+
+        def is_alive(lease: int) -> bool:
+            """Another cluster may have given the ID to another lease."""
+            ttl = history.granted_ttl(lease)
+            return ttl > 0 and (snapshot is None or snapshot.lease_ttls.get(lease) == ttl)
+
+        try:
+            self._plan.compare(
+                (snapshot or history).keys(revision),
+                history.keys(self._planned_at),
+                history.keys(request.until) if request.until else None,
+                delete_extras=request.delete_extras,
+                is_alive=is_alive,
+            )
+        except Compacted as error:
+            self._explain(error)
+            raise
+        self._warnings += snapshot.warnings if snapshot else []
+        self._divide()
+        return self.report()
+
+    def _check_revisions(self, snapshot: Snapshot | None) -> None:
+        request = self._request
+        if snapshot:
+            snapshot.check(self._source_revision)
+        revision = max(request.until, 0 if snapshot else request.revision)
+        if revision > self._planned_at:
+            raise BadRequest(
+                f"revision {revision} does not exist yet: the latest is {self._planned_at}",
+                hint="choose an earlier revision",
+            )
+        if not snapshot and 0 < request.until < request.revision:
+            raise BadRequest(
+                f"--until {request.until} is before revision {request.revision}",
+                hint="to take back only the write of revision N, use --rev N-1 --until N",
+            )
+
+    def _explain(self, error: Compacted) -> None:
+        request = self._request
+        if error.revision == request.revision and not request.snapshot:
+            backup_choice.explain(error, request, self._status)
+        elif error.revision == request.until:
+            error.hint = f"{request.command(until=0)}  # also takes back later changes"
+        else:
+            error.message += " while the keys were compared"
+            error.hint = "run the command again"
+
+    def _divide(self) -> None:
+        """Find the limits, and the number of transactions."""
+        if (first := next(iter(self._plan.writes), None)) is None:
+            return
+        if self._status and "connection" not in self._status:
+            given = self._status["settings"].get("max-request-bytes")
+            self._limits.request_bytes = int(given or self._limits.request_bytes)
+        total = self._plan.to_write.counts.total()
+        self._limits.operations = operations_max(self._history, first.key, total)
+        self._transactions = sum(1 for _ in self._limits.batches(self._plan.writes))
+
+    def planned_keys(self) -> Iterator[ListedKey]:
+        """All keys that the plan writes. A report names only the first ones."""
+        return (listed(write.outcome, write.key) for write in self._plan.writes)
+
+    # The writes.
+
+    def apply(
+        self, uninterrupted: Callable[[], AbstractContextManager[object]] = nullcontext
+    ) -> RestoredKeys:
+        """Send the writes of the plan. The data of each error is the report.
+
+        Args:
+            uninterrupted: surrounds each request, so that `report` is right after an interruption.
+
+        Raises:
+            PartlyDone: some keys were not written.
+            OutcomeUnknown: the cluster stopped responding during a transaction.
+            ClusterError: no key was written.
+        """
+        self._began_s = time.monotonic()
+        self._writer = Writer(self._history, self._limits, self._done, self._planned_at)
+        steps, total = self._writer.steps(self._plan.writes), self._plan.to_write.counts.total()
+        try:
+            while True:
+                with uninterrupted():
+                    if next(steps, True):
+                        break
+                progress.report("writing the keys", self._done.counts.total(), total)
+        except (ClientError, ClusterError) as error:
+            raise self._stopped_by(error) from error
+        report = self.report()
+        if report["conflicts"]:
+            text = f"{count_of_keys(report['conflicts'])} changed after the plan was made"
+            hint = f"{self._request.command()}  # plans to overwrite those changes"
+            raise PartlyDone(f"{text}, and kept the new state", hint=hint, data={**report})
+        if report["too_large"]:
+            text = f"the cluster refuses {count_of_keys(report['too_large'])} as too large"
+            hint = f"raise its --max-request-bytes, then {self.completion()}"
+            raise PartlyDone(text, hint=hint, data={**report})
+        return report
+
+    def completion(self) -> str:
+        """The command that sends the rest of this plan, and keeps the changes since."""
+        return self._request.command(until=self._request.until or self._planned_at)
+
+    def _stopped_by(self, error: ClientError | ClusterError) -> ClusterError:
+        report = self.report()
+        written, total = sum(report[name] for name in WRITTEN), self._plan.to_write.counts.total()
+        text = f"the restore stopped after {written} of {count_of_keys(total)}: {error}"
+        data: dict[str, Any] = {**report}
+        hint = f"to complete it: {self.completion()}"
+        if str(error).endswith("database space exceeded"):
+            data["cause"], hint = NOSPACE, self._free_space_hint()
+        elif str(error).endswith("permission denied"):
+            hint = "run the command again with a --user that may write all of these keys"
+        if report["unknown"]:
+            text += f"; {report['unknown']} more may or may not have been written"
+            return OutcomeUnknown(text, hint=hint, data=data)
+        if written:
+            return PartlyDone(text, hint=hint, data=data)
+        is_outage = isinstance(error, ClientError) and is_transient(error)
+        return (Degraded if is_outage else ClusterError)(text, hint=hint, data=data)
+
+    def _free_space_hint(self) -> str:
+        """The usual hint begins with a compaction, which would discard the revision to restore."""
+        request, file = self._request, f"before-compaction-{self._planned_at}.db"
+        commands: list[tuple[str, ...]] = [("snapshot", "save", file)]
+        if self._status:
+            commands += [("compact",), ("defrag", "followers", "leader"), ("alarm", "disarm")]
+        steps = [joined(("conclave", *words, *request.connection)) for words in commands]
+        again = request.command(snapshot=request.snapshot or file, until=0)
+        if self._status:
+            return " && ".join([*steps, again])
+        return f"{steps[0]}, then etcdctl compact, defrag and alarm disarm, then {again}"
+
+    # The report.
+
+    def report(self) -> RestoredKeys:
+        """What has been done so far. Before `apply`, what it would do."""
+        plan, writer, at = self._plan, self._writer, self._at
+        own = self._done if writer else plan.to_write
+        counts = own.counts + plan.left_out.counts
+        unknown = len(writer.unknown) if writer else 0
+        transactions = writer.transactions if writer else self._transactions
+        report: dict[str, object] = {
+            "dry_run": writer is None,
+            "source_revision": self._source_revision,
+            "snapshot": self._request.snapshot or None,
+            "at": at,
+            **{str(outcome): counts[outcome] for outcome in OUTCOMES},
+            "unknown": unknown,
+            "remaining": plan.to_write.counts.total() - own.counts.total() - unknown,
+            "keys": [*own.listed, *plan.left_out.listed],
+            "transactions": transactions,
+            "revision": writer.after if writer else self._planned_at,
+            "undo": self._undo(writer) if writer else None,
+            "warnings": [*self._warnings, *(self._late_warnings(writer) if writer else ())],
+            "ms": round((time.monotonic() - self._began_s) * 1e3, 3),
+        }
+        return cast("RestoredKeys", report)
+
+    def _undo(self, writer: Writer) -> str | None:
+        """With `--until`, the command keeps all writes after the restore."""
+        if not (writer.transactions or writer.unknown):
+            return None
+        creates = any(write.outcome == "created" for write in writer.unknown)
+        return self._request.command(
+            snapshot="",
+            revision=writer.before,
+            until=0 if writer.unknown else writer.after,
+            delete_extras=creates or self._done.counts["created"] > 0,
+        )
+
+    def _late_warnings(self, writer: Writer) -> Iterator[str]:
+        if self._transactions == 1 < writer.transactions:
+            yield "the restore was not atomic, because the server refused a request of its size"
+        if writer.unknown:
+            yield "the undo also takes back later changes to these keys; read its plan first"
+        elif writer.after - writer.before > writer.transactions:
+            yield OTHERS_WROTE
+        for key, revision in writer.overwritten[:5]:
+            changed = msgspec.structs.replace(self._request, key=key)
+            command = changed.key_command("get", "--rev", str(revision))
+            yield f"a value too large for a transaction has replaced a concurrent write: {command}"
