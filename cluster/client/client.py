@@ -355,6 +355,7 @@ class ClusterClient:
         revision: int | None = None,
         at: str | None = None,
         snapshot: str | None = None,
+        until: int | None = None,
         delete_extras: bool = False,
         dry_run: bool = False,
     ) -> RestoredKeys:
@@ -366,6 +367,7 @@ class ClusterClient:
             revision=revision,
             at=at,
             snapshot=snapshot,
+            until=until,
             delete_extras=delete_extras,
             dry_run=dry_run,
         )

@@ -44,6 +44,7 @@ from conclave.cluster.management.data.key_commands import KeyCommands
 from conclave.cluster.management.data.maintenance_commands import MaintenanceCommands
 from conclave.cluster.management.data.recovery_commands import RecoveryCommands
 from conclave.cluster.management.data.replacement import Replacement
+from conclave.cluster.management.data.revision_recorder import RevisionRecorder
 from conclave.cluster.management.data.saved_states import SavedStates
 from conclave.cluster.management.data.seeding import Seeding
 from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
@@ -214,7 +215,10 @@ class Daemon:
         SavedStates(self._commands, self._registry, replacement)
         RecoveryCommands(self._commands, replacement, worker)
         MaintenanceCommands(self._commands, requests, worker, self.status, self._token)
-        KeyCommands(self._commands, requests, worker)
+        self._revisions = RevisionRecorder(
+            self.supervisor, paths, lambda: self._registry.identity.cluster_id
+        )
+        KeyCommands(self._commands, requests, worker, self._revisions)
         if config.is_connected:
             self._connect_engine()
         self._seeding = Seeding(config, replacement, worker)
@@ -373,6 +377,7 @@ class Daemon:
         try:
             status = self._plain_status()
             self._trend.add(status)
+            self._revisions.record()
             self._diagnosis.record(status["health"], late_s)
         except Exception:
             traceback.print_exc()

@@ -48,6 +48,7 @@ CLUSTER_FILES = frozenset(
         "events.new",
         "incidents.jsonl",
         "incidents.1.jsonl",
+        "revisions.bin",
     }
 )
 

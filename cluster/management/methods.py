@@ -14,7 +14,7 @@ from conclave.cluster.management import params
 from conclave.cluster.management.params import Params
 from conclave.cluster.model import backup, diagnosis, document, recovery
 from conclave.cluster.model.reconfigured import Reconfigured
-from conclave.cluster.model.restored_keys import RestoredKeys
+from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
 
 
 class Method(NamedTuple):
@@ -59,6 +59,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "snapshot.list": Method(params.ListSnapshots, backup.SnapshotList),
         "snapshot.restore": Method(params.RestoreSnapshot, backup.RestoredSnapshot),
         "kv.restore": Method(params.RestoreKeys, RestoredKeys),
+        "kv.revision": Method(params.FindRevision, RevisionAt),
         "save": Method(params.Save, "name ms"),
         "restore": Method(params.Restore, "name ms restarted"),
         "recover": Method(params.Recover, recovery.Recovery),

@@ -341,19 +341,22 @@ class RestoreSnapshot(OnSnapshot, frozen=True):
 
 
 class RestoreKeys(Params, frozen=True):
-    """Write keys again as they were, as `conclave kv restore --yes` does. Give one of `revision`,
-    `at` and `snapshot`."""
+    """Write keys again as they were, as `conclave kv restore --yes` does. Give `revision`, `at` or
+    `snapshot`. If some keys were not written, the error's `data` has the fields of the result. The
+    restore goes on if the client disconnects."""
 
     key: str
     """The key, or with `prefix` the beginning of the keys."""
     prefix: bool = False
     """Restore all keys that begin with `key`."""
     revision: Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)] | None = None
-    """As they were at this revision."""
+    """As they were at this revision. With `snapshot`, it is a revision in that file's history."""
     at: str | None = None
     """As they were at this time: RFC 3339, or a duration such as `10m` for ten minutes ago."""
     snapshot: str | None = None
     """As they are in the snapshot at this absolute path, or in the `latest` scheduled backup."""
+    until: Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)] | None = None
+    """Keep the keys that have changed after this revision."""
     delete_extras: bool = False
     """Delete the keys that were created since."""
     dry_run: bool = False
@@ -362,6 +365,13 @@ class RestoreKeys(Params, frozen=True):
     def __post_init__(self) -> None:
         if self.snapshot not in (None, LATEST):
             _check_absolute("snapshot", self.snapshot)
+
+
+class FindRevision(Params, frozen=True):
+    """Look up the cluster's revision at a time, as `conclave kv restore --at` does."""
+
+    at: str
+    """RFC 3339, or a duration such as `10m` for ten minutes ago."""
 
 
 class Compact(Params, frozen=True):

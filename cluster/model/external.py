@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 OBSERVATION: Final = frozenset(
     {"ping", "status", "health", "leader", "history", "wait", "resolve", "faults", "logs"}
     | {"diagnose", "dashboard", "token", "authenticate", "down"}
-    | {"alarm.list", "snapshot.save", "snapshot.status", "snapshot.list"}
+    | {"alarm.list", "snapshot.save", "snapshot.status", "snapshot.list", "kv.revision"}
 )
 MAINTENANCE: Final = frozenset(
     {"compact", "defrag", "alarm.disarm", "transfer", "restart", "kv.restore"}

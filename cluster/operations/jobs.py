@@ -14,6 +14,7 @@ from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.operations.backups import read, restore
 from conclave.cluster.operations.backups.files import save
 from conclave.cluster.operations.backups.newest import newest_node
+from conclave.cluster.operations.keys.job import restore_keys
 from conclave.cluster.operations.stores import prepare
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survey import survey
@@ -65,6 +66,7 @@ JOBS: Final[Mapping[str, Callable[[Order], object]]] = {
     "before-stop": _on_site(lambda site, _: prepare.before_stop(site)),
     "recover": _on_site(lambda site, order: prepare.prepare_recovery(site, Path(order["folder"]))),
     "restore": _on_site(_restore),
+    "keys": restore_keys,
     "seed": _on_site(_seed),
     "save": _save,
     "status": lambda order: read.status(Path(order["path"])),

@@ -172,6 +172,7 @@ class StatusWriter:
                 is_learner=int(parts.is_learner),
                 commit=core.commit,
                 applied=core.applied,
+                revision=parts.machine.revision,
                 last_index=core.last_index,
                 disk_wait_ns=int(disk_wait_seconds * 1e9),
                 loop_lateness_p99_ns=self._lateness_p99_ns,

@@ -534,17 +534,22 @@ class Cluster(Nodes):
         revision: int | None = None,
         at: str | None = None,
         snapshot: str | os.PathLike[str] | None = None,
+        until: int | None = None,
         delete_extras: bool = False,
         dry_run: bool = False,
     ) -> RestoredKeys:
         """Write keys again as they were, as `conclave kv restore --yes`. Other keys stay.
 
         Args:
-            revision: as they were at this revision.
+            revision: as they were at this revision, of the cluster or of `snapshot`.
             at: as they were at this time, such as `"10m"` for ten minutes ago.
             snapshot: as they are in this file, or in the `"latest"` scheduled backup.
+            until: keep the keys that have changed after this revision.
             delete_extras: delete the keys that were created since.
             dry_run: only return what would change.
+
+        Raises:
+            PartlyDone: some keys were not written. `data` has the fields of the result.
         """
         return self.client.restore_keys(
             key,
@@ -552,6 +557,7 @@ class Cluster(Nodes):
             revision=revision,
             at=at,
             snapshot=None if snapshot is None else _backup(snapshot),
+            until=until,
             delete_extras=delete_extras,
             dry_run=dry_run,
         )

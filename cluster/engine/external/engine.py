@@ -33,7 +33,9 @@ from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identi
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 
-WITH_TOKEN: Final = frozenset({"token", "snapshot.save", "compact", "alarm.list", "alarm.disarm"})
+WITH_TOKEN: Final = frozenset(
+    {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
+)
 C = TypeVar("C", bound=ExternalCluster)
 
 

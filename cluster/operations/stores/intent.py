@@ -27,6 +27,7 @@ from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.recovery import Replaced
+from conclave.cluster.operations.keys import timeline_file
 from conclave.cluster.operations.stores import aside
 from conclave.cluster.operations.stores.rescue import RESCUED
 from conclave.cluster.operations.stores.scratch import discard
@@ -157,6 +158,7 @@ def tell_of_old(error: ClusterError, paths: ClusterPaths, result: Replaced) -> N
 def move_stores(paths: ClusterPaths, intent: Intent) -> None:
     """Move the old stores away, and the new ones into their places."""
     place = _place_of_old(paths, intent.result) if intent.result else None
+    (paths.data / timeline_file.NAME).unlink(missing_ok=True)  # the revisions are used again
     for name in unmoved(paths, intent):
         new, folder = _committed(paths) / name, paths.folder(name)
         if place and not aside.cluster_id_of(place):

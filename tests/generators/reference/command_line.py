@@ -12,6 +12,7 @@ from msgspec.structs import fields
 from conclave.cluster.model import document
 from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.recovery import Recovery, Replaced
+from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.model.trace import Record
 from conclave.tools.bench.report import Report as BenchReport
 from conclave.tools.cli.catalogue import SECTIONS
@@ -131,6 +132,7 @@ DOCUMENTS = (
     Document("kv get", "kv.get", "header kvs count more"),
     Document("kv put", "kv.put", "header prev_kv warnings?"),
     Document("kv del", "kv.del", "header deleted prev_kvs"),
+    Document("kv restore", "kv.restore", keys_of(RestoredKeys)),
     Document("kv watch", "kv.watch", "type revision kv prev_kv?"),
     Document(
         "snapshot save", "snapshot.save", "path bytes sha256 revision keys node quorum warnings"

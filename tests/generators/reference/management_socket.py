@@ -78,6 +78,8 @@ EVENTS: Mapping[str, str] = {
     "committed a write",
     "cluster.stopping, cluster.stopped": "the cluster stops",
     "cluster.saved, cluster.restored": "`name` of the saved state, or `recover` or `restore`",
+    "keys.restored": "`kv.restore` has written keys: `created`, `changed`, `deleted`, and the "
+    "command `undo`",
     "leader.elected, leader.regained, leader.lost": "`term`; `lost` also has its `cause`",
     "quorum.lost, quorum.regained": "`up` voters are running, quorum requires `needed`",
     "health.healthy, health.degraded, health.unavailable": "the health or its `reasons` have "
