@@ -20,6 +20,7 @@ from shlex import quote
 from conclave.cluster.directories.known_clusters import custom_directory, recorded_directory
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.places import (
+    backups_location_file,
     data_root,
     is_mount_point,
     location_file,
@@ -66,10 +67,12 @@ def check_location(name: str, named: Path | None) -> None:
         return
     check_no_stores(directory)
     if not (named and _was_deleted(name, directory)):
+        has_backups = os.path.exists(backups_location_file(name))
         raise Conflict(
             f"the data of cluster {name!r} is missing from {directory}",
             hint=f"mount or restore that directory, then run the command again; if it has moved: "
-            f"conclave up -c {name} --data DIR; if it is lost for good: conclave rm -c {name}",
+            f"conclave up -c {name} --data DIR; if it is lost for good: conclave rm -c {name}"
+            + (f", then conclave up -c {name} --from-snapshot FILE" if has_backups else ""),
             data={"directory": str(directory)},
         )
 

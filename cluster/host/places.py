@@ -77,6 +77,11 @@ def ephemeral_location_file(name: str, environment: Mapping[str, str] = os.envir
     return data_root(environment) / name / "ephemeral.json"
 
 
+def backups_location_file(name: str) -> Path:
+    """The file that stores the directory of a cluster's scheduled backups. It survives a wipe."""
+    return data_root() / f"{name}.backups.json"
+
+
 def runtime_root(environment: Mapping[str, str] = os.environ) -> Path:
     """The folder that holds one runtime directory per cluster.
 

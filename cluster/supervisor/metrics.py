@@ -22,6 +22,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from conclave.cluster.model.document import (
+    BackupsDocument,
     FaultKind,
     HealthDocument,
     HealthState,
@@ -81,6 +82,7 @@ class _Page(Collector):
         yield from _services(self._status["services"])
         yield from _links(self._status)
         yield _certificates(self._status)
+        yield from _backups(self._status.get("backups"))
         yield _transport(self._frames)
         yield from _faults(self._status)
 
@@ -256,6 +258,29 @@ def _certificates(status: StatusDocument) -> Metric:
     if status["tls"] is not None and "target" not in status:
         expiry.add_metric([], datetime.fromisoformat(status["tls"]["not_after"]).timestamp())
     return expiry
+
+
+def _backups(backups: BackupsDocument | None) -> Iterable[Metric]:
+    """Without a schedule, the metrics have no samples."""
+    confirmed = GaugeMetricFamily(
+        "conclave_backup_last_success_timestamp_seconds",
+        "When a scheduled backup last had all of the cluster's data.",
+    )
+    size = GaugeMetricFamily("conclave_backup_size_bytes", "Size of the newest backup's file.")
+    failing = GaugeMetricFamily("conclave_backup_failing", "Whether the last attempt has failed.")
+    overdue = GaugeMetricFamily(
+        "conclave_backup_overdue", "Whether no backup has succeeded for two intervals."
+    )
+    failures = CounterMetricFamily("conclave_backup_failures", "Number of failed attempts.")
+    if backups is not None:
+        if backups["confirmed"]:
+            confirmed.add_metric([], datetime.fromisoformat(backups["confirmed"]).timestamp())
+        if backups["newest"]:
+            size.add_metric([], backups["newest"]["file_bytes"])
+        failing.add_metric([], float(bool(backups["error"])))
+        overdue.add_metric([], float(backups["overdue"]))
+        failures.add_metric([], backups["failures"])
+    yield from (confirmed, size, failing, overdue, failures)
 
 
 def _transport(frames: Mapping[Via, int]) -> Metric:

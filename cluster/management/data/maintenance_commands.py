@@ -1,4 +1,4 @@
-"""The commands that save and check snapshots, compact the history, and handle alarms.
+"""The commands that save, check and list snapshots, compact the history, and handle alarms.
 
 Each calls the function that the command line calls. Those that read or write much run one at a
 time, in a queue of their own: a backup to a disk that hangs must not delay a recovery.
@@ -37,21 +37,29 @@ class MaintenanceCommands:
         self._status = status
         self._token = token
         self._turns = Turns()
+        self._lists = Turns()
         commands.register(
             snapshot_save=self._save,
             snapshot_status=self._check,
+            snapshot_list=self._list,
             compact=self._compact,
             alarm_list=self._list_alarms,
             alarm_disarm=self._disarm,
         )
 
     async def _save(self, params: api.SaveSnapshot) -> Result:
-        save = partial(self._worker.run, "save", path=params.path, login=self._requests.login)
+        order = {"path": params.path, "compress": params.compress, "login": self._requests.login}
+        save = partial(self._worker.run, "save", **order)
         return cast("Result", await self._turns.run("snapshot save", save))
 
     async def _check(self, params: api.CheckSnapshot) -> Result:
         check = partial(self._worker.run, "status", path=params.path)
         return cast("Result", await self._turns.run("snapshot status", check))
+
+    async def _list(self, params: api.ListSnapshots) -> Result:
+        """In a queue of its own, because it must not wait for a long save."""
+        listing = partial(self._worker.run, "list", directory=params.directory)
+        return cast("Result", await self._lists.run("snapshot ls", listing))
 
     async def _compact(self, params: api.Compact) -> Result:
         def compact(status: StatusDocument) -> int:

@@ -11,7 +11,7 @@ from typing import cast
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.management.params import Install, Recover, RestoreSnapshot
-from conclave.cluster.model.backup import RestoredSnapshot
+from conclave.cluster.model.backup import LATEST, RestoredSnapshot, SnapshotList
 from conclave.cluster.model.errors import BadRequest, ClusterError
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, RecoveryPlan, Replaced
 from conclave.cluster.operations.stores import scratch
@@ -31,6 +31,19 @@ class RecoveryCommands:
         )
 
     async def _recover(self, params: Recover) -> Recovery:
+        from conclave.cluster.operations.backups.catalogue import name_backup, name_backup_in
+
+        cluster = self._supervisor.config.name, self._replacement.paths.data
+        try:
+            done = await self._plan_and_recover(params)
+        except ClusterError as error:
+            error.hint = await asyncio.to_thread(name_backup, error.hint, *cluster)
+            raise
+        if done["plan"]:
+            await asyncio.to_thread(name_backup_in, done["plan"], *cluster)
+        return done
+
+    async def _plan_and_recover(self, params: Recover) -> Recovery:
         replacement, made = self._replacement, None
         result, before = None, replacement.last
 
@@ -74,7 +87,14 @@ class RecoveryCommands:
     async def _restore(self, params: RestoreSnapshot) -> RestoredSnapshot:
         replacement, began_ms = self._replacement, self._supervisor.events.now_ms()
         bump = "auto" if params.bump_revision is True else params.bump_revision or 0
-        order = {"path": params.path, "bump": bump}
+        path, warnings = params.path, []
+        if path == LATEST:
+            from conclave.cluster.operations.backups.catalogue import choose_latest
+
+            found = cast("SnapshotList", await self._worker.run("list", directory=None))
+            snapshot, warnings = choose_latest(self._supervisor.config.name, found)
+            path = snapshot["path"]
+        order = {"path": path, "bump": bump}
 
         async def restore() -> Replaced:
             if params.dry_run:
@@ -87,7 +107,7 @@ class RecoveryCommands:
 
         result = await replacement.alone("snapshot restore", restore)
         ms = round(self._supervisor.events.now_ms() - began_ms, 3)
-        return {"path": params.path, "ms": ms, **result}
+        return {"path": path, "ms": ms, **result, "warnings": [*warnings, *result["warnings"]]}
 
     async def _install(self, params: Install) -> Replaced:
         replacement = self._replacement

@@ -7,16 +7,19 @@ Their `data` is the cluster's data directory, by default the one that its name l
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from shlex import quote
+from threading import Thread
 from typing import Final, NamedTuple
 
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.backup import LATEST, ListedSnapshot, SnapshotList
 from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.recovery import RecoveryPlan
 from conclave.cluster.operations.backups.label import SUFFIX, Backup, read_backup
 from conclave.cluster.operations.backups.record import (
     home_id,
@@ -30,6 +33,11 @@ DAMAGED: Final = "damaged or changed"
 EARLIER_HISTORY: Final = "from before a restore or a recovery"
 EARLIER_CLUSTER: Final = "from before a wipe, or of another data directory"
 OTHER_HOME: Final = "of another machine or user"
+PLACEHOLDER: Final = r"(snapshot restore|--from-snapshot) FILE\b"
+OTHER_FILE: Final = r"snapshot save FILE|another backup"
+"""In such a hint, FILE is a new snapshot, or one that the user has to choose."""
+HINT_S: Final = 2.0
+UNITS: Final = (("day", 86_400), ("hour", 3_600), ("minute", 60))
 
 
 class Latest(NamedTuple):
@@ -183,6 +191,48 @@ def choose_latest(cluster: str, found: SnapshotList) -> Latest:
     if ended and ended[-1]["kept"] != chosen["kept"] and ended[-1]["keys"] > chosen["keys"]:
         warnings.append(f"a backup {ended[-1]['kept']} has more keys: {ended[-1]['path']}")
     return Latest(chosen, warnings)
+
+
+def name_backup(hint: str, cluster: str, data: Path | None = None) -> str:
+    """Put the cluster's latest backup into a hint that restores from FILE, and add its age."""
+    named, age = _named(hint, cluster, data)
+    return f"{named}  # {age}" if age else hint
+
+
+def name_backup_in(plan: RecoveryPlan, cluster: str, data: Path | None = None) -> None:
+    """As `name_backup`, for a plan. Scripts run its commands, so the age is a warning."""
+    for index, command in enumerate(plan["instead"]):
+        plan["instead"][index], age = _named(command, cluster, data)
+        if age:
+            plan["warnings"].insert(0, age)
+
+
+def _named(hint: str, cluster: str, data: Path | None) -> tuple[str, str]:
+    """The hint stays if no backup has keys, or if their disk does not respond within `HINT_S`."""
+    if not re.search(PLACEHOLDER, hint) or re.search(OTHER_FILE, hint):
+        return hint, ""
+    found: list[Latest] = []
+
+    def look() -> None:
+        with suppress(ClusterError, OSError):
+            found.append(latest(cluster, data))
+
+    thread = Thread(target=look, daemon=True)
+    thread.start()
+    thread.join(HINT_S)
+    if not found or not (snapshot := found[0].snapshot)["keys"]:
+        return hint, ""
+    named = re.sub(PLACEHOLDER, lambda words: f"{words[1]} {quote(snapshot['path'])}", hint)
+    return named, age_text(snapshot)
+
+
+def age_text(snapshot: ListedSnapshot) -> str:
+    """`the backup is 5 minutes old`."""
+    if (age := age_ms(snapshot["time"])) is None:
+        return f"the backup is of {snapshot['time']}"
+    seconds = int(age / 1e3)
+    unit, size = next((each for each in UNITS if seconds >= 2 * each[1]), ("second", 1))
+    return f"the backup is {seconds // size} {unit}{'' if seconds == 1 else 's'} old"
 
 
 def age_ms(time: str) -> float | None:

@@ -18,6 +18,8 @@ from typing import IO, Final
 from conclave.cluster.directories.space import DiskLow, stopping_at_reserve
 from conclave.cluster.model.backup import SavedSnapshot
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.operations.backups.compression import COMPRESSING, compressed, has_content
+from conclave.cluster.operations.backups.label import PLAIN_HEADER
 from conclave.cluster.operations.backups.lineage import reason_to_keep, revision_of
 from conclave.cluster.operations.backups.newest import Newest
 from conclave.cluster.operations.backups.read import facts, open_snapshot
@@ -32,28 +34,35 @@ COMPARISONS_MAX: Final = 10
 """Another save may replace the previous file while it is compared."""
 
 
-def save(member: Newest, path: Path) -> SavedSnapshot:
+def save(member: Newest, path: Path, *, compress: bool = False) -> SavedSnapshot:
     """Save the snapshot of a member."""
-    summary, kept = write(member.pieces, path)
+    summary, kept = write(member.pieces, path, compress=compress)
     warnings = [*filter(None, [member.doubt]), *kept]
     return {**facts(str(path), summary, warnings), "node": member.node, "quorum": not member.doubt}
 
 
-def write(pieces: Iterable[bytes], path: Path) -> tuple[Summary, list[str]]:
+def write(
+    pieces: Iterable[bytes], path: Path, *, compress: bool = False
+) -> tuple[Summary, list[str]]:
     """Write a snapshot to a new file beside `path`, check it, and rename it to `path`.
 
     A previous file that the snapshot does not supersede gets another name. The returned warnings
     say so.
     """
-    with _writing(path, "rerun with a different FILE"):
+    with writing(path, "rerun with a different FILE"):
         if path.exists() and not path.is_file():
             raise ClusterError(
                 f"cannot write {path}: not a regular file",
                 hint="use a regular file, or - for stdout",
             )
-        with _unfinished(path) as (file, unfinished):
-            snapshot, summary = _receive(_written_back(pieces, file.fileno()), file, path.parent)
-            os.fsync(file.fileno())
+        with _unfinished(path.parent, f"{path.name[:48]}.") as (file, unfinished):
+            if compress:
+                snapshot, summary = receive_in(pieces, path.parent)
+                _compress(snapshot, PLAIN_HEADER, file, Path(unfinished))
+            else:
+                pieces = _written_back(pieces, file.fileno())
+                snapshot, summary = _receive(pieces, file, path.parent)
+                os.fsync(file.fileno())
             warnings: list[str] = []
             for _ in range(COMPARISONS_MAX):
                 compared = _stamp(path)
@@ -67,12 +76,37 @@ def write(pieces: Iterable[bytes], path: Path) -> tuple[Summary, list[str]]:
 
 def hold(pieces: Iterable[bytes], directory: Path | None = None) -> tuple[SnapshotFile, Summary]:
     """Write a snapshot to a file without a name, by default in $TMPDIR, and check it."""
-    with (
-        _writing("a temporary file", "" if directory else "export TMPDIR=DIR"),
-        tempfile.TemporaryFile(dir=directory) as file,
-    ):
-        # The snapshot is mapped, so it outlasts the file.
-        return _receive(pieces, file, directory or Path(tempfile.gettempdir()))
+    with writing("a temporary file", "" if directory else "export TMPDIR=DIR"):
+        return receive_in(pieces, directory or Path(tempfile.gettempdir()))
+
+
+def receive_in(pieces: Iterable[bytes], directory: Path) -> tuple[SnapshotFile, Summary]:
+    """As `hold`, for a block of `writing`."""
+    with tempfile.TemporaryFile(dir=directory) as file:
+        return _receive(pieces, file, directory)  # the snapshot is mapped, so it outlasts the file
+
+
+def add(snapshot: SnapshotFile, header: bytes, path: Path, prefix: str) -> None:
+    """Write a compressed snapshot to an unused path, in a block of `writing`.
+
+    Args:
+        prefix: of the unfinished file. Abandoned files with this prefix are deleted.
+    """
+    with _unfinished(path.parent, prefix) as (file, unfinished):
+        _compress(snapshot, header, file, Path(unfinished))
+        os.rename(unfinished, path)
+        _sync_names(path.parent)
+
+
+def _compress(snapshot: SnapshotFile, header: bytes, file: IO[bytes], path: Path) -> None:
+    with stopping_at_reserve("the snapshot", path.parent, COMPRESSING):
+        file.writelines(_written_back(compressed(snapshot.pieces(), header), file.fileno()))
+    file.flush()
+    os.fsync(file.fileno())
+    if not has_content(path, snapshot.digest):
+        raise ClusterError(
+            f"a file in {path.parent} differs from what was written", hint="check that disk"
+        )
 
 
 def _receive(
@@ -113,11 +147,10 @@ def _keep_previous(path: Path, new: SnapshotFile) -> Iterator[str]:
 
 
 @contextmanager
-def _unfinished(path: Path) -> Iterator[tuple[IO[bytes], str]]:
-    """A new, locked file beside `path`, and its name. It is deleted unless the block renames it."""
-    prefix = f"{path.name[:48]}."
-    _remove_abandoned(path.parent, prefix)
-    descriptor, name = tempfile.mkstemp(UNFINISHED, prefix, path.parent)
+def _unfinished(directory: Path, prefix: str) -> Iterator[tuple[IO[bytes], str]]:
+    """A new, locked file, and its name. It is deleted unless the block renames it."""
+    _remove_abandoned(directory, prefix)
+    descriptor, name = tempfile.mkstemp(UNFINISHED, prefix, directory)
     try:
         with open(descriptor, "w+b") as file:
             with suppress(OSError):  # some network file systems have no locks
@@ -136,7 +169,7 @@ def _stamp(path: Path) -> tuple[int, int] | None:
 
 
 @contextmanager
-def _writing(what: object, elsewhere: str) -> Iterator[None]:
+def writing(what: object, elsewhere: str) -> Iterator[None]:
     """`elsewhere` tells how to choose another place; "" = there is no other."""
     try:
         yield

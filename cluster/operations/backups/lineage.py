@@ -25,6 +25,8 @@ from conclave.node.storage.snapshot_file import SnapshotFile
 
 REVISION_BYTES: Final = 8
 END: Final = b"\xff"
+AUTH_BUCKETS: Final = (b"auth", b"authUsers", b"authRoles")
+ID_BUCKETS: Final = (b"lease", b"members")
 COMPARED_VERSIONS_MAX: Final = 10_000
 """Two histories differ at their ends, so only the latest versions are compared."""
 
@@ -33,7 +35,7 @@ def revision_of(snapshot: SnapshotFile) -> int:
     """The revision of a snapshot, from a few of its pages. Raises `ConfigError`."""
     with snapshot.decoding():
         last = snapshot.database.last_up_to(b"key", END)
-        return max(1, _number(last[0]) if last else 0, _compacted(snapshot))
+        return max(1, _number(last[0]) if last else 0, compacted(snapshot))
 
 
 def reason_to_keep(old: SnapshotFile, new: SnapshotFile) -> str:
@@ -51,11 +53,26 @@ def reason_to_keep(old: SnapshotFile, new: SnapshotFile) -> str:
         return ""
 
 
+def has_all(old: SnapshotFile, new: SnapshotFile) -> bool:
+    """Whether `new` adds nothing to `old`. Leases, users and members change without a new revision.
+    The time that a lease has left does not count. Raises `ConfigError`."""
+    if revision_of(old) != revision_of(new):
+        return False
+    with old.decoding():
+        before, after = old.database.items, new.database.items
+        if any(list(before(each)) != list(after(each)) for each in AUTH_BUCKETS):
+            return False
+        if any(dict(before(each)).keys() != dict(after(each)).keys() for each in ID_BUCKETS):
+            return False
+        versions = old.versions()  # both are in order, and `in` consumes the iterator
+        return all(each in versions for each in new.versions())
+
+
 def _has_other_writes(old: SnapshotFile, new: SnapshotFile, revision: int) -> bool:
     last = old.database.last_up_to(b"key", END)
     if last is None or revision == 1:
         return False
-    if _number(last[0]) > _compacted(new):
+    if _number(last[0]) > compacted(new):
         return new.database.last_up_to(b"key", last[0]) != last
     try:
         return _contradicts(old, new, revision)
@@ -88,7 +105,8 @@ def _members(snapshot: SnapshotFile) -> set[bytes]:
     return {member for bucket in buckets for member, _ in snapshot.database.items(bucket)}
 
 
-def _compacted(snapshot: SnapshotFile) -> int:
+def compacted(snapshot: SnapshotFile) -> int:
+    """The revision before which the history is discarded; 0 = none."""
     return compact_revision(snapshot.database.items) or 0
 
 

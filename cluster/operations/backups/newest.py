@@ -42,9 +42,9 @@ class Stalled(WaitTimeout):
 
 @contextmanager
 def newest_node(
-    status: StatusDocument, token: str, login: tuple[str, str] | None = None
+    status: StatusDocument, token: str, login: tuple[str, str] | None = None, *, stores: bool = True
 ) -> Iterator[Newest]:
-    """Choose among the nodes of a cluster, with the rights of its supervisor.
+    """Choose among the nodes of a cluster, with the rights of its supervisor, as `newest`.
 
     Raises:
         ClusterError: none gives a snapshot.
@@ -53,7 +53,10 @@ def newest_node(
     with (
         as_owner("take a snapshot", status, token, login, endpoints=everywhere) as owner,
         newest(
-            everywhere, lambda at: open_client(status, [at], token=owner.token), status
+            everywhere,
+            lambda at: open_client(status, [at], token=owner.token),
+            status,
+            stores=stores,
         ) as found,
     ):
         yield found
@@ -61,9 +64,14 @@ def newest_node(
 
 @contextmanager
 def newest(
-    endpoints: Sequence[str], connect: Connect, status: StatusDocument | None = None
+    endpoints: Sequence[str],
+    connect: Connect,
+    status: StatusDocument | None = None,
+    *,
+    stores: bool = True,
 ) -> Iterator[Newest]:
     """Choose among some endpoints. `status` is that of their cluster, if it is conclave's.
+    Without `stores`, no node's files are read.
 
     Raises:
         ClientError, Stalled: the chosen member has failed.
@@ -76,7 +84,7 @@ def newest(
         endpoints = serving_first(status, by_lag)
     running = [at for at in endpoints if at not in nodes or nodes[at]["state"] == "running"]
     chosen, revision, doubt = _most_current(running, connect)
-    if status and doubt and (stored := _newer_store(status, revision)):
+    if stores and status and doubt and (stored := _newer_store(status, revision)):
         yield stored
         return
     chosen = chosen or endpoints[0]  # its error explains the failure

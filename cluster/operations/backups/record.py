@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from conclave.cluster.host.ownership import make_folder, read_own
-from conclave.cluster.host.places import data_root, parse_json, write_json
+from conclave.cluster.host.places import backups_location_file, data_root, parse_json, write_json
 from conclave.cluster.model.backup import ListedSnapshot
 
 
@@ -72,7 +72,7 @@ def _on_this_machine(text: str) -> str:
 def remembered_directory(cluster: str) -> str:
     """Where the last backup of a cluster of this name went; "" = unknown."""
     with suppress(OSError, ValueError, KeyError, TypeError):
-        return str(parse_json(read_own(_pointer(cluster)))["directory"])
+        return str(parse_json(read_own(backups_location_file(cluster)))["directory"])
     return ""
 
 
@@ -81,8 +81,4 @@ def remember_directory(cluster: str, directory: str) -> None:
     if remembered_directory(cluster) != directory:
         with suppress(OSError):
             make_folder(data_root())
-            write_json(_pointer(cluster), {"directory": directory})
-
-
-def _pointer(cluster: str) -> Path:
-    return data_root() / f"{cluster}.backups.json"
+            write_json(backups_location_file(cluster), {"directory": directory})

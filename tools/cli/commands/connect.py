@@ -12,9 +12,10 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_cluster
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.settings.cluster_options.backups import backup_options
 
 
-@click.command("connect", cls=Command)
+@click.command("connect", cls=Command, params=backup_options())
 @click.argument("name", shell_complete=complete_cluster)
 @external_options
 @click.option("--target", type=FILE, help="Target file, instead of --endpoints.")
@@ -31,7 +32,8 @@ def connect_command(session: Session, /, name: str, **options: Any) -> None:
     writes nothing to the cluster. `down` and `rm` only disconnect.
 
     Without --endpoints and --target, a known NAME keeps its settings, and a new one uses
-    ETCDCTL_ENDPOINTS. The password is never stored.
+    ETCDCTL_ENDPOINTS. The password is never stored. Scheduled backups continue until
+    --backup-every 0.
     """
     from conclave.tools.cli.external.connection import Connection, connected_lines
 

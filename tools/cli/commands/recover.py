@@ -32,6 +32,7 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
     If other commands are enough, the plan names them and nothing changes. The exit code is then 7
     if the cluster needs them to serve. It is 6 if no node has readable data.
     """
+    from conclave.cluster.operations.backups.catalogue import name_backup_in
     from conclave.cluster.operations.stores.drive import Driver
     from conclave.cluster.operations.stores.prepare import check_plan
 
@@ -41,6 +42,8 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
     with working(session, driver, "reading the stores"):
         planned = driver.recover(dry_run=True)
     plan, name = planned["plan"], planned["cluster"]
+    if plan:
+        name_backup_in(plan, name)
     lines, warned = (plan_lines(plan), plan["warnings"]) if plan else ([UNFINISHED], [])
     if not session.json:
         (session.done if yes and not dry_run else session.result)(planned, lines)

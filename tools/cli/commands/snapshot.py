@@ -1,4 +1,4 @@
-"""`conclave snapshot save|status|restore`: the data of a cluster as an etcd snapshot file."""
+"""`conclave snapshot save|ls|status|restore`: the data of a cluster as an etcd snapshot file."""
 
 from __future__ import annotations
 
@@ -13,12 +13,14 @@ import click
 
 from conclave.cluster.model.errors import NotRunning, Unreachable
 from conclave.cluster.model.recovery import BUMP, command_for
-from conclave.tools.cli.backup.output import contents_text, result_lines, working
+from conclave.tools.cli.backup.latest import SnapshotPath, chosen_file
+from conclave.tools.cli.backup.output import contents_text, list_lines, result_lines, working
 from conclave.tools.cli.deletion import confirm
-from conclave.tools.cli.framework.chosen_cluster import connect
+from conclave.tools.cli.framework.chosen_cluster import DEFAULT, checked_name, chosen_name, connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
+from conclave.tools.cli.member_changes import root_login, root_option
 from conclave.tools.cli.options.connection import connection_options
 from conclave.tools.own_program import conclave_command
 from conclave.tools.settings.click_types import PathType, click_type
@@ -33,7 +35,9 @@ if TYPE_CHECKING:
 
 SCHEMA = "conclave/snapshot.save.v1"
 STATUS_SCHEMA = "conclave/snapshot.status.v1"
+LIST_SCHEMA = "conclave/snapshot.ls.v1"
 RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
+DIRECTORY = PathType(exists=True, file_okay=False, resolve_path=True)
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
 OLD_SUPERVISOR = (
     "the supervisor is of an earlier version, so the data that is set aside lacks the writes of "
@@ -52,7 +56,7 @@ NO_BUMP = (
 
 @click.group("snapshot", cls=CommandGroup)
 def snapshot_command() -> None:
-    """Save a snapshot to a file, check one, or restore a cluster from one.
+    """Save a snapshot, list or check backups, or restore a cluster from one.
 
     The files also work with `conclave up --from-snapshot` and `etcdutl snapshot restore`.
     """
@@ -60,6 +64,7 @@ def snapshot_command() -> None:
 
 @snapshot_command.command("save", cls=Command, short_help="Save a snapshot to FILE.")
 @click.argument("file", type=PathType(dir_okay=False, allow_dash=True))
+@click.option("--compress", is_flag=True, help="Compress the snapshot with gzip.")
 @connection_options
 @pass_session
 def save_command(session: Session, /, **options: Any) -> None:
@@ -69,6 +74,7 @@ def save_command(session: Session, /, **options: Any) -> None:
     or a newer one, is kept beside it. Use `-` to write to stdout. If stdout is a terminal or --json
     is set, `-` is treated as a file name.
     """
+    from conclave.cluster.operations.backups.compression import compressed
     from conclave.cluster.operations.backups.files import hold, save
     from conclave.tools.cli.backup.arguments import chosen_member
 
@@ -87,9 +93,9 @@ def save_command(session: Session, /, **options: Any) -> None:
         if to_stdout:
             snapshot, summary = hold(member.pieces)  # so that no reader gets a damaged snapshot
         else:
-            saved = save(member, path)
+            saved = save(member, path, compress=options["compress"])
     if to_stdout:
-        for piece in snapshot.pieces():
+        for piece in compressed(snapshot.pieces()) if options["compress"] else snapshot.pieces():
             write_bytes(piece)
         session.note(f"Snapshot of node {member.node}, {summary_text(summary)}")
         session.warn(filter(None, [member.doubt]))
@@ -99,19 +105,45 @@ def save_command(session: Session, /, **options: Any) -> None:
     session.warn(saved["warnings"])
 
 
+@snapshot_command.command("ls", cls=Command, short_help="List the scheduled backups.")
+@click.argument("directory", metavar="[DIR]", type=DIRECTORY, required=False)
+@root_option
+@pass_session
+def ls_command(session: Session, directory: str | None, user: str | None) -> None:
+    """List the cluster's scheduled backups, or those of all clusters in DIR. The newest is last.
+
+    The cluster may be stopped or wiped. The last column says why a file is never deleted.
+
+    With --engine etcd and authentication, backups need a user with the role root. --user gives it
+    to the supervisor, which keeps it in memory until it stops.
+    """
+    from conclave.cluster.operations.backups.catalogue import listing
+
+    if login := root_login(user):
+        connect(session).authenticate(*login)
+    if directory is None:
+        found = listing(chosen_name(session))
+    else:
+        found = listing(checked_name(session.cluster or DEFAULT), Path(directory))
+    session.result({"schema": LIST_SCHEMA, **found}, list_lines(found))
+
+
 @snapshot_command.command("status", cls=Command, short_help="Check the snapshot in FILE.")
-@click.argument("file", type=PathType(exists=True, dir_okay=False, allow_dash=True))
+@click.argument("file", type=SnapshotPath(exists=True, dir_okay=False, allow_dash=True))
 @pass_session
 def status_command(session: Session, file: str) -> None:
     """Check the checksum and all pages of FILE, and print its revision, keys and size.
 
-    FILE may be compressed with gzip. Use `-` for stdin. The exit code is 2 for a corrupt file.
+    FILE may be compressed with gzip. Use `-` for stdin, or `latest` for the newest scheduled
+    backup. The exit code is 2 for a corrupt file.
     """
     from conclave.cluster.operations.backups.read import status
     from conclave.tools.cli.backup.arguments import input_of
 
+    file, doubts = chosen_file(session, file)
     with WorkBar("reading the snapshot", shown=session.draws):
         found = status(input_of(file))
+    found["warnings"] += doubts
     verdict = "intact" if found["checksum"] else "readable"
     lines = [f"{found['path']} is {verdict}: {facts_text(found)}", f"  sha256 {found['sha256']}"]
     session.result({"schema": STATUS_SCHEMA, **found, "path": file}, lines)
@@ -129,7 +161,7 @@ def parse_bump(text: str) -> Bump:
 @snapshot_command.command(
     "restore", cls=Command, short_help="Restore the cluster's data from FILE."
 )
-@click.argument("file", type=PathType(exists=True, allow_dash=True))
+@click.argument("file", type=SnapshotPath(exists=True, allow_dash=True))
 @click.option(
     "--bump-revision",
     "bump",
@@ -153,12 +185,14 @@ def restore_command(
     back.
 
     FILE may be compressed with gzip, or be a directory that was set aside. Use `-` for stdin.
+    `latest` is the newest scheduled backup that has keys, unless a file has that name.
     """
     from conclave.cluster.operations.backups.restore import read_source, with_consequences
     from conclave.cluster.operations.stores.drive import Driver, has_old_supervisor
     from conclave.tools.cli.backup.arguments import input_of
 
     client, bump = connect(session), bump or ("auto" if mark_compacted else 0)
+    file, doubts = chosen_file(session, file)
     driver = Driver(client, conclave_command())
     try:
         site = driver.site()
@@ -174,6 +208,7 @@ def restore_command(
     with working(session, driver, "reading the snapshot"):
         source = read_source(site, input_of(file), bump, dry_run=dry_run)
         source = with_consequences(source, *driver.examine())
+    source = replace(source, warnings=[*doubts, *source.warnings])
     if is_old := has_old_supervisor(site):
         source = replace(source, warnings=[*source.warnings, OLD_SUPERVISOR])
     session.warn(source.warnings)

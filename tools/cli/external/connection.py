@@ -6,6 +6,7 @@ a connection that works. Stored settings are used even while the cluster does no
 
 from __future__ import annotations
 
+import dataclasses
 import os
 from contextlib import suppress
 
@@ -21,10 +22,16 @@ from conclave.cluster.engine.external.look import Look, look
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import Conflict, Degraded, NotRunning
 from conclave.cluster.model.external import replaced_hint
-from conclave.cluster.settings.config import load, other_kind
+from conclave.cluster.settings.config import (
+    ClusterConfig,
+    check_new_backup_directory,
+    load,
+    other_kind,
+)
 from conclave.tools.cli.external.access import Options, described, with_stored, with_variables
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
+from conclave.tools.settings.cluster_options.backups import chosen_backups
 from conclave.tools.terminal.view.health_view import health_lines
 from conclave.tools.terminal.view.table import printable
 
@@ -44,6 +51,7 @@ class Connection:
         config, _ = load(describe(name).directory / "cluster.json") or (None, None)
         if config is not None and not config.is_connected:
             raise other_kind(config)
+        self._config = config
         self._stored = None if config is None else described_in(config)
         self.was_running, self._login = False, None
         with suppress(NotRunning):
@@ -55,6 +63,10 @@ class Connection:
         Args:
             attached: it ends with this process.
         """
+        earlier = self._config or ClusterConfig(name=self._name)
+        backups = chosen_backups(options, earlier)
+        with_backups = dataclasses.replace(earlier, **backups)
+        check_new_backup_directory(with_backups, earlier)
         cluster, secrets = self._wanted(options)
         was_allowed = self._stored is not None and self._stored.allows_maintenance
         if was_allowed and not cluster.allows_maintenance and options["allow_maintenance"] is None:
@@ -64,12 +76,14 @@ class Connection:
             )
         if self.was_running:
             has_password = self._login is None or self._login[1] == secrets.password
-            if self._is_stored(cluster) and has_password and not cluster.target_file:
+            is_same = self._is_stored(cluster) and with_backups == earlier
+            if is_same and has_password and not cluster.target_file:
                 return
             self.client.down()
         owner = os.getpid() if attached else None
+        config = dataclasses.replace(cluster.config(self._name), **backups)
         with secrets.passed():
-            list(launch(cluster.config(self._name), owner=owner, conclave=conclave_command()))
+            list(launch(config, owner=owner, conclave=conclave_command()))
 
     def _wanted(self, options: Options) -> tuple[ExternalCluster, Secrets]:
         allowed = options["allow_maintenance"]

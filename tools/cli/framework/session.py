@@ -160,7 +160,12 @@ class Session:
         if self.is_implied and (others_run or name != "default"):
             hint = for_repetition(name, hint)
         is_ephemeral = ephemeral_directory(name) is not None
-        return for_cluster(name, hint, is_ephemeral=is_ephemeral, others_run=others_run)
+        hint = for_cluster(name, hint, is_ephemeral=is_ephemeral, others_run=others_run)
+        if "FILE" in hint:
+            from conclave.cluster.operations.backups.catalogue import name_backup
+
+            return name_backup(hint, name)
+        return hint
 
     def safe_line(self, line: str) -> str:
         """Adapt the hint at the end of a line of a result."""

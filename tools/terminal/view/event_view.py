@@ -29,6 +29,7 @@ ALARMING = (
     "degraded",
     "unavailable",
     "unreachable",
+    "overdue",
 )
 GOOD = ("elected", "regained", "serving", "ready", "healthy")
 

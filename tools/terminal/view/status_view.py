@@ -83,11 +83,30 @@ def status_lines(
         *titled_table(titles, rows, paint, OPTIONAL),
         *external_members(document, paint),
         *reach_lines(document),
+        *backup_lines(document, paint),
         *service_lines([*document.get("groups", []), *document["services"]], paint, injected),
         *(paint(for_cluster(name, line, is_ephemeral=is_ephemeral), "red") for line in problems),
         *(link_lines(document["links"], period, paint) if wide else ()),
     ]
     return [part for line in lines for part in wrap(line, paint.width)]
+
+
+def backup_lines(document: StatusDocument, paint: Paint) -> list[str]:
+    """`backup: 12s ago, revision 7, every 1h00m to /srv/backups`, and the last error."""
+    if (backups := document.get("backups")) is None:
+        return []
+    newest, age_ms, last = backups["newest"], backups["age_ms"], "none yet"
+    if newest:
+        age = "unconfirmed" if age_ms is None else f"{format_duration(age_ms)} ago"
+        last = f"{age}, revision {newest['revision']}"
+    if backups["overdue"]:
+        last = f"{paint('OVERDUE', 'red')}, {last}"
+    every, directory = format_duration(backups["every_ms"]), printable(backups["directory"])
+    lines = [f"backup: {last}, every {every} to {directory}"]
+    if backups["error"]:
+        hint = f"; try: {backups['hint']}" if backups["hint"] else ""
+        lines.append(paint(printable(f"the last backup failed: {backups['error']}{hint}"), "red"))
+    return lines
 
 
 def period_text(document: StatusDocument) -> str:

@@ -1,0 +1,228 @@
+"""Decides when a scheduled backup is due or overdue, and runs it in the worker.
+
+The supervisor never touches the directory of the backups, because its disk may hang. The backups
+are in no queue of operations, for the same reason. The wall clock only tells a new supervisor the
+age of the last backup.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, cast
+
+from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.model.document import BackupsDocument
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import AS_ROOT, for_cluster
+from conclave.cluster.operations.worker import Worker
+from conclave.cluster.supervisor.supervisor import Supervisor
+
+if TYPE_CHECKING:
+    from conclave.cluster.model.backup import ListedSnapshot
+    from conclave.cluster.operations.backups.scheduled import Outcome
+
+LOOK_S: Final = 0.25
+IDLE_LOOK_S: Final = 1.0
+OVERDUE_S_MIN: Final = 10.0
+QUORUM_WAIT_S: Final = 10.0
+"""How long a due backup waits for a cluster that starts, elects or restores."""
+FIRST_ATTEMPT_S: Final = 60.0
+"""How long a new supervisor may work on its first backup before an old one counts as overdue."""
+RETRY_S: Final = (5.0, 15.0, 60.0, 300.0)
+"""The pauses after failures in a row. The last value repeats."""
+KILL_S: Final = 2.0
+
+
+class Timetable:
+    """The times of the backups to one directory, in seconds of one clock. Pure."""
+
+    def __init__(self, now_s: float, age_s: float | None) -> None:
+        """`age_s` is that of the last confirmed backup; None = unknown."""
+        self._created_s = now_s
+        self.confirmed_s = None if age_s is None else now_s - age_s
+        self._ended_s: float | None = None
+        self._failures = 0
+
+    def note(self, began_s: float, ended_s: float, *, is_confirmed: bool) -> None:
+        """Count an attempt."""
+        self._ended_s, self._failures = ended_s, 0 if is_confirmed else self._failures + 1
+        if is_confirmed:
+            self.confirmed_s = began_s
+
+    def due_s(self, every_s: float) -> float:
+        """When the next attempt begins. Slow backups leave a pause between them."""
+        if self._ended_s is not None and self._failures:
+            return self._ended_s + min(every_s, RETRY_S[min(self._failures, len(RETRY_S)) - 1])
+        if self.confirmed_s is None:
+            return self._created_s
+        earliest_s = self._created_s if self._ended_s is None else self._ended_s + every_s / 4
+        return max(self.confirmed_s + every_s, earliest_s)
+
+    def is_overdue(self, now_s: float, every_s: float) -> bool:
+        """See `BackupsDocument.overdue`."""
+        limit_s = max(2 * every_s, OVERDUE_S_MIN)
+        if self._ended_s is None and now_s - self._created_s < min(limit_s, FIRST_ATTEMPT_S):
+            return False
+        return now_s - (self._created_s if self.confirmed_s is None else self.confirmed_s) > limit_s
+
+
+class BackupSchedule:
+    """The scheduled backups of one cluster. The settings may change while it runs."""
+
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        data: Path,
+        requests: Requests,
+        worker: Worker,
+        await_login: Callable[[str], Awaitable[None]],
+    ) -> None:
+        self._supervisor = supervisor
+        self._data = data
+        self._requests = requests
+        self._worker = worker
+        self._await_login = await_login
+        self._directory = ""
+        """The fields below are about this directory; "" = there is no schedule."""
+        self._times = Timetable(0.0, None)
+        self._newest: ListedSnapshot | None = None
+        self._confirmed: str | None = None
+        self._error = self._hint = ""
+        self._failures = 0
+        self._was_overdue = False
+        self._due_since_s: float | None = None
+        self._may_repeat = True
+        self._attempt: asyncio.Task[None] | None = None
+
+    def document(self) -> BackupsDocument | None:
+        """The part of the status; None = there is no schedule."""
+        self._follow_settings()
+        if not self._directory:
+            return None
+        config, now_s, confirmed_s = self._supervisor.config, _now_s(), self._times.confirmed_s
+        return {
+            "every_ms": config.backup_every_ms,
+            "keep": config.backup_keep,
+            "directory": self._directory,
+            "newest": self._newest,
+            "confirmed": self._confirmed,
+            "age_ms": None if confirmed_s is None else round((now_s - confirmed_s) * 1e3, 3),
+            "error": self._error,
+            "hint": self._hint,
+            "failures": self._failures,
+            "overdue": self._times.is_overdue(now_s, config.backup_every_ms / 1e3),
+        }
+
+    async def run(self) -> None:
+        """Take the backups until the task is cancelled."""
+        try:
+            while True:
+                if found := self.document():
+                    self._look(found)
+                await asyncio.sleep(LOOK_S if found else IDLE_LOOK_S)
+        finally:
+            if self._attempt is not None:  # a process that waits for a disk may outlive SIGKILL
+                self._attempt.cancel()
+                await asyncio.wait([self._attempt], timeout=KILL_S)
+
+    def _follow_settings(self) -> None:
+        config = self._supervisor.config
+        directory = config.backup_to if config.backup_every_ms else ""
+        if directory == self._directory:
+            return
+        from conclave.cluster.operations.backups.catalogue import age_ms  # few clusters need these
+        from conclave.cluster.operations.backups.record import read_record
+
+        if self._attempt is not None:
+            self._attempt.cancel()
+        record = read_record(self._data).about(directory)
+        age = age_ms(record.confirmed) if record.confirmed else None
+        self._directory, self._attempt = directory, None
+        self._times = Timetable(_now_s(), None if age is None else age / 1e3)
+        self._newest, self._confirmed = record.newest, None if age is None else record.confirmed
+        self._error = self._hint = ""
+
+    def _look(self, found: BackupsDocument) -> None:
+        supervisor = self._supervisor
+        if supervisor.closing:
+            return
+        if found["overdue"] and not self._was_overdue:
+            facts = {"directory": self._directory, "confirmed": self._confirmed}
+            supervisor.events.append("backup.overdue", **facts, reason=self._error)
+        self._was_overdue = found["overdue"]
+        if self._attempt is not None:
+            if not self._attempt.done():
+                return
+            attempt, self._attempt = self._attempt, None
+            attempt.result()
+        now_s, health = _now_s(), supervisor.health
+        if now_s < self._times.due_s(found["every_ms"] / 1e3) or supervisor.stores_in_use:
+            self._due_since_s = None
+            return
+        self._due_since_s = self._due_since_s or now_s
+        if now_s - self._due_since_s > QUORUM_WAIT_S or health.ready(health.look()):
+            self._due_since_s = None
+            self._attempt = asyncio.create_task(self._take(found["keep"]))
+
+    def _processes(self) -> list[object]:
+        return [(node.pid, node.state) for node in self._supervisor.nodes]
+
+    async def _take(self, keep: int) -> None:
+        """An attempt that a restart of nodes has interrupted is repeated once before it counts."""
+        began_s, times, processes = _now_s(), self._times, self._processes()
+        may_repeat, self._may_repeat = self._may_repeat, True
+        try:
+            await self._await_login("snapshot.save")
+            order = {"directory": self._directory, "keep": keep, "login": self._requests.login}
+            outcome = cast("Outcome", await self._worker.run("backup", **order))
+        except (ClusterError, OSError) as error:
+            if may_repeat and self._processes() != processes:
+                self._may_repeat = False
+                return
+            times.note(began_s, _now_s(), is_confirmed=False)
+            self._fail(error if isinstance(error, ClusterError) else ClusterError(str(error)))
+            return
+        times.note(began_s, _now_s(), is_confirmed=not outcome["doubt"])
+        self._newest = newest = outcome["newest"]
+        self._confirmed = outcome["confirmed"] or self._confirmed
+        if outcome["is_new"]:
+            self._supervisor.events.append(
+                "backup.saved",
+                path=newest["path"],
+                revision=newest["revision"],
+                keys=newest["keys"],
+                file_bytes=newest["file_bytes"],
+                ms=round((_now_s() - began_s) * 1e3, 3),
+                deleted=outcome["deleted"],
+                beyond_limit=outcome["beyond_limit"],
+                warning="; ".join(outcome["warnings"]),
+            )
+        self._error = self._hint = ""
+        if outcome["doubt"]:
+            self._fail(ClusterError(outcome["doubt"], hint="conclave status"))
+
+    def _fail(self, error: ClusterError) -> None:
+        if self._supervisor.closing:
+            return
+        self._failures += 1
+        self._error = ": ".join(filter(None, (error.message, error.data.get("cause"))))
+        self._hint = self._hint_for(error)
+        self._supervisor.events.append("backup.failed", reason=self._error, hint=self._hint)
+
+    def _hint_for(self, error: ClusterError) -> str:
+        """The hints of errors are written for a command, but the schedule retries by itself."""
+        config = self._supervisor.config
+        if error.hint == AS_ROOT and config.is_connected:
+            return f"conclave connect {config.name} --user root"
+        if error.hint == AS_ROOT:
+            return f"conclave snapshot ls --user root -c {config.name}"
+        hint = error.hint.replace(", then run the command again", "")
+        return "" if hint == "rerun the command" else for_cluster(config.name, hint)
+
+
+def _now_s() -> float:
+    """Unlike the monotonic clock, this one counts while the machine is suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
