@@ -39,6 +39,7 @@ from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.data.key_commands import KeyCommands
 from conclave.cluster.management.data.maintenance_commands import MaintenanceCommands
@@ -219,6 +220,9 @@ class Daemon:
             self.supervisor, paths, lambda: self._registry.identity.cluster_id
         )
         KeyCommands(self._commands, requests, worker, self._revisions)
+        self._backups = BackupSchedule(
+            self.supervisor, paths.data, requests, worker, engine.await_login
+        )
         if config.is_connected:
             self._connect_engine()
         self._seeding = Seeding(config, replacement, worker)
@@ -293,6 +297,7 @@ class Daemon:
             asyncio.create_task(self._taps.proxy.work()),
             asyncio.create_task(self._start_and_reconcile(progress, launched_at)),
             asyncio.create_task(self._sample_forever()),
+            asyncio.create_task(self._backups.run()),
             asyncio.create_task(dashboard.reopen()),
             asyncio.create_task(linked.keep_linked()),
         ]
@@ -517,6 +522,8 @@ class Daemon:
             self._registry.reach_document(),
         )
         document["operation"] = next((each.name for each in self._turns.unfinished()), None)
+        if backups := self._backups.document():
+            document["backups"] = backups
         document["groups"] = self._services.group_documents()
         return self._taps.for_programs(self._engine.for_programs(document))
 

@@ -5,15 +5,18 @@ Each job gets the order of its handler, and returns a JSON document.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from conclave.cluster.directories.missing import unused_name
 from conclave.cluster.model.errors import StartFailed
-from conclave.cluster.operations.backups import read, restore
+from conclave.cluster.operations.backups import catalogue, read, restore, scheduled
 from conclave.cluster.operations.backups.files import save
-from conclave.cluster.operations.backups.newest import newest_node
+from conclave.cluster.operations.backups.newest import Newest, newest_node
 from conclave.cluster.operations.keys.job import restore_keys
 from conclave.cluster.operations.stores import prepare
 from conclave.cluster.operations.stores.site import Site
@@ -34,9 +37,29 @@ def _on_site(work: Callable[[Site, Order], object]) -> Callable[[Order], object]
 
 
 def _save(order: Order) -> object:
+    with _newest(order) as member:
+        return save(member, Path(order["path"]), compress=order["compress"])
+
+
+def _newest(order: Order, *, stores: bool = True) -> AbstractContextManager[Newest]:
     login = tuple(order["login"]) if order["login"] else None
-    with newest_node(order["status"], order["token"], login) as member:
-        return save(member, Path(order["path"]))
+    return newest_node(order["status"], order["token"], login, stores=stores)
+
+
+def _backup(order: Order) -> object:
+    """It reads no stores, because the user may be starting or repairing their nodes."""
+    os.nice(scheduled.NICENESS)
+    choose = partial(_newest, order, stores=False)
+    return scheduled.take(choose, *_cluster(order), Path(order["directory"]), order["keep"])
+
+
+def _list(order: Order) -> object:
+    name, data = _cluster(order)
+    return catalogue.listing(name, Path(order["directory"]) if order["directory"] else None, data)
+
+
+def _cluster(order: Order) -> tuple[str, Path]:
+    return order["status"]["cluster"], Path(order["status"]["directory"])
 
 
 def _restore(site: Site, order: Order) -> object:
@@ -69,5 +92,7 @@ JOBS: Final[Mapping[str, Callable[[Order], object]]] = {
     "keys": restore_keys,
     "seed": _on_site(_seed),
     "save": _save,
+    "backup": _backup,
+    "list": _list,
     "status": lambda order: read.status(Path(order["path"])),
 }
