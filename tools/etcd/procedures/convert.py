@@ -124,13 +124,15 @@ def main(arguments: Sequence[str]) -> int:
     except SystemExit as end:
         return int(end.code or 0)
     members = list(map(EtcdData, given.data_dir, given.wal_dir or [None] * len(given.to)))
-    os.umask(0o077)
+    mask = os.umask(0o077)  # the data is for this user alone
     try:
         revision, keys = convert(members, given.to, forced=given.force_new_cluster)
     except (Refused, OSError) as error:
         hint = f"hint: {error.hint}\n" if isinstance(error, Refused) and error.hint else ""
         sys.stderr.write(f"error: {error}\n{hint}")
         return 1
+    finally:
+        os.umask(mask)
     sys.stdout.write(f"Converted {keys} {'key' if keys == 1 else 'keys'} at revision {revision}.\n")
     for etcd, target in zip(members, given.to, strict=True):
         flag = shlex.join(["--data-dir", str(target)])

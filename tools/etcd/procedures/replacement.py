@@ -105,6 +105,7 @@ def create_store(
 
 def finish_directory(new: DataDirectory, identity: ClusterIdentity, *, guarded: bool) -> None:
     """Add the other files to a new store, and make all of them durable."""
+    store_directory.DataDirectory(new.database).lock_path.unlink(missing_ok=True)
     new.save(Record(identity=identity, join=False, served=True))
     if guarded:
         (new.member / GUARD).write_text(GUARD_TEXT)
