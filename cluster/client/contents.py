@@ -49,6 +49,12 @@ def compare(status: StatusDocument, timeout_s: float, token: str = "") -> int:
         try:
             revision = _revision(status, token)
             answers = {node["name"]: _hash(status, node, revision, token) for node in voters}
+            if len({compacted for _, compacted in answers.values()}) > 1:
+                # At the revision of a compaction, a member answers with the checksum from before
+                # it, unless it has restarted. For "the current revision", no member does.
+                answers = {node["name"]: _hash(status, node, 0, token) for node in voters}
+                if _revision(status, token) != revision:
+                    continue
         except ClientError as error:
             reason = str(error)
             time.sleep(PAUSE_S)

@@ -88,7 +88,12 @@ class Maintenance:
             else:
                 call.refuse(refusal)
 
-        self._member.defragment(done)
+        # The checksum of the last compaction keeps the old files open.
+        hashes = self._member.machine.compaction_hashes
+        if hashes.computing:
+            self._run_in_steps(call, hashes.work, lambda: self._member.defragment(done))
+        else:
+            self._member.defragment(done)
 
     def downgrade(self, call: Call, message: bytes) -> None:
         """Validate, enable or cancel a downgrade. The answer contains the cluster's version before
@@ -158,12 +163,12 @@ class Maintenance:
         self._member.transfer_leader(request.targetID, done)
 
     def hash_kv(self, call: Call, message: bytes) -> None:
-        """Answer a checksum of the keys at a revision. All members of this cluster have the same;
-        etcd computes another one."""
+        """Answer a checksum of the keys at a revision. Members that answer with the same compact
+        revision have the same; etcd computes another one."""
         request = rpc.HashKVRequest.FromString(message)
         machine = self._member.machine
         revision = request.revision or machine.revision
-        begun = machine.keyspace_hash(revision)
+        begun = machine.compaction_hashes.at(request.revision) or machine.keyspace_hash(revision)
         if isinstance(begun, Refusal):
             call.refuse(begun)
             return

@@ -180,7 +180,9 @@ class StateChecker:
     @property
     def computing(self) -> bool:
         """Whether `continue_check` should be called at every tick."""
-        return self._state_hash is not None or (self._core.leads and self._is_urgent())
+        if self._state_hash is not None or self._machine().compaction_hashes.computing:
+            return True
+        return self._core.leads and self._is_urgent()
 
     def bytes_in_use(self) -> int | None:
         """The size of the live records; None = not measured yet. Records stay alive until a
@@ -238,6 +240,7 @@ class StateChecker:
             self._core.hasten_heartbeat()
         state_hash = self._state_hash
         if state_hash is None:
+            self._continue_compaction_hash()
             return
         urgent = self._clients_wait or (idle and self._verdict_awaited)
         until = self._clock() + (HASH_URGENT_SECONDS if urgent else HASH_SECONDS)
@@ -250,6 +253,15 @@ class StateChecker:
                 return
             if self._clock() >= until:
                 return
+
+    def _continue_compaction_hash(self) -> None:
+        """This checksum is only for HashKV, so it gets the ticks that no check needs."""
+        hashes = self._machine().compaction_hashes
+        if hashes.computing:
+            until = self._clock() + HASH_SECONDS
+            for _ in range(HASH_STEPS_MAX):
+                if hashes.work() or self._clock() >= until:
+                    return
 
     def state_replaced(self) -> None:
         """A snapshot has replaced the state: drop all results of the old one."""

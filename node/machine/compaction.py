@@ -59,6 +59,11 @@ class Compaction:
         else:
             self._done, self._target, self._cursor = _PROGRESS.unpack(stored)
 
+    @property
+    def finished_revision(self) -> int:
+        """The highest revision for which `done` is true."""
+        return self._done
+
     def done(self, revision: int) -> bool:
         """Whether all versions that a compaction to `revision` made obsolete are removed."""
         return self._done >= revision

@@ -41,7 +41,7 @@ from conclave.node.machine.body import Part, size_of
 from conclave.node.machine.change import Change
 from conclave.node.machine.compaction import Compaction
 from conclave.node.machine.decoding import decode
-from conclave.node.machine.digest import KeyspaceHash
+from conclave.node.machine.digest import CompactionHashes, KeyspaceHash
 from conclave.node.machine.downgrade import Downgrade
 from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import (
@@ -94,6 +94,7 @@ class Machine:
         "access",
         "applied_index",
         "auth",
+        "compaction_hashes",
         "downgrade",
         "tally",
     )
@@ -114,6 +115,8 @@ class Machine:
         self.tally = tally or OperationCounters()
         self._keyspace = Keyspace(view)
         self._compaction = Compaction(self._keyspace, self.tally)
+        self.compaction_hashes = CompactionHashes()
+        """The owner calls its `work` while it is `computing`."""
         self._long: dict[int, Begin] = {
             RequestKind.DELETE_RANGE: self._delete_steps,
             RequestKind.TXN: self._txn_steps,
@@ -213,6 +216,7 @@ class Machine:
         """Drop prepared work, because a snapshot replaces this machine. Its iterators would keep
         files open until the next garbage collection."""
         self._steps = self._prepared = None
+        self.compaction_hashes.abandon()
 
     def put_each(self, entries: Sequence[Logged]) -> Puts | None:
         """Apply the leading entries that are plain puts (`node.machine.puts`); None = none are.
@@ -415,8 +419,11 @@ class Machine:
         refusal = self._keyspace.check_revision(revision)
         if refusal is not None:
             return refusal
-        upto = revision if revision > 0 else self.revision
-        return KeyspaceHash(self._keyspace.view, upto, self.compact_revision)
+        return self._hash_at(revision if revision > 0 else self.revision)
+
+    def _hash_at(self, revision: int) -> KeyspaceHash:
+        removed = self._compaction.finished_revision
+        return KeyspaceHash(self._keyspace.view, revision, self.compact_revision, removed)
 
     def state_hash(self) -> StateHash | None:
         """Start a checksum of the current state.
@@ -506,6 +513,8 @@ class Machine:
             return Applied(Compacted(keyspace.compact_revision))
         if revision > keyspace.revision:
             return Applied(FutureRevision(keyspace.revision))
+        if revision > 0:
+            self.compaction_hashes.begin(revision, self._hash_at(revision))
         keyspace.compact_revision = revision
         return Applied(Answer(keyspace.revision, b""), [(COMPACT_REVISION, number(revision))])
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from conclave.node.api import steps
+from conclave.node.machine.digest import COMPACTIONS_KEPT
 from conclave.node.metrics.status import Alarm
 from conclave.node.proto import health, rpc
 from conclave.transport.grpc import Status
@@ -15,6 +16,7 @@ from tests.support.api_member import ServedMember
 STATUS = "/etcdserverpb.Maintenance/Status"
 HASH = "/etcdserverpb.Maintenance/Hash"
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
+COMPACT = "/etcdserverpb.KV/Compact"
 ALARM = "/etcdserverpb.Maintenance/Alarm"
 MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
 CHECK = "/grpc.health.v1.Health/Check"
@@ -164,3 +166,20 @@ def test_hash_changes_with_what_is_stored(client: ApiClient) -> None:
     assert hashed() == before
     client.put(b"k")
     assert hashed() != before
+
+
+def test_hash_at_a_revision_stays_after_a_compaction_to_it(client: ApiClient) -> None:
+    answers = {}
+    for round_number in range(COMPACTIONS_KEPT + 1):
+        for key in (b"a", b"b", b"a"):
+            revision = client.put(key, b"%d" % round_number).header.revision
+        answers[revision] = before = hash_kv(client, revision)
+
+        client.call(COMPACT, rpc.CompactionRequest(revision=revision), rpc.CompactionResponse)
+
+        assert hash_kv(client, revision) == before
+        assert hash_kv(client).compact_revision == revision
+
+    oldest, second, *_ = answers
+    assert hash_kv(client, second).hash == answers[second].hash
+    assert client.refused(HASH_KV, rpc.HashKVRequest(revision=oldest)).code == Status.OUT_OF_RANGE
