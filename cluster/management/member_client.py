@@ -130,25 +130,23 @@ class Members:
         """
         try:
             with self._client([endpoint], timeout_s) as client:
-                if member_id and client.status().header.member_id != member_id:
-                    raise ClusterError(
-                        f"{endpoint} leads to several members",
-                        hint="connect with one endpoint for each member",
-                    )
+                if member_id:
+                    _status_of(client, endpoint, member_id)
                 client.time_left = time_left
                 client.defragment()
         except ClientError as error:
             raise _refusal("defragment it", error) from error
 
-    def bytes_in_use(self, endpoint: str, timeout_s: float) -> int:
-        """The size that a member's database has after a defragmentation.
+    def database_bytes(self, endpoint: str, timeout_s: float, member_id: int) -> tuple[int, int]:
+        """The size of a member's database, and its size after a defragmentation.
 
         Raises:
             ClusterError: it refused or did not answer.
         """
         try:
             with self._client([endpoint], timeout_s) as client:
-                return client.status().dbSizeInUse
+                status = _status_of(client, endpoint, member_id)
+                return status.dbSize, status.dbSizeInUse
         except ClientError as error:
             raise _refusal("defragment it", error) from error
 
@@ -260,6 +258,15 @@ def _needs_user(error: ClientError) -> bool:
 
 def _needs_root(error: ClientError) -> bool:
     return _needs_user(error) or str(error).endswith("permission denied")
+
+
+def _status_of(client: EtcdClient, endpoint: str, member_id: int) -> rpc.StatusResponse:
+    status = client.status()
+    if status.header.member_id != member_id:
+        raise ClusterError(
+            f"{endpoint} leads to several members", hint="connect with one endpoint for each member"
+        )
+    return status
 
 
 def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> ClusterError:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from typing import TypeVar
 
 from conclave.cluster.management.commands import Subject
 from conclave.cluster.supervisor.leadership import Leadership
 
+S = TypeVar("S", bound=Subject)
+
 
 def leader_last(
-    leadership: Leadership, rank: Callable[[Subject], tuple[int, ...]], subjects: Sequence[Subject]
-) -> Iterator[list[Subject]]:
+    leadership: Leadership, rank: Callable[[S], tuple[int, ...]], subjects: Sequence[S]
+) -> Iterator[list[S]]:
     """Waves of one subject: the lowest rank first, and the leader last within its rank.
 
     Each is chosen when its turn has come, because the leader may have changed.

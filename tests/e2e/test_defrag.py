@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 from pathlib import Path
 from random import Random
 
@@ -38,3 +40,26 @@ def test_defrag_frees_space_and_is_a_fault_of_drills(tmp_path: Path, engine: str
     assert [(each["text"], each["harmful"]) for each in report["injections"]] == [
         ("defrag leader → n1", True)
     ]
+
+
+@pytest.mark.parametrize("engine", [pytest.param("conclave", marks=pytest.mark.long), "etcd"])
+def test_if_free_sees_the_last_compaction_and_the_leader_is_last(
+    tmp_path: Path, engine: str
+) -> None:
+    with at_home(tmp_path) as home, Cluster.up(2, ephemeral=True, engine=engine) as cluster:
+        command = "defrag", "leader", "followers", "-c", cluster.client.name, "--if-free"
+        cluster.compact()  # the next check of a node's state is now 10 s away
+        for number in range(20):
+            cluster.kv.put(f"{'kept' if number < 8 else 'gone'}/{number}", os.urandom(400_000))
+        cluster.kv.delete(prefix="gone/")
+        cluster.compact()
+
+        leader = cluster.leader.name
+        done = home.document(*command, "30%")
+        is_same_leader = cluster.leader.name == leader
+        skipped, printed = home.document(*command, "50%"), home.done(*command, "50%")
+
+    assert (sorted(done["done"]), done["skipped"]) == (["n1", "n2"], {})
+    assert done["done"][-1] == leader or not is_same_leader
+    assert (skipped["done"], skipped["unchanged"]) == ([], [*skipped["skipped"]])
+    assert len(re.findall(r"  skipped n\d: \d+% of .* is unused, less than 50%\n", printed)) == 2

@@ -121,8 +121,10 @@ def affected_lines(command: str, affected: Affected) -> list[str]:
     nodes = " ".join(affected["resolved"]) or "no node"
     head = f"{command} {affected['selector']} → {nodes} ({format_duration(affected['ms'])})"
     lines = [printable(head)]
-    if affected["unchanged"]:
-        lines.append(printable(f"  nothing to do for {' '.join(affected['unchanged'])}"))
+    skipped = affected.get("skipped", {})
+    lines += [printable(f"  skipped {name}: {why}") for name, why in skipped.items()]
+    if unchanged := [name for name in affected["unchanged"] if name not in skipped]:
+        lines.append(printable(f"  nothing to do for {' '.join(unchanged)}"))
     if lost := affected.get("lost_disks"):
         where = f"  the data of {' '.join(lost['nodes'])} was set aside in {lost['set_aside']}"
         lines += [printable(where), printable(f"  next: {lost['next']}")]

@@ -19,9 +19,12 @@ from conclave.cluster.directories.space import check_room
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.management import params as api
-from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.caller import caller_has_left
+from conclave.cluster.management.commands import INTERRUPTED, Commands, Result
 from conclave.cluster.management.members.controller import Controller, progress_of
+from conclave.cluster.management.members.gain import Gain
 from conclave.cluster.management.members.requests import CALL_S, Requests, deadline_after
+from conclave.cluster.management.order import leader_last
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Degraded
 from conclave.cluster.model.state import State
@@ -189,7 +192,8 @@ class MemberCommands:
 
     async def _defrag(self, params: api.Defrag, deadline: Deadline) -> Result:
         """etcd's maintenance request. It changes no membership, but needs the same client."""
-
+        nodes = self._commands.select_nodes(params.nodes)
+        gain = Gain(self._supervisor, self._requests, params.if_free)
         failed: list[str] = []
 
         async def act(node: Node) -> bool:
@@ -197,6 +201,10 @@ class MemberCommands:
                 raise Degraded(f"the node is {node.state.value}", hint="conclave status")
             if failed:  # the same cause could take this node down too
                 raise ClusterError(f"skipped, because it has failed on {failed[0]}")
+            if caller_has_left():
+                raise ClusterError(f"skipped, {INTERRUPTED}")
+            if await gain.is_too_small(node, deadline):
+                return False
             self._commands.check_hit("defrag", [node.name])
             try:
                 with self._commands.hitting([node.name]):
@@ -208,7 +216,8 @@ class MemberCommands:
             self._supervisor.events.append("node.defragmented", node.name)
             return True
 
-        return await self._commands.on_each_node(params, act)
+        order = partial(leader_last, self._supervisor.readiness.leadership, lambda _: ())
+        return await gain.reported(self._commands.on_each(params, act, order, subjects=nodes))
 
     async def _defragment(self, node: Node, deadline: Deadline) -> None:
         watch = StoreWatch(node.database, node.pid) if node.database else None
@@ -243,8 +252,10 @@ class MemberCommands:
     async def _check_room_for_rewrite(self, node: Node) -> None:
         """A real etcd writes a second database. Unlike a node, it does not check the space."""
         if self._supervisor.config.engine == "etcd" and node.database is not None:
-            request = (await self._requests.client()).bytes_in_use
-            needed = await asyncio.to_thread(request, node.direct_endpoint, CALL_S)
+            request = (await self._requests.client()).database_bytes
+            _, needed = await asyncio.to_thread(
+                request, node.direct_endpoint, CALL_S, node.member_id
+            )
             check_room("the defragmentation", node.database, needed)
 
     def _check_room_for_store(self, name: str) -> None:

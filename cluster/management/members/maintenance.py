@@ -23,9 +23,11 @@ from conclave.cluster.engine.external.engine import ConnectedEngine
 from conclave.cluster.engine.external.evidence import Member
 from conclave.cluster.engine.external.route import POLL_S
 from conclave.cluster.engine.own import Fork
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.management import params as api
 from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.members.gain import Gain
 from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.management.rolling import Rolling
 from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe, WaitTimeout
@@ -125,21 +127,26 @@ class ConnectedMaintenance:
     async def _defrag(self, params: api.Defrag) -> Result:
         rolling = self._rolling(params, "defragmented")
         end_s = None if params.timeout_ms is None else time.monotonic() + params.timeout_ms / 1e3
+        gain = Gain(self._supervisor, self._requests, params.if_free)
+
+        def left_s() -> float:
+            return IDLE_MS["defrag"] / 1e3 if end_s is None else end_s - time.monotonic()
 
         async def defragment(node: Node) -> bool:
             if node.learner:  # it refuses the request
                 return False
             self._check_responding([node.name])
+            if await gain.is_too_small(node, Deadline(left_s() * 1e3, fixed=True)):
+                return False
             await rolling.check(node)
             report(f"defragmenting {node.name}", 0)
-            left_s = IDLE_MS["defrag"] / 1e3 if end_s is None else end_s - time.monotonic()
             request = (await self._requests.client()).defragment
-            await asyncio.to_thread(request, node.endpoint, left_s, member_id=node.member_id)
+            await asyncio.to_thread(request, node.endpoint, left_s(), member_id=node.member_id)
             self._supervisor.events.append("node.defragmented", node.name)
             await self._await_return(rolling, node)
             return True
 
-        return await rolling.run(defragment)
+        return await gain.reported(rolling.run(defragment))
 
     async def _restart(self, params: api.RestartNodes) -> Result:
         self._check_restart(params)

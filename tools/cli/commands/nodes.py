@@ -18,7 +18,7 @@ from conclave.tools.cli.node_actions import (
     run_on_nodes,
     stop_timeout_option,
 )
-from conclave.tools.settings.click_types import whole_duration
+from conclave.tools.settings.click_types import share, whole_duration
 
 
 def _command(name: str, text: str, *options: Any) -> click.Command:
@@ -128,9 +128,14 @@ resume_command = _command(
 )
 defrag_command = _command(
     "defrag",
-    "Defragment node databases to free disk space, one node at a time.\n\n"
+    "Defragment node databases to free disk space, one node at a time, the leader last.\n\n"
     "A node whose disk lacks the space refuses. The first failure ends the command. "
     "With --engine etcd, a node does not serve requests while it is being defragmented.",
+    click.option(
+        "--if-free",
+        type=share,
+        help="Skip the nodes whose database has less unused space than this, such as 30%.",
+    ),
     click.option(
         "--timeout",
         "timeout_ms",

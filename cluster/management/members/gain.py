@@ -1,0 +1,114 @@
+"""Finds the nodes that `defrag --if-free` skips, because they would gain too little.
+
+The gain is `dbSize` minus `dbSizeInUse`. After a compaction, the second number is too high for a
+while, so a node is skipped only once it is current:
+
+    conclave   the node's page has a size in use, which the state check measures within about 10 s
+    etcd       the size in use has stopped falling. Each member compacts at its own pace.
+
+A node whose sizes stay unknown is not skipped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable
+from math import floor
+from typing import Final
+
+from conclave.cluster.diagnosis.finding import size
+from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.management.commands import Result
+from conclave.cluster.management.members.requests import CALL_S, Requests
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
+from conclave.progress import report
+
+CURRENT_S_MAX: Final = 60.0
+"""The longest wait for a node's current sizes."""
+TOTALS_NS: Final = 900_000_000
+"""Twice the interval in which a node writes its totals (`node.member.status_writer`)."""
+ETCD_PAUSE_S: Final = 0.3
+"""etcd commits a batch of a compaction every 10 ms, and other writes every 100 ms."""
+
+
+class Gain:
+    """The decisions of one command. `free_min` is its `if_free`; None = no node is skipped."""
+
+    def __init__(self, supervisor: Supervisor, requests: Requests, free_min: float | None) -> None:
+        self._supervisor = supervisor
+        self._requests = requests
+        self._free_min = free_min
+        self._skipped: dict[str, str] = {}
+        self._commit = 0
+        self._applied_ns: dict[str, int] = {}
+        """For each node, the time of its first page that has applied `_commit`."""
+
+    async def is_too_small(self, node: Node, deadline: Deadline) -> bool:
+        """Whether to skip a running node.
+
+        Raises:
+            ClusterError: the node does not tell its sizes.
+        """
+        if not self._free_min:
+            return False
+        end_s = time.monotonic() + min(CURRENT_S_MAX, deadline.left_s / 2)
+        (total, in_use), is_current = await self._sizes(node), False
+        while (free := max(0, total - in_use)) < self._free_min * total and in_use:
+            if is_current:
+                self._skipped[node.name] = (
+                    f"{floor(100 * free / total)}% of {size(total)} is unused, "
+                    f"less than {100 * self._free_min:g}%"
+                )
+                return True
+            report(f"measuring {node.name}", 0)
+            if not await self._await_measurement(node, end_s - time.monotonic()):
+                break
+            before, (total, in_use) = in_use, await self._sizes(node)
+            is_current = in_use >= before or self._supervisor.config.engine != "etcd"
+        return False
+
+    async def reported(self, command: Awaitable[Result]) -> Result:
+        """Add the skipped nodes to the command's result, or to its error."""
+        if self._free_min is None:
+            return await command
+        try:
+            return {**await command, "skipped": self._skipped}
+        except ClusterError as error:
+            if "failed" in error.data:
+                error.data = {**error.data, "skipped": self._skipped}
+            raise
+
+    async def _sizes(self, node: Node) -> tuple[int, int]:
+        request = (await self._requests.client()).database_bytes
+        return await asyncio.to_thread(request, node.direct_endpoint, CALL_S, node.member_id)
+
+    async def _await_measurement(self, node: Node, timeout_s: float) -> bool:
+        """Wait until the node may have other sizes. False = the time is up."""
+        if self._supervisor.config.engine == "etcd":
+            await asyncio.sleep(min(ETCD_PAUSE_S, timeout_s))
+            return timeout_s > ETCD_PAUSE_S
+        nodes = self._supervisor.nodes
+
+        def is_measured() -> bool:
+            """Only totals count that the node has written after it applied the compaction."""
+            pages = {each.name: page for each in nodes.serving if (page := each.page.status())}
+            self._commit = self._commit or max((e.commit for e in pages.values()), default=0)
+            for name, page in pages.items():
+                if page.applied >= self._commit:
+                    self._applied_ns.setdefault(name, page.updated_at_ns)
+            if node.name not in pages or node.name not in self._applied_ns:
+                return False
+            since_ns = pages[node.name].updated_at_ns - self._applied_ns[node.name]
+            totals = node.page.totals()
+            return since_ns > TOTALS_NS and totals is not None and totals.in_use_bytes > 0
+
+        try:
+            await self._supervisor.until(
+                lambda: is_measured() or not node.live, max(0.0, timeout_s) * 1e3, "sizes"
+            )
+        except WaitTimeout:
+            return False
+        return True
