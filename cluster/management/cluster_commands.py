@@ -21,6 +21,7 @@ from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTi
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.catching_up import reporting
+from conclave.cluster.supervisor.health_warnings import strictly
 from conclave.cluster.supervisor.status import leader_document
 from conclave.cluster.supervisor.table import Node
 
@@ -85,8 +86,10 @@ class ClusterCommands:
         since_ns = time.monotonic_ns()
         if (remote := self._supervisor.health.remote) is not None:
             await remote.refresh()
+        await self._supervisor.health.measure_disks()
         health = await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
-        return self._daemon.explained(health)
+        health = self._daemon.explained(health)
+        return strictly(health) if params.strict else health
 
     async def _leader(self, _: Params) -> Result:
         """A leader that is cut off, or hangs, reports nothing new for an election timeout. So the

@@ -2,7 +2,7 @@
 
     GET  /v1/status  /v1/nodes/{n}  /v1/nodes/{n}/log  /v1/faults  /v1/history  /v1/trend?since_ms=
     GET  /v1/leader  /v1/events?since=&follow=1&status_ms=
-    GET  /health?heartbeat_max_ms=  /metrics  /livez  /readyz
+    GET  /health?heartbeat_max_ms=&strict=  /metrics  /livez  /readyz
     POST /v1/rpc     {"id", "method", "params", "deadline_ms"} → {"id", "ok", "result" | "error"}
 
 The socket has mode 0600 in a directory of mode 0700. In addition, the kernel is asked for the user
@@ -235,11 +235,16 @@ class ManagementSocket:
         def send(health: Mapping[str, Any]) -> None:
             send_json(response, 200 if health["state"] == "healthy" else 503, health)
 
-        # A misspelled limit is refused, because the response would look like a passed check.
-        params = {
+        # A misspelled check is refused, because the response would look like a passed check.
+        params: dict[str, object] = {
             name: decode(values[-1].encode(), float, f"{name} (use heartbeat_max_ms=NUMBER)")
             for name, values in request.query.items()
             if "heartbeat" in name.lower()
+        }
+        params |= {
+            name: decode(values[-1].encode(), bool, f"{name} (use strict=true)")
+            for name, values in request.query.items()
+            if "strict" in name.lower()
         }
         if params:
             self._get_by_call("health", params, response, send)

@@ -1,4 +1,4 @@
-"""Finds the certificate of a cluster that expires first.
+"""Finds out when the certificates of a cluster expire.
 
 The server's and the client's certificate count, each with the authorities that have signed it.
 Other authorities in a bundle do not, because bundles often keep expired ones.
@@ -9,31 +9,25 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from datetime import datetime
+from functools import lru_cache
 from pathlib import Path
 from shlex import quote
-from typing import NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from conclave.cluster.model.document import HealthReason
+from conclave.cluster.model.expiry import Expiry
 from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.tls import Credentials
+from conclave.node.api.handshake import file_stamp
 from conclave.transport.text_file import to_utf8
+from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.context import BadCertificate, client_context, server_context
 
 Stored = tuple[x509.Certificate, str]
 """A certificate and the path of its file."""
-
-
-class Expiry(NamedTuple):
-    """When one certificate expires."""
-
-    not_after: datetime
-    path: str
-    subject: str
 
 
 class Expiries:
@@ -89,6 +83,11 @@ class Expiries:
             leaf, *others = _load(client.cert)
             yield from _chain(leaf, [*others, *self._trusted])
 
+    def expiring(self, config: ClusterConfig, now_s: float) -> list[tuple[Expiry, str]]:
+        """The certificates that are still valid but expire soon, each with the hint to renew it."""
+        near = [e for e in self.current() if e.is_near(now_s) and e.not_after.timestamp() > now_s]
+        return [(each, renewal(config, sorted({each.path for each in near}))) for each in near]
+
     def reasons(self, config: ClusterConfig, now_s: float) -> list[HealthReason]:
         """A reason for each expired certificate. `now_s` is in seconds since 1970."""
         expired = [each for each in self.current() if each.not_after.timestamp() <= now_s]
@@ -102,6 +101,28 @@ class Expiries:
             }
             for each in expired
         ]
+
+
+def of_connection(files: ClientFiles, presented: bytes) -> list[Expiry]:
+    """The certificates on which a connection to an external etcd relies: the client's, and the one
+    that the server has presented (DER; empty = none), each with the authorities in the files."""
+    return _of_connection(files, presented, file_stamp(files.cacert), file_stamp(files.cert))
+
+
+@lru_cache(maxsize=64)
+def _of_connection(files: ClientFiles, presented: bytes, *_stamps: object) -> list[Expiry]:
+    found: list[Expiry] = []
+    authorities: list[Stored] = []
+    with suppress(OSError, ValueError, x509.InvalidVersion):
+        authorities = _load(files.cacert) if files.cacert else []
+    with suppress(OSError, ValueError, x509.InvalidVersion):
+        if files.cert:
+            leaf, *others = _load(files.cert)
+            found += _chain(leaf, [*others, *authorities])
+    with suppress(ValueError, x509.InvalidVersion):
+        if presented:
+            found += _chain((x509.load_der_x509_certificate(presented), ""), authorities)
+    return sorted(set(found))
 
 
 def renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
@@ -128,7 +149,8 @@ def _load(path: str) -> list[Stored]:
 def _chain(first: Stored, pool: Sequence[Stored]) -> list[Expiry]:
     """A certificate and its authorities. Of several chains, the one that is valid longest."""
     certificate, path = first
-    own = Expiry(certificate.not_valid_after_utc, path, certificate.subject.rfc4514_string())
+    subject = certificate.subject.rfc4514_string()
+    own = Expiry(certificate.not_valid_after_utc, path, subject, certificate.not_valid_before_utc)
     if _has_signed(certificate, certificate):
         return [own]
     others = [each for each in pool if each[0] != certificate]

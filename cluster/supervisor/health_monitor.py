@@ -1,4 +1,5 @@
-"""Collects the input of `health.judge`, and records each change of the health as an event.
+"""Collects the input of `health.judge` and of the warnings, and records each change of the health
+as an event.
 
 The input comes from the *status pages*: the figures that each node writes to shared memory.
 Every answer about health comes from `HealthMonitor.look`, so the events agree with all answers.
@@ -18,10 +19,13 @@ from math import inf
 from typing import Protocol
 
 from conclave.cluster.host.event import EventLog
-from conclave.cluster.model.document import HealthDocument, HealthReason
+from conclave.cluster.model.document import BackupsDocument, HealthDocument, HealthReason
+from conclave.cluster.model.expiry import Expiry
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
+from conclave.cluster.supervisor.health_disks import EVERY_S, Disks
+from conclave.cluster.supervisor.health_warnings import Certificate, Database, Outlook, warnings_of
 from conclave.cluster.supervisor.heartbeats import Heartbeats, apply_limit, recent
 from conclave.cluster.supervisor.readiness import Readiness
 from conclave.cluster.supervisor.table import Node, Table
@@ -31,6 +35,8 @@ from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus
 ETCD_ELECTION_MS = 1_000
 """etcd's default. Assumed for a target (an etcd that others run), whose timeout is not known."""
 MARKS_MAX = 1_000
+DISKS_S_MAX = 0.5
+DISKS_POLL_S = 0.001
 FIRST_HEARTBEATS_NS = 1_000_000_000
 """A link that has no known heartbeats after this time is judged by its other probes."""
 Links = Mapping[int, Mapping[int, LinkFigures]]
@@ -42,6 +48,9 @@ class RemoteView(Protocol):
 
     def complete(self, facts: ClusterFacts) -> ClusterFacts:
         """Add the verdict on each member."""
+
+    def outlook(self, outlook: Outlook) -> Outlook:
+        """Add the databases and the certificates."""
 
     def heartbeats(self, leader: str, name: str) -> Heartbeats:
         """The recent round trips between two members."""
@@ -104,7 +113,12 @@ class HealthMonitor:
         """Returns `ClusterFacts.unfinished`."""
         self.certificates: Callable[[], list[HealthReason]] = list
         """Returns `ClusterFacts.access`."""
+        self.expiring: Callable[[float], list[tuple[Expiry, str]]] = lambda _: []
+        """Returns `Expiries.expiring` at a time."""
+        self.backups: Callable[[], BackupsDocument | None] = lambda: None
+        """Returns `Outlook.backups`."""
         self.remote: RemoteView | None = None
+        self._disks = Disks()
 
     def use(self, config: ClusterConfig) -> None:
         """Take the cluster's present settings."""
@@ -126,6 +140,7 @@ class HealthMonitor:
         """Return the present health, and append an event if it has changed."""
         facts = self._facts()
         health = judge(self.remote.complete(facts) if self.remote else facts, self.limits)
+        health["warnings"] = warnings_of(self._outlook(facts))
         reasons = health["reasons"]
         essence = health["state"], health["may_fail"], [(r["member"], r["code"]) for r in reasons]
         if self._recording and essence != self._recorded:
@@ -136,6 +151,16 @@ class HealthMonitor:
                 reasons="; ".join(reason["text"] for reason in reasons),
             )
         return health
+
+    async def measure_disks(self) -> None:
+        """Bring the warnings about disks up to date, unless a disk takes too long."""
+        since_s = time.monotonic()
+        while not self._has_measured_disks(since_s) and time.monotonic() - since_s < DISKS_S_MAX:
+            await asyncio.sleep(DISKS_POLL_S)
+
+    def _has_measured_disks(self, since_s: float) -> bool:
+        stores = {node.name: node.database for node in self._nodes if node.database}
+        return self._disks.are_measured(stores, since_s)
 
     def look_with_limit(self, limit_ms: float, since_ns: int) -> tuple[HealthDocument, bool]:
         """Return the health under a caller's limit on heartbeat latency, and whether it is
@@ -191,6 +216,8 @@ class HealthMonitor:
         news = asyncio.Event()
         self._events.follow(lambda _: news.set())
         while True:
+            if self._recording:  # the stores exist
+                self._has_measured_disks(time.monotonic() - EVERY_S)
             limit_ms = self.limits.contact_ms
             ages_ms = [member["contact_age_ms"] for member in self.look()["members"]]
             news.clear()
@@ -198,6 +225,27 @@ class HealthMonitor:
             with suppress(TimeoutError):
                 async with asyncio.timeout(max(left_ms, limit_ms / 4) / 1e3):
                     await news.wait()
+
+    def _outlook(self, facts: ClusterFacts) -> Outlook:
+        now_s = time.time()
+        outlook = Outlook(
+            name=self._config.name,
+            now_s=now_s,
+            disks=self._disks.latest(),
+            databases=[
+                Database(node.name, totals.database_bytes, totals.in_use_bytes, totals.quota_bytes)
+                for node in self._nodes.serving
+                if (totals := node.page.totals())
+            ],
+            backups=self.backups(),
+            certificates=[Certificate(*each) for each in self.expiring(now_s)],
+            is_external=bool(self._config.target),
+            allows_maintenance=not self._config.target,
+        )
+        outlook = self.remote.outlook(outlook) if self.remote else outlook
+        running = (each for each in facts.members if each.process is State.RUNNING)
+        is_full = any("NOSPACE" in each.alarms for each in running)  # that is a reason
+        return replace(outlook, databases=()) if is_full else outlook
 
     def _facts(self) -> ClusterFacts:
         nodes, leadership, now_ns = self._nodes, self._readiness.leadership, time.monotonic_ns()

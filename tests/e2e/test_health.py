@@ -97,7 +97,8 @@ def test_every_interface_shows_a_dead_node(
 
     def command() -> tuple[int, str]:
         ran = healthy.home("health", "-c", healthy.name)
-        return ran.returncode, ran.stdout.partition("  cause: ")[0]  # a busy machine can be one
+        # A busy machine can be a cause, and its disk may be nearly full.
+        return ran.returncode, re.split("  cause: |  warning: ", ran.stdout)[0]
 
     healthy.client.kill([node])
 

@@ -80,6 +80,8 @@ NEEDS = re.compile(r"<!-- needs (.+?) -->")
 DIAGNOSING = re.compile(r"\bconclave (health|history)\b")
 DIAGNOSED = re.compile(r"  cause: |  try: conclave diagnose|cause of term ")
 """Lines that these commands may add on a busy machine. They count only if the page shows one."""
+LOW_DISK = re.compile(r"  warning: the disk of |  try: free some \w+ \(df ")
+"""Lines that `health` and `status` add on a machine whose disk is nearly full."""
 LOOP = r"""
 exec 3<&0 </dev/null 2>&1
 while IFS= read -r -d '' -u 3 line; do eval "$line"; printf '\0%s\0' $?; done
@@ -190,6 +192,7 @@ def stumbles(typed: Typed, code: int, lines: list[str]) -> list[str]:
         return [] if code == Exit.DONE or stopped else whole
     if not any(map(DIAGNOSED.match, typed.output)) and DIAGNOSING.search(typed.command):
         lines = [line for line in lines if not DIAGNOSED.match(line)]
+    lines = [line for line in lines if not LOW_DISK.match(line)]
     return difference(typed.output, lines) if code in codes_shown(typed.output) else whole
 
 

@@ -109,3 +109,11 @@ def test_adapted_drill_keeps_its_faults_and_the_names_of_its_limits(tmp_path):
 @pytest.mark.parametrize("shown", REPLACED)
 def test_replaced_text_is_on_a_page(shown):
     assert any(shown in page.read_text() for page in ROOT.glob("docs/guide/*.md"))
+
+
+def test_full_disk_of_the_machine_does_not_fail_a_page() -> None:
+    typed = Typed(1, "conclave health", [healthy := "default  healthy, tolerates 1 failure"], [])
+    disk = ["  warning: the disk of n1 is 99 % full", "  try: free some space (df -h /data)"]
+
+    assert not stumbles(typed, Exit.DONE, [healthy, *disk])
+    assert stumbles(typed, Exit.DONE, [healthy, "  warning: a backup is overdue"])

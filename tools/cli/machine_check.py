@@ -9,7 +9,6 @@ from __future__ import annotations
 import errno
 import os
 import resource
-import shutil
 import socket
 import sys
 import tempfile
@@ -42,6 +41,7 @@ from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, load, open_to, reach_of
 from conclave.cluster.settings.reach import is_known
 from conclave.cluster.settings.tls import examine as examine_tls
+from conclave.cluster.supervisor.health_disks import disk_at
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
 from conclave.store.space import size_of_tree
 from conclave.tools.cli.launch_progress import find_program
@@ -65,7 +65,6 @@ KERNEL_FIX = (
 DISK_WANTED = 1 << 30
 SOCKET_NAME_LONGEST = 18
 """Length of the longest socket name, such as `0f05c52de56452bf.2`: a member's ID and a digit."""
-CERTIFICATE_DAYS_LEFT = 30
 SYNC_SLOW_MS = 10.0
 SYNCS = 20
 FIRST_PORTS = (2379, 22379, 32379)
@@ -328,16 +327,20 @@ def check_disk(path: Path) -> list[Finding]:
             number = errno.EROFS if os.statvfs(folder).f_flag & os.ST_RDONLY else errno.EACCES
             fix = unusable(folder, OSError(number, os.strerror(number))).hint
             return [Finding("disk", "fail", f"{folder} is not writable", fix)]
-    free, has_data = shutil.disk_usage(home).free, cluster_at(path) is not None
+    disk = replace(disk_at(home), needed_bytes=DISK_WANTED)
+    free, has_data = disk.free_bytes, cluster_at(path) is not None
     try:
         times = sync_times_ms(home)
     except OSError as error:
         detail = f"{error.strerror} at {home}, with {format_bytes(free)} free"
         return [Finding("disk", "fail", with_limit(detail), unusable(home, error).hint)]
     room = Finding("disk", "ok", f"{format_bytes(free)} free at {home}")
-    if free < DISK_WANTED:
+    if disk.lacks_space:
         fix = or_elsewhere(free_space(home), path) if has_data else "conclave up --data DIR"
         room = Finding("disk", "warn", f"only {format_bytes(free)} free at {home}", fix)
+    elif disk.lacks_inodes:
+        fix = f"free some inodes (df -i {quote(str(home))})"
+        room = Finding("disk", "warn", f"only {disk.free_inodes} inodes free at {home}", fix)
     sync = judge_sync(times)
     if sync.fix and has_data:
         sync = replace(sync, fix=or_elsewhere("reduce the other load on that disk", path))
@@ -367,7 +370,7 @@ def judge_sync(times: Sequence[float]) -> Finding:
 
 
 def check_certificates(cluster: ClusterConfig, data: Path, now: float) -> Finding:
-    """The certificates of a cluster are valid, and stay so for a month.
+    """The certificates of a cluster are valid, and none expires soon.
 
     Args:
         now: seconds since 1970.
@@ -388,9 +391,9 @@ def check_certificates(cluster: ClusterConfig, data: Path, now: float) -> Findin
     expiries = Expiries(certificates).current()
     not_after = expiries[0].not_after.timestamp() if expiries else certificates.not_after
     until = time.strftime("%Y-%m-%d", time.gmtime(not_after))
-    if not_after - now < CERTIFICATE_DAYS_LEFT * 86_400:
-        path = expiries[0].path if expiries else certificates.server.cert_file
-        return finding("warn", f"the earliest expires on {until}", renewal(cluster, [path]))
+    if near := [each for each in expiries if each.is_near(now)]:
+        text = f"the earliest expires on {until}"
+        return finding("warn", text, renewal(cluster, [near[0].path]))
     return finding("ok", f"valid until {until}")
 
 

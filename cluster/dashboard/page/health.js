@@ -12,7 +12,8 @@ export function makeHealth() {
     write(verdict, health ? verdictOf(health) : "health unknown");
     const key = ({ member, code, text }) => (member ? `${member} ${code}` : text);
     const notSeen = (health?.not_seen ?? []).map((text) => ({ text: `not monitored: ${text}` }));
-    align(reasons, [...(health?.reasons ?? []), ...notSeen], key, () => make("li"), (item, { text }) => write(item, text));
+    const warnings = (health?.warnings ?? []).map(({ text }) => ({ text: `warning: ${text}` }));
+    align(reasons, [...(health?.reasons ?? []), ...notSeen, ...warnings], key, () => make("li"), (item, { text }) => write(item, text));
   }
 
   return { element, redraw };

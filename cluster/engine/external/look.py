@@ -68,6 +68,9 @@ class Look:
         return self.view.status({**status, "directory": ""})
 
     async def health(self, limit_ms: float | None = None) -> HealthDocument:
+        with suppress(WaitTimeout):  # before etcd 3.6, only the metrics have the quota
+            tried = self._monitor.has_tried_metrics
+            await self.supervisor.until(tried, ENDPOINTS_S * 1e3, "metrics")
         return await self.supervisor.measured_health(limit_ms, since_ns=0)
 
     async def leader(self) -> LeaderDocument:

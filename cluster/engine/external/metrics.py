@@ -96,6 +96,8 @@ class Scraper:
         self._member: Member | None = None
         """The member whose metrics the endpoint has served last."""
         self._readings = 0
+        self.has_tried = False
+        """Whether the first attempt has ended."""
 
     async def run(self) -> None:
         """Read them until cancelled."""
@@ -108,6 +110,7 @@ class Scraper:
                     pause_s = KEEP_ALIVE_S
                 except (OSError, ValueError):  # an endpoint without metrics may log each attempt
                     pause_s = min(2 * pause_s, USUAL_S if self._member else PAUSE_S_MAX)
+                self.has_tried = True
                 await asyncio.sleep(pause_s - (time.monotonic() - began_s) % KEEP_ALIVE_S)
         finally:
             self._pages.close()

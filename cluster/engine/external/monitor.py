@@ -47,17 +47,18 @@ class Monitor:
         except ClientError as error:
             raise BadRequest(str(error), hint="check --cacert, --cert and --key") from error
         self._shared = Shared(self.evidence, self.login, tls, self._take_news)
+        self._scrapers = [Scraper(each, tls, self.evidence) for each in cluster.metrics_endpoints]
 
     async def run(self, on_update: Callable[[], None]) -> None:
         """Poll until cancelled. `on_update` is called whenever the evidence may have changed."""
-        loop, unread = asyncio.get_running_loop(), list(self.cluster.metrics_endpoints)
+        loop, unread = asyncio.get_running_loop(), list(self._scrapers)
         async with asyncio.TaskGroup() as group:
             while True:
                 self._news.clear()
                 self._match_members()
                 self._choose_routes(group)
                 while unread and self.evidence.members:
-                    group.create_task(Scraper(unread.pop(), self._shared.tls, self.evidence).run())
+                    group.create_task(unread.pop().run())
                 on_update()
                 timer = loop.call_later(POLL_S, self._news.set)
                 await self._news.wait()
@@ -78,6 +79,12 @@ class Monitor:
         silent = (each for each in self.evidence.members.values() if not each.responds)
         routes = (self.routes.get(url) for each in silent for url in self._endpoints_of(each))
         return all(route and (route.member_id or route.error) for route in routes)
+
+    def has_tried_metrics(self) -> bool:
+        """Whether the metrics of each member that responds are known, or were asked for."""
+        routes = [e for e in self.responding() if not self.evidence.members[e.member_id].metrics]
+        scrapers = [*self._scrapers, *(route.scraper for route in routes)]
+        return not routes or all(each.has_tried for each in scrapers)
 
     def _take_news(self) -> None:
         self._match_members()  # at once, so that the read after a first status counts

@@ -4,6 +4,7 @@
     Maintenance.Status         every 0.6 s              leader, log, alarms, the delay of the link
     linearizable MemberList    after each status        contact with a majority, and the members
     /metrics                   every 5 s, or 1.7 s      see `metrics`
+    a TLS handshake            every minute             the certificate, which may be renewed
 
 The member list needs no permission for any key. A learner refuses it, but its /health makes a read.
 If etcd refuses the status, /debug/vars replaces it, and /health shows the alarms: early releases of
@@ -41,6 +42,7 @@ POLL_S: Final = 0.6
 """With the metrics, a member gets at most five requests a second."""
 FOREIGN_S: Final = 10.0
 ALARMS_S: Final = 3.0
+CERTIFICATE_S: Final = 60.0
 LOGIN_PAUSES_S: Final = (2.0, 60.0)
 """The first and the longest pause between two logins that do not help."""
 ATTEMPTS: Final = 3
@@ -81,13 +83,16 @@ class Route:
         """Why the last poll has failed."""
         self.delay_s = 0.0
         self.answered_s = NEVER
+        self.certificate = b""
+        """The one that the endpoint has presented last, as DER."""
+        self._certificate_s = NEVER
         self._failures = 0
         self._shared = shared
         self._evidence = shared.evidence
         self._address = Address.parse(endpoint)
         self._pages = Pages(endpoint, shared.tls)
         self._learner_pages = Pages(endpoint, shared.tls)
-        self._scraper = Scraper(endpoint, shared.tls, shared.evidence)
+        self.scraper = Scraper(endpoint, shared.tls, shared.evidence)
         self._statuses_s: deque[float] = deque(maxlen=10)
         self._responder = 0
         """The member that has responded last on this connection."""
@@ -183,7 +188,10 @@ class Route:
         try:
             async with asyncio.timeout(self._timeout_s()):
                 await connection.connect()
+            self.certificate, self._certificate_s = connection.peer_certificate, began_s
             while place.token == self._token:
+                if self.certificate and time.monotonic() - self._certificate_s > CERTIFICATE_S:
+                    self._begin("certificate", self._read_certificate)
                 due_s = time.monotonic() + POLL_S
                 member = await self._poll(connection)
                 await asyncio.sleep(due_s - time.monotonic())
@@ -199,6 +207,17 @@ class Route:
             connection.drop()
             self._pages.close()
             self._learner_pages.close()
+
+    async def _read_certificate(self) -> None:
+        """The connection of the polls keeps the certificate with which it began."""
+        connection, self._certificate_s = AsyncConnection(self._place()), time.monotonic()
+        try:
+            with suppress(OSError):
+                async with asyncio.timeout(self._timeout_s()):
+                    await connection.connect()
+                self.certificate = connection.peer_certificate or self.certificate
+        finally:
+            connection.drop()
 
     def _are_reads_stuck(self, member: Member, began_s: float) -> bool:
         now_s = time.monotonic()
@@ -224,7 +243,7 @@ class Route:
         self._shared.on_news()
         if not self._shared.login.is_settled:
             self._begin("login", self._log_in)
-        self._begin("metrics", self._scraper.run)
+        self._begin("metrics", self.scraper.run)
         if status.leader:
             self._begin("read", lambda: self._read(connection, member, status))
             # The next status waits, because a slow link may pass one response at a time.

@@ -6,6 +6,7 @@ The supervisor then reports health, events and history as it does for its own no
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import combinations
@@ -35,9 +36,11 @@ from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.model.hints import free_space_hint
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
+from conclave.cluster.supervisor.health_warnings import Certificate, Database, Outlook
 from conclave.cluster.supervisor.heartbeats import Heartbeats
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
+from conclave.node.metrics.totals import Totals
 
 REFRESH_MS: Final = 7_000
 """Enough to notice a silent member, and to read the metrics of its peers."""
@@ -213,6 +216,30 @@ class View:
             free_space_hint=free_space_hint(self.monitor.cluster.allows_maintenance),
         )
 
+    def outlook(self, outlook: Outlook) -> Outlook:
+        """Add the databases and the certificates. The members' disks cannot be seen."""
+        recent = recent_members(self._evidence, time.monotonic())
+        return replace(
+            outlook,
+            databases=[_database(each) for each in recent],
+            certificates=list(self._certificates()),
+            allows_maintenance=self.monitor.cluster.allows_maintenance,
+        )
+
+    def _certificates(self) -> Iterator[Certificate]:
+        if (files := self.monitor.cluster.tls) is None:
+            return
+        from conclave.cluster.settings.expiry import of_connection  # loads cryptography
+
+        for expiry in of_connection(files, b""):
+            yield Certificate(expiry, f"renew {expiry.path}")
+        for route in self.monitor.responding():
+            member = self._evidence.members[route.member_id]
+            name = member.name if member.endpoint == route.endpoint else None
+            for expiry in of_connection(files, route.certificate):
+                hint = f"renew {expiry.path or 'it where the server runs (--cert-file)'}"
+                yield Certificate(expiry, hint, route.endpoint, None if expiry.path else name)
+
     def _member_facts(self, facts: MemberFacts, leader: str | None) -> MemberFacts:
         _, verdict = self._seen[facts.name]
         follows = leader is not None and leader != facts.name
@@ -265,6 +292,16 @@ class View:
         for node in status["nodes"]:
             _add_metrics(node, *self._seen[node["name"]], status["leader"])
         return status
+
+
+def _database(member: Member) -> Database:
+    """If etcd refuses the status, only the metrics have the sizes."""
+    if member.status and member.status.dbSize:
+        sizes = member.status.dbSize, member.status.dbSizeInUse
+    else:
+        totals = member.metrics[-1].totals if member.metrics else Totals()
+        sizes = totals.database_bytes, totals.in_use_bytes
+    return Database(member.name, *sizes, _quota_bytes(member))
 
 
 def _quota_bytes(member: Member) -> int:

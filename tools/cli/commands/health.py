@@ -20,6 +20,7 @@ from conclave.tools.settings.click_types import duration
     help="Limit on heartbeat latency, such as 100ms. The cluster is degraded if heartbeats on a "
     "link take longer, or go unanswered.",
 )
+@click.option("--strict", is_flag=True, help="The cluster is degraded if it has warnings.")
 @external_options
 @click.pass_context
 def health_command(ctx: click.Context, /, **options: Any) -> None:
@@ -31,5 +32,8 @@ def health_command(ctx: click.Context, /, **options: Any) -> None:
 
     If the supervisor knows the cause, such as a slow disk, it is printed below the reasons.
     `conclave diagnose` looks for one.
+
+    Warnings name a low disk, a nearly full quota, an overdue backup, and a certificate that expires
+    soon. They change the exit code only with --strict.
     """
     ctx.exit(health(ctx.ensure_object(Session), options))

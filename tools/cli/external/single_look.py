@@ -7,6 +7,7 @@ import click
 from conclave.cluster.engine.external.look import Look, look
 from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.document import HealthDocument, LeaderDocument, StatusDocument
+from conclave.cluster.supervisor.health_warnings import strictly
 from conclave.tools.cli.external.access import Options, described, with_variables
 
 
@@ -21,10 +22,13 @@ class SingleLook:
     def status(self) -> StatusDocument:
         return look(*self._access, Look.status)
 
-    def health(self, *, heartbeat_max_ms: float | None = None) -> HealthDocument:
+    def health(
+        self, *, heartbeat_max_ms: float | None = None, strict: bool = False
+    ) -> HealthDocument:
         if heartbeat_max_ms is not None and heartbeat_max_ms <= 0:
             raise click.BadParameter("must be positive", param_hint="--heartbeat-max")
-        return look(*self._access, lambda found: found.health(heartbeat_max_ms))
+        health = look(*self._access, lambda found: found.health(heartbeat_max_ms))
+        return strictly(health) if strict else health
 
     def leader(self) -> LeaderDocument:
         return look(*self._access, Look.leader)

@@ -15,9 +15,10 @@ EXITS = {"healthy": Exit.DONE, "degraded": Exit.PARTLY_DONE, "unavailable": Exit
 
 def health(session: Session, options: Mapping[str, Any]) -> Exit:
     """Print the health, and return the exit code."""
-    document = source_of(session, options).health(heartbeat_max_ms=options["heartbeat_max"])
+    source = source_of(session, options)
+    document = source.health(heartbeat_max_ms=options["heartbeat_max"], strict=options["strict"])
     notes = cause_notes(document, diagnosis_command(session.chosen))
-    session.done(document, [*health_lines(document, session.out), *notes])
+    session.done(document, health_lines(document, session.out, notes))
     return EXITS[document["state"]]
 
 

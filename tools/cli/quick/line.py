@@ -61,6 +61,7 @@ COMMON: Options = {
     "--color": ("colour", one_of("auto", "always", "never"), "auto"),
 }
 STATUS: Options = dict.fromkeys(("-o", "--output"), ("output", one_of("table", "wide"), "table"))
+HEALTH: Options = {"--heartbeat-max": ("heartbeat_max", parse_duration, None), **flags("--strict")}
 FORMAT = one_of("fields", "json", "protobuf", "simple")
 KV: Options = {
     **dict.fromkeys(("-w", "--write-out"), ("write_out", FORMAT, None)),
@@ -103,7 +104,7 @@ class Form:
 
 FORMS: Mapping[tuple[str, ...], Form] = {
     ("status",): Form(STATUS, unset=["watch", *EXTERNAL]),
-    ("health",): Form({"--heartbeat-max": ("heartbeat_max", parse_duration, None)}, unset=EXTERNAL),
+    ("health",): Form(HEALTH, unset=EXTERNAL),
     ("leader",): Form({}, unset=EXTERNAL),
     ("kv", "get"): Form(GET, ["key", "range_end"], CREDENTIALS),
     ("kv", "put"): Form(PUT, ["key", "value"], CREDENTIALS),

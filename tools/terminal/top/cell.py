@@ -19,6 +19,7 @@ from conclave.tools.terminal.view.health_view import (
     reason_lines,
     state_text,
     verdict,
+    warning_lines,
 )
 from conclave.tools.terminal.view.status_view import NONE, index, number
 from conclave.tools.terminal.view.table import printable
@@ -46,7 +47,7 @@ def headline(status: StatusDocument) -> Text:
         f"uptime {format_duration(status['uptime_ms'])}",
     ]
     text.append("  ".join(parts))
-    for line in reason_lines(health) if health else ():
+    for line in [*reason_lines(health), *warning_lines(health)] if health else ():
         text.append(f"\n{line}", "yellow")
     return text
 

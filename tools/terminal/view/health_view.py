@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from itertools import groupby
 from typing import TYPE_CHECKING
 
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
-    from conclave.cluster.model.document import HealthDocument, Quorum
+    from conclave.cluster.model.document import HealthDocument, HealthReason, HealthWarning, Quorum
 
 HEALTH_COLOURS: Mapping[str, str] = {"healthy": "green", "degraded": "yellow", "unavailable": "red"}
 
@@ -17,12 +18,33 @@ SYMPTOMS = frozenset({"late", "behind", "silent", "stalled", "out-of-touch", "cu
 """The reasons that do not tell their cause."""
 
 
-def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
-    """The output of `conclave health`."""
+def health_lines(
+    health: HealthDocument, paint: Paint = PLAIN, notes: Sequence[str] = ()
+) -> list[str]:
+    """The output of `conclave health`. `notes` follow the reasons, and the warnings come last."""
     name = paint(printable(health["cluster"]), "bold")
-    hints = dict.fromkeys(reason["hint"] for reason in health["reasons"] if "hint" in reason)
-    repairs = [f"  try: {printable(hint)}" for hint in hints]
-    return [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health), *repairs]
+    lines = [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health)]
+    hints = dict.fromkeys(reason["hint"] for reason in _own_reasons(health) if "hint" in reason)
+    lines += [*(f"  try: {printable(hint)}" for hint in hints), *notes]
+    warnings = health.get("warnings", [])
+    for hint, group in groupby(warnings, key=lambda each: each.get("hint")):
+        lines += [paint(_warning_line(each), "yellow") for each in group]
+        lines += [f"  try: {printable(hint)}"] if hint else []
+    return lines
+
+
+def warning_lines(health: HealthDocument) -> list[str]:
+    """One indented line per warning, without its hint."""
+    return [_warning_line(each) for each in health.get("warnings", ())]
+
+
+def _warning_line(warning: HealthWarning) -> str:
+    return f"  warning: {printable(warning['text'])}"
+
+
+def _own_reasons(health: HealthDocument) -> list[HealthReason]:
+    """The reasons without those that repeat a warning."""
+    return [each for each in health["reasons"] if each["code"] != "warning"]
 
 
 def cause_notes(health: HealthDocument, command: str) -> list[str]:
@@ -54,7 +76,7 @@ def painted_verdict(health: HealthDocument, paint: Paint) -> str:
 
 def reason_lines(health: HealthDocument) -> list[str]:
     """One indented line per reason, and one per assumption behind the failure tolerance."""
-    texts = [reason["text"] for reason in health["reasons"]]
+    texts = [reason["text"] for reason in _own_reasons(health)]
     texts += [f"not monitored: {text}" for text in health.get("not_seen", ())]
     return [f"  {printable(text)}" for text in texts]
 

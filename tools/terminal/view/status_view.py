@@ -19,6 +19,7 @@ from conclave.tools.terminal.view.health_view import (
     quorum_text,
     reason_lines,
     state_text,
+    warning_lines,
 )
 from conclave.tools.terminal.view.reach_view import reach_lines
 from conclave.tools.terminal.view.service_view import service_lines
@@ -63,6 +64,8 @@ def status_lines(
     injected = faults_by_node(document)
     nodes = [with_faults(node, injected[node["name"]]) for node in document["nodes"]]
     notes = reason_lines(document["health"]) if "health" in document else []
+    if "health" in document:
+        notes += [paint(line, "yellow") for line in warning_lines(document["health"])]
     if split := split_view(nodes):
         notes.append(paint(f"nodes disagree on the leader: {split}", "yellow"))
     chosen = [column for column in COLUMNS if wide or column[0] not in WIDE_ONLY]

@@ -1,0 +1,189 @@
+"""Finds the *warnings* of the health: problems that do not affect clients yet. Pure.
+
+    disk-low               a file system with a node's store is short of space or of inodes
+    quota-near             a database is close to its quota
+    backup-overdue         the scheduled backups have not succeeded for too long
+    certificate-expiring   a certificate in use expires soon
+
+A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from math import ceil
+from shlex import quote
+from typing import Final, NamedTuple
+
+from conclave.cluster.diagnosis.finding import duration, listed, percent, size
+from conclave.cluster.diagnosis.space import HALF_FULL, NEARLY_FULL
+from conclave.cluster.model.document import (
+    BackupsDocument,
+    HealthDocument,
+    HealthReason,
+    HealthWarning,
+    WarningCode,
+)
+from conclave.cluster.model.expiry import Expiry
+from conclave.cluster.model.hints import for_cluster
+
+LOW_FRACTION: Final = 0.1
+LOW_BYTES_MAX: Final = 10 << 30
+LOW_INODES_MAX: Final = 10_000
+"""A disk is low in its last tenth, unless that tenth is still this large."""
+DEFRAG: Final = "conclave defrag followers leader"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disk:
+    """One file system."""
+
+    path: str
+    """A directory on it."""
+    nodes: tuple[str, ...] = ()
+    total_bytes: int
+    """The used and the free space, without the blocks that only root may use; 0 = no limit."""
+    free_bytes: int
+    needed_bytes: int = 0
+    """The space without which maintenance is refused."""
+    total_inodes: int = 0
+    """0 = no limit."""
+    free_inodes: int = 0
+
+    @property
+    def lacks_space(self) -> bool:
+        low_bytes = max(self.needed_bytes, min(LOW_FRACTION * self.total_bytes, LOW_BYTES_MAX))
+        return self.total_bytes > 0 and self.free_bytes < low_bytes
+
+    @property
+    def lacks_inodes(self) -> bool:
+        return self.free_inodes < min(LOW_FRACTION * self.total_inodes, LOW_INODES_MAX)
+
+
+class Database(NamedTuple):
+    """The sizes that a member reports. 0 = unknown, or no quota."""
+
+    member: str
+    total_bytes: int
+    in_use_bytes: int
+    quota_bytes: int
+
+
+class Certificate(NamedTuple):
+    expiry: Expiry
+    hint: str
+    """How to renew it."""
+    endpoint: str = ""
+    """The server that presents it, if it is not in a file."""
+    member: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outlook:
+    """The facts about one cluster that may lead to an outage."""
+
+    name: str
+    now_s: float
+    """Seconds since 1970."""
+    disks: Sequence[Disk] = ()
+    databases: Sequence[Database] = ()
+    backups: BackupsDocument | None = None
+    certificates: Sequence[Certificate] = ()
+    is_external: bool = False
+    allows_maintenance: bool = True
+
+
+def warnings_of(outlook: Outlook) -> list[HealthWarning]:
+    return [
+        *(warning for disk in outlook.disks for warning in _of_disk(disk)),
+        *_of_quota(outlook),
+        *_of_backups(outlook),
+        *_of_certificates(outlook),
+    ]
+
+
+def strictly(health: HealthDocument) -> HealthDocument:
+    """A copy in which each warning is also a reason, and degrades a healthy cluster."""
+    reasons: list[HealthReason] = []
+    for each in health.get("warnings", ()):
+        reasons.append({"member": each["member"], "code": "warning", "text": each["text"]})
+        if "hint" in each:
+            reasons[-1]["hint"] = each["hint"]
+    state = "degraded" if reasons and health["state"] == "healthy" else health["state"]
+    return {**health, "state": state, "reasons": [*health["reasons"], *reasons]}
+
+
+def _of_disk(disk: Disk) -> Iterator[HealthWarning]:
+    subject, path = f"the disk of {listed(disk.nodes)}", quote(disk.path)
+    member = disk.nodes[0] if len(disk.nodes) == 1 else None
+    if disk.lacks_space:
+        full = percent(1 - disk.free_bytes / disk.total_bytes)
+        text = f"{subject} is {full} full: {size(disk.free_bytes)} are left"
+        if disk.free_bytes < disk.needed_bytes:
+            text += f", and maintenance may need {size(disk.needed_bytes)}"
+        yield _warning("disk-low", member, text, f"free some space (df -h {path})")
+    elif disk.lacks_inodes:
+        text = f"{subject} has only {disk.free_inodes} of {disk.total_inodes} inodes left"
+        yield _warning("disk-low", member, text, f"free some inodes (df -i {path})")
+
+
+def _of_quota(outlook: Outlook) -> Iterator[HealthWarning]:
+    """One database that reaches its quota stops all puts, so only the fullest is named."""
+    near = [e for e in outlook.databases if 0 < NEARLY_FULL * e.quota_bytes <= e.total_bytes]
+    if not near:
+        return
+    member, total, in_use, quota = max(near, key=lambda e: e.total_bytes / e.quota_bytes)
+    text = f"the database of {member} has {size(total)}, {percent(total / quota)} of the quota"
+    is_fragmented = all(0 < each.in_use_bytes < HALF_FULL * each.quota_bytes for each in near)
+    if is_fragmented:
+        text += f"; {size(total - in_use)} of it are unused"
+    hint = _quota_hint(outlook, quota, is_fragmented=is_fragmented)
+    yield _warning("quota-near", member, text, for_cluster(outlook.name, hint))
+
+
+def _quota_hint(outlook: Outlook, quota_bytes: int, *, is_fragmented: bool) -> str:
+    """The step that loses nothing comes first. The sizes do not show how much of them is history,
+    which a compaction would discard."""
+    if outlook.allows_maintenance:
+        defrag, compact = DEFRAG, f"conclave compact && {DEFRAG}  # compact discards old revisions"
+    else:
+        defrag = "defragment, as in 'Maintenance' in etcd's operations guide"
+        compact = f"compact and {defrag}"
+    if is_fragmented:
+        return defrag
+    if outlook.is_external:
+        return f"raise --quota-backend-bytes on each member, or {compact}"
+    mib = ceil(2 * quota_bytes / (1 << 20))
+    doubled = f"{mib}MiB" if mib % 1024 else f"{mib // 1024}GiB"
+    return f"conclave up --rolling --quota-backend-bytes {doubled}, or {compact}"
+
+
+def _of_backups(outlook: Outlook) -> Iterator[HealthWarning]:
+    if (backups := outlook.backups) is None or not backups["overdue"]:
+        return
+    age_ms, error = backups["age_ms"], backups["error"]
+    last = "none has succeeded yet" if age_ms is None else f"the last is {duration(age_ms)} old"
+    text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
+    hint = backups["hint"] or for_cluster(outlook.name, "conclave logs supervisor")
+    yield _warning("backup-overdue", None, text, hint)
+
+
+def _of_certificates(outlook: Outlook) -> Iterator[HealthWarning]:
+    """A certificate that several members present is named once."""
+    near: dict[Expiry, list[Certificate]] = {}
+    for each in outlook.certificates:
+        if each.expiry.is_near(outlook.now_s):
+            near.setdefault(each.expiry, []).append(each)
+    for expiry, found in sorted(near.items()):
+        endpoints = listed([each.endpoint for each in found])
+        place = f"in {expiry.path}" if expiry.path else f"of {endpoints}"
+        verb = "expires" if expiry.not_after.timestamp() > outlook.now_s else "expired"
+        when = f"{expiry.not_after:%Y-%m-%d %H:%M:%S} UTC"
+        text = f"the certificate {expiry.subject!r} {place} {verb} at {when}"
+        member = found[0].member if len(found) == 1 else None
+        yield _warning("certificate-expiring", member, text, found[0].hint)
+
+
+def _warning(code: WarningCode, member: str | None, text: str, hint: str) -> HealthWarning:
+    return {"code": code, "member": member, "text": text, "hint": hint}
