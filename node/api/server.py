@@ -4,7 +4,8 @@
                                            └──────anything else──────► HttpConnection
 
 - **TLS.** With certificates, every client has to speak TLS. Without them, none may. A client that
-  does otherwise is disconnected, as in etcd.
+  does otherwise is disconnected, as in etcd. On a socket with `tls_optional`, the first byte
+  decides.
 - **Plain HTTP** is loaded with its first client, because it adds a quarter to a member's start
   time.
 - **Writes.** The member's loop calls `flush` at the end of each *turn*, one round over its input,
@@ -25,7 +26,7 @@ import resource
 import socket
 import sys
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from importlib import import_module
 from types import ModuleType
@@ -107,6 +108,8 @@ class ListeningSocket:
     """Clients of other machines are always refused."""
     after_users: bool = False
     """Clients wait in the socket's queue until authentication is enabled for the first time."""
+    tls_optional: bool = False
+    """Clients may speak TLS, although the socket is not `secure`."""
 
 
 class ClientPort:
@@ -367,10 +370,20 @@ class ClientPort:
                     each.transport.close()
             yield
 
-    def refuse_tls(self, transport: asyncio.Transport) -> None:
-        """Disconnect a client that speaks TLS to a plain-text port, or TLS inside TLS."""
-        self.refusals.note(transport, TLS_IN_PLAIN, "TLS is not enabled on this port")
-        transport.close()
+    def attach_tls(
+        self, transport: asyncio.Transport, first_bytes: bytes, listener: ListeningSocket | None
+    ) -> None:
+        """Begin the handshake of a client that did not have to speak TLS. Disconnect it if it
+        speaks TLS to a plain-text port, or TLS inside TLS."""
+        if listener is None or not listener.tls_optional or self._certificates is None:
+            self.refusals.note(transport, TLS_IN_PLAIN, "TLS is not enabled on this port")
+            transport.close()
+            return
+        self.forget_client(transport, None)  # it is accepted again, as a `TlsConnection`
+        tls = self._create_protocol(replace(listener, secure=True, tls_optional=False))
+        transport.set_protocol(tls)
+        tls.connection_made(transport)
+        tls.data_received(first_bytes)
 
     def queue_flush(self, flush: Callable[[], None]) -> None:
         """Call the `flush` of a connection that has bytes to write, at the end of this turn."""
@@ -501,6 +514,7 @@ class SniffProtocol(asyncio.Protocol):
 
     def __init__(self, port: ClientPort, listener: ListeningSocket | None = None) -> None:
         self._port = port
+        self._listener = listener
         self._metrics_only = listener is not None and listener.metrics_only
         self._guarded = listener is not None and listener.guarded
         self._guests_only = listener is not None and listener.guests_only
@@ -525,7 +539,7 @@ class SniffProtocol(asyncio.Protocol):
         self._first += data
         protocol = protocol_of(self._first)
         if protocol == "tls":
-            self._port.refuse_tls(self._transport)
+            self._port.attach_tls(self._transport, self._first, self._listener)
         elif protocol != "unknown-yet":
             self._port.attach_protocol(self._transport, self._first, http2=protocol == "http2")
 

@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from conclave.node.api.handshake import ServerCertificates
 from conclave.node.api.member import OnFresh, OnOutcome, OnRenewed, OnTimeToLive, Sink
-from conclave.node.api.server import ClientPort
+from conclave.node.api.server import ClientPort, ListeningSocket
 from conclave.node.auth.passwords import COST_MIN, Passwords
 from conclave.node.auth.tokens import SimpleTokens, TokenAuthenticator, Tokens
 from conclave.node.config import ETCD_VERSION, Limits
@@ -340,6 +340,7 @@ class ServedMember:
         *,
         tls: ServerFiles | None = None,
         page_origins: Sequence[str] | None = None,
+        sockets: Sequence[ListeningSocket] = (),
     ) -> None:
         """Serve `member` from `__enter__` to `__exit__`; `port` 0 = any."""
         self._page_origins = page_origins
@@ -348,6 +349,7 @@ class ServedMember:
         self.said: list[tuple[str, dict[str, object]]] = []
         """Log lines of the port."""
         self._tls = tls
+        self._sockets = sockets
         self._loop = uvloop.new_event_loop()
         self._thread = threading.Thread(target=self._run, name="served-member")
         self.errors: list[dict[str, object]] = []
@@ -420,7 +422,7 @@ class ServedMember:
             self.member, certificates=certificates, log=log, page_origins=self._page_origins
         )
         self.member.tick()
-        return await self.member.port.start("127.0.0.1", self.port)
+        return await self.member.port.start("127.0.0.1", self.port, self._sockets)
 
     def _run(self) -> None:
         asyncio.set_event_loop(self._loop)

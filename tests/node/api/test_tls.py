@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from conclave.node.api.call import Call
+from conclave.node.api.server import ListeningSocket
 from conclave.node.config import Limits
 from conclave.node.proto import rpc
 from conclave.transport.grpc import ClientEvent, MessageReceived
@@ -347,3 +348,43 @@ def test_gateway_refuses_a_common_name_once_auth_is_enabled(
     assert status == 400
     assert text.startswith("CommonName of client sending a request against gateway")
     assert ask("/health", "")[0] == 200
+
+
+# One port with and without TLS.
+
+
+@pytest.fixture
+def mixed_member(certificates: ServerCertificates) -> Iterator[ServedMember]:
+    """A member that serves plain text, and TLS with client certificates, on one port."""
+    shared = ListeningSocket(socket.create_server(("127.0.0.1", 0)), False, tls_optional=True)
+    files = certificates.server_files(client_cert_auth=True)
+    with ServedMember(ApiMember(), tls=files, sockets=[shared]) as served:
+        yield served
+
+
+def test_port_with_optional_tls_serves_both_kinds_of_clients(
+    mixed_member: ServedMember, certificates: ServerCertificates
+) -> None:
+    address = f"localhost:{mixed_member.port}"
+
+    with ApiClient(address) as plain, ApiClient(address, certificates.client_files()) as secure:
+        plain.put(b"k", b"v")
+        found = secure.get(b"k")
+        connections = mixed_member.call(lambda: mixed_member.client_port.connections)
+
+    assert (found.kvs[0].value, connections) == (b"v", 2)
+    mixed_member.wait(lambda: not mixed_member.client_port.connections)
+
+
+def test_port_with_optional_tls_checks_client_certificates(
+    mixed_member: ServedMember, certificates: ServerCertificates
+) -> None:
+    context = ssl.create_default_context(cafile=certificates.ca)
+    plain = socket.create_connection(("127.0.0.1", mixed_member.port))
+    client = context.wrap_socket(plain, server_hostname="localhost")
+
+    with client, pytest.raises(ssl.SSLError, match="certificate required"):
+        client.recv(1)
+
+    mixed_member.wait(lambda: not mixed_member.client_port.connections)
+    assert refusal_counts(mixed_member) == {NO_CERTIFICATE: 1}
