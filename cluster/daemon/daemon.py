@@ -230,12 +230,14 @@ class Daemon:
         reconfiguration = Reconfiguration(self._commands, self._registry, paths, self._turns)
         self._turns.reconcilers += [replacement, controller, reconfiguration]
         self.supervisor.health.unfinished = lambda: [each.text for each in self._turns.unfinished()]
+        self.supervisor.health.backups = self._backups.document
         self._certificates: ConnectionCheck | None = None
         if credentials is not None and not config.target:
             from conclave.cluster.settings import connection_check  # loads cryptography
 
             check = self._certificates = connection_check.ConnectionCheck(credentials, config)
             self.supervisor.health.certificates = lambda: check.reasons(time.time())
+            self.supervisor.health.expiring = lambda now_s: check.expiries.expiring(config, now_s)
         self._commands.register(token=self._own_credential, history=self._history)
         self._meter = Meter()
         self._orphans = Orphans()

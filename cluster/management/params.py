@@ -155,8 +155,8 @@ class Transfer(Params, frozen=True):
 
 
 class Defrag(OnNodes, frozen=True):
-    """Defragment the nodes' databases, one node at a time, until one fails. A real etcd does not
-    serve requests during defragmentation."""
+    """Defragment the nodes' databases, one node at a time and the leader last, until one fails. A
+    real etcd does not serve requests during defragmentation."""
 
     timeout_ms: Milliseconds | None = None
     """Time out after this duration. Default: after 2 minutes without progress."""

@@ -23,6 +23,7 @@ from conclave.cluster.management.commands import (
     Result,
     Subject,
 )
+from conclave.cluster.management.order import S, leader_last
 from conclave.cluster.management.params import Defrag, Kill, RestartNodes, Transfer
 from conclave.cluster.management.parts import Part
 from conclave.cluster.model.document import HealthDocument
@@ -126,27 +127,21 @@ class Rolling:
         await self.until(lambda: subject.removed, START_TIMEOUT_MS, f"waiting for {name} to exit")
         raise NoSuchNode(f"{name} has been removed", hint="conclave status")
 
-    def _order(self, subjects: Sequence[Subject]) -> Iterator[list[Subject]]:
-        """Choose each subject when its turn has come, because the leader may have changed."""
-        waiting = list(subjects)
-        while waiting:
-            chosen = min(waiting, key=self._rank)
-            waiting = [each for each in waiting if each is not chosen]
-            yield [chosen]
+    def _order(self, subjects: Sequence[S]) -> Iterator[list[S]]:
+        return leader_last(self._supervisor.readiness.leadership, self._rank, subjects)
 
     def first(self, waiting: Sequence[Node]) -> Node:
         """The node whose turn has come, for a caller that knows itself which nodes wait."""
         self._waiting = [node.name for node in waiting]
-        return min(waiting, key=self._rank)
+        return next(self._order(waiting))[0]
 
-    def _rank(self, subject: Subject) -> tuple[bool, int, bool, bool]:
+    def _rank(self, subject: Subject) -> tuple[bool, int, bool]:
         """The user's order comes first. Among the nodes of one selector, those that do not serve
         come first, and the leader last. A node that the quorum needs is never left waiting."""
         nodes = self._nodes
         away = isinstance(subject, Node) and subject.state is not State.RUNNING
         needed = away and nodes.voters_up <= nodes.quorum_needed and self._is_rolling
-        leads = subject.name == self._supervisor.readiness.leadership.leader
-        return not needed, self._places[subject.name], not away, leads
+        return not needed, self._places[subject.name], not away
 
     def _check_caller(self) -> None:
         if caller_has_left():

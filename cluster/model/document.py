@@ -625,6 +625,8 @@ class Affected(TypedDict):
     ms: float
     lost_disks: NotRequired[LostDisks]
     """Only after `kill` with `lose_disk`."""
+    skipped: NotRequired[dict[str, str]]
+    """Only after `defrag` with `if_free`: node → reason. These nodes are also `unchanged`."""
 
 
 class ConditionMet(TypedDict):
