@@ -40,7 +40,7 @@ from conclave.cluster.operations.keys.plan import Plan, Tally, listed
 from conclave.cluster.operations.keys.ranges import is_transient
 from conclave.cluster.operations.keys.request import Request, joined
 from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot
-from conclave.cluster.operations.keys.writer import Limits, Writer, operations_max
+from conclave.cluster.operations.keys.writer import Limits, Writer, is_out_of_space, operations_max
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 
 OTHERS_WROTE: Final = (
@@ -213,7 +213,7 @@ class KeyRestore:
         text = f"the restore stopped after {written} of {count_of_keys(total)}: {error}"
         data: dict[str, Any] = {**report}
         hint = f"to complete it: {self.completion()}"
-        if str(error).endswith("database space exceeded"):
+        if is_out_of_space(error):
             data["cause"], hint = NOSPACE, self._free_space_hint()
         elif str(error).endswith("permission denied"):
             hint = "run the command again with a --user that may write all of these keys"

@@ -5,10 +5,11 @@
 | a guard failed                | reads the keys, leaves out those that changed, sends the rest |
 | a lease is unknown            | leaves out the keys of expired leases, sends the rest         |
 | the request is too large      | splits it                                                     |
+| the quota is exceeded         | reads the keys, because etcd may have applied it, and stops   |
 | none, or there is no leader   | sends it again: after one success, its guards fail            |
 
-Source of the limits: etcd server/etcdserver/api/v3rpc/key.go (checkTxnRequest), and
-server/etcdserver/v3_server.go (processInternalRaftRequestOnce).
+Source of the limits: etcd server/etcdserver/api/v3rpc/key.go (checkTxnRequest),
+server/etcdserver/v3_server.go (processInternalRaftRequestOnce), server/etcdserver/apply/quota.go.
 """
 
 from __future__ import annotations
@@ -69,6 +70,8 @@ def operations_max(history: History, key: bytes, wanted: int) -> int:
         except CallFailed as error:
             if "too many operations" in error.text or _is_too_large(error):
                 return False
+            if is_out_of_space(error):  # etcd 3.5 refuses even these, so assume its default
+                return count <= OPERATIONS
             raise
         return True
 
@@ -118,6 +121,10 @@ class Writer:
                 if _is_too_large(error):
                     yield from self._split(batch, send)
                     return
+                if is_out_of_space(error):
+                    self.unknown = batch
+                    self._without_changed(batch)
+                    raise
                 if "lease not found" in str(error) and (gone := self._expired(batch)):
                     self._count("expired", [each for each in batch if each.lease in gone])
                     batch, self.unknown = [each for each in batch if each.lease not in gone], ()
@@ -181,11 +188,10 @@ class Writer:
 
     def _without_changed(self, batch: list[Write]) -> list[Write]:
         """Count the writes whose guards fail, and return the others."""
-        reads = [rpc.RequestOp(request_range=rpc.RangeRequest(key=each.key)) for each in batch]
-        answer = self._client.txn(rpc.TxnRequest(success=reads))
+        answers = [self._client.range(rpc.RangeRequest(key=write.key)) for write in batch]
         rest, done, revisions = [], [], []
-        for write, response in zip(batch, answer.responses, strict=True):
-            present: kv_pb2.KeyValue | None = next(iter(response.response_range.kvs), None)
+        for write, answer in zip(batch, answers, strict=True):
+            present: kv_pb2.KeyValue | None = next(iter(answer.kvs), None)
             if (0 if present is None else present.mod_revision) == write.mod_revision:
                 rest.append(write)
             elif write.is_done(present):
@@ -198,7 +204,7 @@ class Writer:
         elif revisions:
             self._committed(done, min(revisions), max(revisions))
         else:  # a deletion does not show its revision
-            self._committed(done, self.after + 1, answer.header.revision)
+            self._committed(done, self.after + 1, answers[-1].header.revision)
         self.unknown = ()
         return rest
 
@@ -219,6 +225,10 @@ class Writer:
     def _count(self, outcome: KeyOutcome, writes: list[Write]) -> None:
         for write in writes:
             self._tally.add(outcome, write.key)
+
+
+def is_out_of_space(error: Exception) -> bool:
+    return str(error).endswith("database space exceeded")
 
 
 def _is_too_large(error: ClientError) -> bool:

@@ -1,0 +1,187 @@
+"""`kv restore` with a supervisor: times, backups, users, and connected clusters."""
+
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from datetime import UTC, datetime
+
+import pytest
+
+from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.node.client.etcd_client import ClientError
+from conclave.node.proto import auth, rpc
+from conclave.tools.cli.framework.exit import Exit
+from tests.e2e.conftest import ENGINES
+from tests.support.polling import until
+from tests.support.recovery import client_of, conclave, document, follow, keys, put
+
+pytestmark = pytest.mark.e2e
+each_engine = pytest.mark.parametrize("engine", ENGINES)
+APP = ("app/", "--prefix")
+
+
+def recorded_time(client, revision):
+    """Wait until the supervisor has seen a revision, and return a time at which that was valid."""
+
+    def seen():
+        try:
+            return client.call("kv.revision", at="0s")["revision"] == revision
+        except Conflict:
+            return False
+
+    until(seen, f"revision {revision} in the record")
+    return datetime.now(UTC).isoformat()
+
+
+def delete_app(cluster):
+    with client_of(cluster) as client:
+        client.delete_range(rpc.DeleteRangeRequest(key=b"app/", range_end=b"app0"))
+
+
+@each_engine
+@pytest.mark.first_in_ci
+def test_time_is_known_after_a_restart_but_not_after_a_restore(fresh, engine, tmp_path):
+    cluster = fresh(1, *ENGINES[engine])
+    put(cluster, "app/a", "app/b")
+    before = recorded_time(cluster.client, 3)
+    cluster.client.save_snapshot(str(file := tmp_path / "s.db"))
+    delete_app(cluster)
+    put(cluster, "later")
+    cluster.down()
+    cluster.up(*ENGINES[engine])
+
+    assert document(cluster, "kv", "restore", *APP, "--at", before, "--dry-run")["created"] == 2
+    restored = cluster.client.restore_keys("app/", prefix=True, at=before)
+
+    assert keys(cluster) == {"app/a", "app/b", "later"}
+    assert cluster.events(0, "keys.restored")[-1]["undo"] == restored["undo"]
+    cluster.client.restore_snapshot(str(file))
+    with pytest.raises(Conflict, match="is unknown"):
+        cluster.client.restore_keys("app/", prefix=True, at=before)
+
+
+@pytest.mark.long
+def test_time_is_unknown_after_a_restore_of_the_stopped_cluster(fresh, tmp_path):
+    cluster = fresh(1)
+    put(cluster, "app/a")
+    before = recorded_time(cluster.client, 2)
+    cluster.client.save_snapshot(str(file := tmp_path / "s.db"))
+    cluster.down()
+    document(cluster, "snapshot", "restore", file, "--bump-revision", "--yes")
+    cluster.up()
+
+    with pytest.raises(Conflict, match="is unknown"):
+        cluster.client.call("kv.revision", at=before)
+    document(cluster, "down", "--wipe", "--yes")
+    assert not cluster.data.exists()
+
+
+@each_engine
+@pytest.mark.long
+def test_error_after_a_compaction_names_the_backup(fresh, engine, tmp_path):
+    schedule = ("--backup-every", "1s", "--backup-to", str(tmp_path / "backups"))
+    cluster = fresh(1, *ENGINES[engine], *schedule)
+    put(cluster, "app/a", "app/\N{SNOWMAN}")
+    delete_app(cluster)
+    until(
+        lambda: any(s["revision"] == 4 for s in cluster.client.snapshots()["snapshots"]), "backup"
+    )
+    cluster.client.call("compact")
+
+    error = cluster.home.document("-c", cluster.name, "kv", "restore", *APP, "--rev", "3")
+    follow(cluster, f"{error['hint']} --yes")
+
+    assert error["exit"] == Exit.CONFLICT
+    assert keys(cluster) == {"app/a", "app/\N{SNOWMAN}"}
+    assert cluster.client.restore_keys("\udcff", snapshot="latest")["snapshot"]
+
+
+@each_engine
+@pytest.mark.long
+def test_hint_for_a_full_database_keeps_the_revision(fresh, engine):
+    cluster = fresh(1, *ENGINES[engine], "--quota-backend-bytes", "4MiB")
+    put(cluster, "app/a", "app/b")
+    delete_app(cluster)
+    with client_of(cluster) as client, pytest.raises(ClientError, match="space exceeded"):  # noqa: PT012
+        while True:
+            client.put(rpc.PutRequest(key=b"large", value=bytes(200_000)))
+
+    error = cluster.home.document("-c", cluster.name, "kv", "restore", *APP, "--rev", "3", "--yes")
+    follow(cluster, f"{error['hint']} --yes")
+
+    assert keys(cluster) == {"app/a", "app/b", "large"}
+
+
+@each_engine
+@pytest.mark.long
+def test_user_of_one_prefix_restores_it_over_tls(fresh, engine):
+    cluster = fresh(1, *ENGINES[engine], "--tls")
+    put(cluster, "app/a", "app/b")
+    delete_app(cluster)
+    permission = auth.Permission(permType=auth.Permission.READWRITE, key=b"app/", range_end=b"app0")
+    with client_of(cluster) as client:
+        for name in ("root", "app"):
+            client.change_auth("RoleAdd", rpc.AuthRoleAddRequest(name=name))
+            client.change_auth("UserAdd", rpc.AuthUserAddRequest(name=name, password="secret"))
+            client.change_auth("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=name))
+        grant = rpc.AuthRoleGrantPermissionRequest(name="app", perm=permission)
+        client.change_auth("RoleGrantPermission", grant)
+        client.change_auth("AuthEnable", rpc.AuthEnableRequest())
+    restore = ("kv", "restore", "--prefix", "--rev", "3", "--yes")
+
+    assert "--user" in conclave(cluster, *restore, "app/").stderr
+    assert "permission denied" in conclave(cluster, *restore, "", "--user", "app:secret").stderr
+    done = document(cluster, *restore, "app/", "--user", "app:secret")
+
+    assert done["created"] == 2
+    assert done["undo"].endswith(f"-c {cluster.name} --user app")
+    cluster.client.authenticate("root", "secret")
+    assert cluster.client.restore_keys("app/a", revision=1, delete_extras=True)["deleted"] == 1
+
+
+@pytest.mark.long
+def test_connected_cluster_needs_the_permission_for_maintenance(fresh):
+    external = fresh(1, *ENGINES["etcd"])
+    home, connect = external.home, ("connect", "prod", "--endpoints", external.endpoints[0])
+    put(external, "app/a")
+    try:
+        home.done(*connect)
+        before = recorded_time(home.client("prod"), 2)
+        delete_app(external)
+        command = ("-c", "prod", "kv", "restore", *APP, "--at", before, "--yes")
+        with pytest.raises(BadRequest, match="connected only for observation"):
+            home.client("prod").restore_keys("app/a", revision=2)
+
+        follow(external, home.document(*command)["hint"])
+
+        assert home.document(*command)["created"] == 1
+        assert home.client("prod").restore_keys("app/a", revision=1, delete_extras=True)["deleted"]
+    finally:
+        home("rm", "prod", "--yes")
+
+
+@each_engine
+@pytest.mark.long
+def test_restore_goes_on_when_the_leader_is_killed(fresh, engine):
+    cluster = fresh(3, *ENGINES[engine])
+    with client_of(cluster) as client:
+        for start in range(0, 20_000, 100):
+            puts = (rpc.PutRequest(key=b"app/%d" % n) for n in range(start, start + 100))
+            request = rpc.TxnRequest(success=[rpc.RequestOp(request_put=each) for each in puts])
+            revision = client.txn(request).header.revision
+    delete_app(cluster)
+    leader = cluster.pid(cluster.leader)
+    first = rpc.WatchCreateRequest(key=b"app/0", start_revision=revision + 2)
+
+    with ThreadPoolExecutor() as threads, client_of(cluster) as client:
+        restore = threads.submit(
+            cluster.client.restore_keys, "app/", prefix=True, revision=revision
+        )
+        with closing(client.watch(first)) as responses:
+            next(each for each in responses if each.events)
+        os.kill(leader, signal.SIGKILL)
+
+    assert (restore.result()["created"], restore.result()["conflicts"]) == (20_000, 0)
+    cluster.heal()
+    assert len(keys(cluster)) == 20_000
