@@ -34,6 +34,8 @@ class Listener(NamedTuple):
     """Whether it only serves metrics and health checks."""
     after_users: bool
     """Whether its clients wait until authentication is enabled."""
+    tls_optional: bool
+    """Whether a URL with TLS has the same address as `url`, which has none."""
 
 
 class Listeners:
@@ -51,19 +53,13 @@ class Listeners:
             self.peers: list[tuple[socket.socket, Url]] = []
             """They do not listen yet, so that a member that starts too need not wait for them."""
             undo.callback(self.close)
-            for urls, metrics_only in (
-                (settings.client_urls, False),
-                (settings.metrics_urls, True),
-            ):
-                for url in urls:
-                    bound = bind(url)
-                    waits = url in settings.closed_without_users
-                    self.clients.append(Listener(bound, _as_bound(url, bound), metrics_only, waits))
+            clients = self._bind_clients(settings.client_urls, settings, metrics_only=False)
+            metrics = self._bind_clients(settings.metrics_urls, settings, metrics_only=True)
             for url in settings.peer_listen_urls:
                 self._bind_peer(url, settings, former_peer_port)
             undo.pop_all()
         peers = tuple(url for _, url in self.peers)
-        self.settings = _with_ports(settings, peers, self.clients)
+        self.settings = _with_ports(settings, peers, clients, metrics)
         """The settings with the ports that the system chose."""
 
     def close(self) -> None:
@@ -73,6 +69,27 @@ class Listeners:
             if url.unix:
                 with suppress(OSError):
                     os.unlink(url.path)
+
+    def _bind_clients(
+        self, urls: Sequence[Url], settings: Settings, *, metrics_only: bool
+    ) -> tuple[Url, ...]:
+        """Bind the URLs, and return them with their ports. As in etcd, a URL with TLS shares the
+        socket of a URL without TLS at its address."""
+        fixed = [url for url in urls if not url.any_port]
+        shared = {url.address for url in fixed if url.secure}
+        shared &= {url.address for url in fixed if not url.secure}
+        served = []
+        for url in urls:
+            if url.secure and url.address in shared:
+                served.append(url)
+                continue
+            bound = bind(url)
+            served.append(_as_bound(url, bound))
+            waits = url in settings.closed_without_users
+            self.clients.append(
+                Listener(bound, served[-1], metrics_only, waits, url.address in shared)
+            )
+        return tuple(served)
 
     def _bind_peer(self, url: Url, settings: Settings, former_port: int) -> None:
         for each in _narrowed(url, settings):
@@ -146,10 +163,8 @@ def _as_bound(url: Url, bound: socket.socket) -> Url:
 
 
 def _with_ports(
-    settings: Settings, peers: tuple[Url, ...], listeners: Sequence[Listener]
+    settings: Settings, peers: tuple[Url, ...], clients: tuple[Url, ...], metrics: tuple[Url, ...]
 ) -> Settings:
-    clients = tuple(each.url for each in listeners if not each.metrics_only)
-
     def advertised(url: Url) -> Url:
         """Return the URL to advertise, with the chosen port of a listener with the same scheme."""
         if url.unix or url.port:
@@ -164,7 +179,7 @@ def _with_ports(
     return replace(
         settings,
         client_urls=clients,
-        metrics_urls=tuple(each.url for each in listeners if each.metrics_only),
+        metrics_urls=metrics,
         advertised_urls=tuple(map(advertised, settings.advertised_urls)),
         peer_listen_urls=peers,
     )

@@ -214,7 +214,11 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
     name_process(NAME)
     listening_sockets = tuple(
         ListeningSocket(
-            each.socket, each.url.secure, each.metrics_only, after_users=each.after_users
+            each.socket,
+            each.url.secure,
+            each.metrics_only,
+            after_users=each.after_users,
+            tls_optional=each.tls_optional,
         )
         for each in listeners.clients
     )

@@ -276,9 +276,6 @@ def _tls(
     secure = [url for url in urls if url.secure]
     if not secure:
         return None
-    plain = {url.address for url in urls if not url.secure}
-    if both := {url.address for url in secure if url.unix or url.port} & plain:
-        raise Refused(f"client URLs at {min(both)} use the same port with and without TLS")
     crl_file, hosts = parsed.text("client-crl-file"), parsed.text("client-cert-allowed-hostname")
     files = ServerFiles(
         cert_file=str(generated_certs / "server.crt")

@@ -57,6 +57,24 @@ def test_ports_that_were_named_stay(opened: list[Listeners]) -> None:
     )
 
 
+@pytest.mark.parametrize("schemes", [("unix", "unixs"), ("unixs", "unix")])
+def test_urls_with_and_without_tls_share_a_socket(
+    opened: list[Listeners],
+    schemes: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    urls = tuple(f"{scheme}://localhost:1" for scheme in schemes)
+
+    listeners = listeners_of(opened, *client_flags(",".join(urls), urls[0]), "--auto-tls")
+    opened.pop().close()
+
+    [client] = listeners.clients
+    assert (client.url.secure, client.tls_optional) == (False, True)
+    assert set(texts(listeners.settings.client_urls)) == set(urls)
+
+
 def test_chosen_peer_port_is_the_former_one_if_that_is_free(opened: list[Listeners]) -> None:
     first = listeners_of(opened, *client_flags(ANY, ANY))
     former = first.settings.peer_listen_urls[0].port

@@ -127,13 +127,6 @@ def test_keepalive_of_zero_is_off() -> None:
             [*HTTPS, "--cert-file=c", "--key-file=k", "--client-cert-allowed-hostname=h"],
             "--trusted-ca-file",
         ),
-        (
-            [
-                "--listen-client-urls=http://127.0.0.1:1,https://127.0.0.1:1",
-                "--advertise-client-urls=http://127.0.0.1:1",
-            ],
-            "127.0.0.1:1 use the same port with and without TLS",
-        ),
     ],
 )
 def test_refused(arguments: list[str], text: str) -> None:
