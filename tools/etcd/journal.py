@@ -3,7 +3,7 @@
 Most lines are conclave's own events. Lines that other programs wait for have etcd's text: clients
 are served, a signal was received, or why the start failed.
 
-    {"level":"info","ts":"2026-11-23T06:20:22.268114Z","msg":"ready to serve client requests"}
+    {"level":"info","ts":"2026-11-23T06:20:22.268114Z","caller":"etcd/program.py:9","msg":"…"}
 
 As in etcd, "ready" means that the client port is open, there is a leader, and the cluster knows the
 name of this member. If an output cannot take a line without blocking, the line is dropped.
@@ -16,6 +16,7 @@ from __future__ import annotations
 import json
 import os
 import select
+import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
@@ -56,7 +57,7 @@ class Journal:
         """Write one line."""
         if LEVELS.index(level) < self._least:
             return
-        line = self._line(stamp(self._clock()), level, message, facts or {}).encode()
+        line = self._line(stamp(self._clock()), level, _caller(), message, facts or {}).encode()
         for descriptor in self._descriptors:
             if not _try_write(descriptor, line):
                 self.dropped += 1
@@ -83,7 +84,10 @@ class Journal:
 
     def log(self, event: str, **facts: object) -> None:
         """Write an event that is only of interest in the log."""
-        self.write("info", event, facts)
+        if event == "client.refused":
+            self.write("warn", "rejected connection on client endpoint", facts)
+        else:
+            self.write("info", event, facts)
 
     def notes(self, notes: Iterable[Note]) -> None:
         """Write the notes of the Raft core."""
@@ -125,6 +129,14 @@ def _try_write(descriptor: int, line: bytes) -> bool:
     return True
 
 
+def _caller() -> str:
+    """Return the place that logs, as zap names it: the directory, the file and the line."""
+    frame = sys._getframe(1)
+    while frame.f_code.co_filename == __file__ and frame.f_back is not None:
+        frame = frame.f_back
+    return "/".join(frame.f_code.co_filename.split("/")[-2:]) + f":{frame.f_lineno}"
+
+
 def stamp(wall: float) -> str:
     """Return a time as etcd writes it, in UTC."""
     micros = int(wall * 1e6)
@@ -133,15 +145,19 @@ def stamp(wall: float) -> str:
     )
 
 
-def json_line(moment: str, level: str, message: str, facts: Mapping[str, object]) -> str:
-    document = {"level": level, "ts": moment, "msg": message, **facts}
+def json_line(
+    moment: str, level: str, caller: str, message: str, facts: Mapping[str, object]
+) -> str:
+    document = {"level": level, "ts": moment, "caller": caller, "msg": message, **facts}
     return json.dumps(document, separators=(",", ":"), default=str) + "\n"
 
 
-def console_line(moment: str, level: str, message: str, facts: Mapping[str, object]) -> str:
+def console_line(
+    moment: str, level: str, caller: str, message: str, facts: Mapping[str, object]
+) -> str:
     """Return a line in zap's console format."""
     rest = f"\t{json.dumps(dict(facts), default=str)}" if facts else ""
-    return f"{moment}\t{level}\t{message}{rest}\n"
+    return f"{moment}\t{level}\t{caller}\t{message}{rest}\n"
 
 
 LINES = {"json": json_line, "console": console_line}

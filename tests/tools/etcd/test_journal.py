@@ -82,6 +82,21 @@ def test_signal_and_removal_have_etcds_text(written: Written) -> None:
     assert "the member has been permanently removed from the cluster" in messages
 
 
+def test_line_names_the_place_that_logs(written: Written) -> None:
+    written.journal.report("node.cleared")
+
+    place, _, number = json.loads(written.text())["caller"].partition(":")
+    assert (place, number.isdigit()) == ("etcd/test_journal.py", True)
+
+
+def test_refused_client_is_a_warning_with_etcds_text(written: Written) -> None:
+    written.journal.log("client.refused", cause="not tls")
+
+    line = json.loads(written.text())
+    assert (line["level"], line["cause"]) == ("warn", "not tls")
+    assert line["msg"] == "rejected connection on client endpoint"
+
+
 def test_closed_log_target_does_not_block() -> None:
     reader, writer = os.pipe()
     os.close(reader)
@@ -119,8 +134,11 @@ def test_forms() -> None:
     moment = stamp(1_000_000_000.000001)
 
     assert moment == "2001-09-09T01:46:40.000001Z"
-    assert json_line(moment, "info", "m", {"a": 1}) == (
-        '{"level":"info","ts":"2001-09-09T01:46:40.000001Z","msg":"m","a":1}\n'
+    assert json_line(moment, "info", "d/f.py:1", "m", {"a": 1}) == (
+        '{"level":"info","ts":"2001-09-09T01:46:40.000001Z","caller":"d/f.py:1","msg":"m","a":1}\n'
     )
-    assert console_line(moment, "info", "m", {"a": 1}) == f'{moment}\tinfo\tm\t{{"a": 1}}\n'
-    assert console_line(moment, "info", "m", {}) == f"{moment}\tinfo\tm\n"
+    assert (
+        console_line(moment, "info", "d/f.py:1", "m", {"a": 1})
+        == f'{moment}\tinfo\td/f.py:1\tm\t{{"a": 1}}\n'
+    )
+    assert console_line(moment, "info", "d/f.py:1", "m", {}) == f"{moment}\tinfo\td/f.py:1\tm\n"
