@@ -21,7 +21,8 @@ pytestmark = pytest.mark.e2e
 @pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", ["conclave", "etcd"])
 def test_defrag_frees_space_and_is_a_fault_of_drills(tmp_path: Path, engine: str) -> None:
-    drill = {"steady": STEADY, "workload": WORKLOAD, "steps": [{"defrag": "leader"}]}
+    steps = [{"defrag": "leader"}, {"defrag": {"nodes": "all", "if_free": "100%"}}]
+    drill = {"steady": STEADY, "workload": WORKLOAD, "steps": steps}
     (tmp_path / "d.json").write_text(json.dumps(drill))
     with at_home(tmp_path) as home, Cluster.up(1, ephemeral=True, engine=engine) as cluster:
         name = cluster.client.name
@@ -37,9 +38,9 @@ def test_defrag_frees_space_and_is_a_fault_of_drills(tmp_path: Path, engine: str
             assert client.status().dbSize < 1_000_000
     assert done["done"] == ["n1"]
     assert report["outcome"] == "passed", report["reasons"]
-    assert [(each["text"], each["harmful"]) for each in report["injections"]] == [
-        ("defrag leader → n1", True)
-    ]
+    whole, skipped = report["injections"]
+    assert (whole["text"], whole["harmful"]) == ("defrag leader → n1", True)
+    assert "n1" not in skipped["text"]
 
 
 @pytest.mark.parametrize("engine", [pytest.param("conclave", marks=pytest.mark.long), "etcd"])

@@ -71,7 +71,7 @@ EXAMPLES = {
     "pause": ["pause: {nodes: leader, for: 3s}"],
     "resume": ["resume"],
     "transfer": ["transfer", "transfer: n3"],
-    "defrag": ["defrag: leader", "defrag: {nodes: all, timeout: 10m}"],
+    "defrag": ["defrag: leader", "defrag: {nodes: all, timeout: 10m, if_free: 30%}"],
     "add": ["add", "add: {learner: true}"],
     "promote": ["promote"],
     "remove": ["remove: any-follower"],

@@ -32,7 +32,7 @@ Value = TypeVar("Value", bound=msgspec.Struct)
 UNITS: Final = ("_ms", "_bytes")
 RATES: Final = frozenset({"rate", "linearizable", "serializable", "operations_min"})
 SHARES: Final = frozenset(
-    {"loss", "duplicate", "reorder", "corrupt", "cpu", "failed_max"},
+    {"loss", "duplicate", "reorder", "corrupt", "cpu", "failed_max", "if_free"},
 )
 
 

@@ -115,14 +115,8 @@ class Transfer(api.Transfer, Command, frozen=True):
     attempts: ClassVar[int] = 5
 
 
-class Defrag(api.OnNodes, Command, frozen=True):
-    """Defragment the nodes' databases, one node at a time and the leader last, until one fails. A
-    real etcd does not serve requests during defragmentation."""
-
-    # It has no `if_free`, because the report would list a fault that may not have happened.
+class Defrag(api.Defrag, Command, frozen=True):
     must_change: ClassVar[bool] = True
-    timeout_ms: api.Milliseconds | None = None
-    """Time out after this duration. Default: after 2 minutes without progress."""
 
 
 class Add(api.Add, Command, frozen=True):

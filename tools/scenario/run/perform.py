@@ -263,7 +263,7 @@ class Performer:
         answer = self._call(step)
         if isinstance(step, DataStep) and not answer.get("done"):
             raise BadRequest("the cluster has not lost its majority", hint="use 'replace' instead")
-        if step.must_change and not answer.get("done"):
+        if step.must_change and not (answer.get("done") or answer.get("skipped")):
             rows = {row["name"]: row["state"] for row in (*status["nodes"], *status["services"])}
             states = ", ".join(
                 f"{name} is {rows.get(name, 'unchanged')}" for name in answer["resolved"]
