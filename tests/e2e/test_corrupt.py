@@ -96,3 +96,18 @@ def test_disarmed_member_serves_until_the_next_comparison(fresh: Fresh) -> None:
     cluster.client.restart([victim])
 
     cluster.await_event(before, "node.corrupt", victim)
+
+
+@pytest.mark.long
+def test_hints_in_a_cluster_of_two_keep_the_chosen_data(fresh: Fresh) -> None:
+    cluster = fresh(2)
+    home, chosen, victim = cluster.home, ("-c", cluster.name), corrupted(cluster)
+    cluster.await_true(lambda: "no majority" in home("status", *chosen).stdout, "the verdict")
+
+    assert home("replace", victim, "--timeout", "5s", *chosen).returncode
+
+    line = home("status", *chosen).stdout.splitlines()[-1]
+    assert "conclave replace" not in line
+    assert home.shell(line[line.index("conclave ") :]).returncode == 0
+    cluster.client.wait("healthy")
+    assert Etcdctl([cluster.endpoint(victim)]).done("get", KEY.decode()).endswith("\nsound\n")

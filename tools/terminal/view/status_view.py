@@ -76,7 +76,7 @@ def status_lines(
     problems = [
         *lost_installation(document),
         *unexpected_ends(nodes),
-        *(() if connection else corrupt_states(nodes)),
+        *(() if connection else corrupt_states(document)),
         *full_store(nodes, free_space_hint(connection is None or connection["maintenance"])),
     ]
     name = printable(document["cluster"])
@@ -189,18 +189,37 @@ def external_members(document: StatusDocument, paint: Paint = PLAIN) -> list[str
     return lines
 
 
-def corrupt_states(nodes: Sequence[NodeDocument]) -> list[str]:
-    """Members that refuse clients because their data is corrupt, with the next step."""
+def corrupt_states(document: StatusDocument) -> list[str]:
+    """Members that refuse clients because their data differs, with the next step.
+
+    If no majority agrees, the node with the right data is `corrupt` too. So a node is named for a
+    replacement only while a majority is not corrupt.
+    """
+    nodes, quorum = document["nodes"], document["quorum"]
     names = [printable(node["name"]) for node in nodes if "corrupt" in node["faults"]]
-    if len(names) > 1 and len(names) == sum("alarm" in node["faults"] for node in nodes):
+    others = [e for e in nodes if "corrupt" not in e["faults"] and e["role"] != "learner"]
+    sound = sum(each["state"] == "running" for each in others)
+    sound += sum(e["up"] and not e["learner"] for e in document.get("external_members", ()))
+    if not names or sound >= quorum["needed"]:
         return [
-            "the members' data is inconsistent and no majority agrees, so none serves clients: "
-            "conclave replace NODE for the one with wrong data, then conclave alarm disarm --force"
+            f"{name}: corrupt: its data differs from the others, so it refuses clients: "
+            f"conclave replace {name}"
+            for name in names
         ]
+    if quorum["voters"] == 1 and document.get("operation") == "replace":
+        return [
+            f"{names[0]} has the only copy of the data, so keep it. Its alarm blocks the "
+            "replacement of the other node: conclave alarm disarm --force"
+        ]
+    text = "the members' data is inconsistent and no majority agrees"
+    for verb, states in (("resume", {"paused"}), ("start", {"stopped", *ENDED})):
+        if away := [printable(each["name"]) for each in others if each["state"] in states]:
+            return [f"{text}; another voter can decide: conclave {verb} {' '.join(away)}"]
+    if quorum["voters"] == 1:
+        return [f"{names[0]}: corrupt: it refuses clients, and no other voter has the data"]
     return [
-        f"{name}: corrupt: its data differs from the others, so it refuses clients: "
-        f"conclave replace {name}"
-        for name in names
+        f"{text}, so none serves clients: conclave replace NODE for only the one with wrong data, "
+        "then conclave alarm disarm --force"
     ]
 
 

@@ -165,6 +165,28 @@ def test_status_lines_states_that_differ_without_a_majority() -> None:
     assert not any("conclave replace n1" in line for line in lines)
 
 
+def test_status_lines_do_not_offer_to_replace_the_only_copy() -> None:
+    """In a cluster of two, n2 is being replaced. n1 still has the alarm of the whole cluster."""
+    kept = node_document("n1", role="leader", faults=["corrupt", "alarm"])
+    quorum = {"voters": 1, "needed": 1, "up": 1}
+    joining = node_document("n2", role="learner", state="starting")
+
+    for nodes in ((kept,), (kept, joining)):
+        line = status_lines(status_document(*nodes, quorum=quorum, operation="replace"))[-1]
+
+        assert "conclave replace" not in line
+        assert line.endswith("conclave alarm disarm --force")
+
+
+def test_status_lines_let_a_node_that_is_down_decide_whose_data_is_right() -> None:
+    torn = [node_document(name, faults=["corrupt", "alarm"]) for name in ("n1", "n2")]
+
+    line = status_lines(status_document(*torn, node_document("n3", state="stopped")))[-1]
+
+    assert "conclave replace" not in line
+    assert line.endswith("conclave start n3")
+
+
 def test_members_that_etcdctl_has_added_are_named() -> None:
     document = status_document(
         external_members=[
