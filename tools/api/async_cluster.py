@@ -92,7 +92,7 @@ class AsyncCluster:
         """The same cluster with blocking methods."""
 
     @classmethod
-    def up(cls, nodes: int = 3, **settings: Any) -> AsyncResource[Self]:
+    def up(cls, nodes: int | None = None, **settings: Any) -> AsyncResource[Self]:
         """Start a cluster or connect to a running one, like `Cluster.up`."""
         return AsyncResource(lambda: cls(Cluster.up(nodes, **settings)), cls._leave)
 

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
+from conclave.cluster.client.stored import usual_size
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.backup import (
     LATEST,
@@ -100,7 +101,7 @@ class Cluster(Nodes):
     @classmethod
     def up(
         cls,
-        nodes: int = 3,
+        nodes: int | None = None,
         *,
         name: str | None = None,
         ready_timeout: Duration | None = None,
@@ -112,6 +113,7 @@ class Cluster(Nodes):
         Its writes survive a crash of all nodes, but not a power failure (`unsafe_no_fsync`).
 
         Args:
+            nodes: by default as many as the cluster has, and 3 for a new one.
             name: by default `default`; an ephemeral cluster gets a unique name.
             ready_timeout: for the whole start; by default 30 s without progress.
             settings: other fields of `ClusterConfig`, such as `ephemeral=True`, or
@@ -127,6 +129,9 @@ class Cluster(Nodes):
             settings.setdefault("unsafe_no_fsync", True)
         engine, leader_loss = settings.get("engine", "conclave"), settings.get("leader_loss")
         usual = default_config(name, engine, leader_loss)
+        if nodes is None:
+            ephemeral = bool(settings.get("ephemeral"))
+            nodes = usual_size(name, settings.get("directory", ""), ephemeral=ephemeral)
         config = replace(usual, nodes=nodes, **settings)
         owner = os.getpid() if config.ephemeral else None
         timeout_s = None if ready_timeout is None else seconds(ready_timeout)

@@ -9,21 +9,17 @@ from typing import Any, get_args
 import click
 
 from conclave.cluster.client.launch import with_absolute_directory
-from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.client.stored import stored_cluster
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.state import RestartPolicy
 from conclave.cluster.settings.config import (
     ANY_PORTS,
     ClusterConfig,
     EngineName,
-    Identity,
     LeaderLoss,
     Transport,
     check_new_backup_directory,
-    load,
     other_kind,
-    paths_of,
-    read_fallback,
 )
 from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
 from conclave.tools.settings.click_types import FILE, PathType, duration
@@ -252,16 +248,6 @@ def size_of(options: Mapping[str, Any]) -> int | None:
         raise click.UsageError(f"conflicting node counts: {size} and -n {nodes}")
     chosen = size if size is not None else nodes
     return None if chosen is None else int(chosen)
-
-
-def stored_cluster(config: ClusterConfig) -> tuple[ClusterConfig, Identity] | None:
-    """The last settings that worked, or those of a start in progress; None = a new cluster."""
-    known = describe(config.name)
-    if known.state == "running":
-        fallback = read_fallback(path := known.directory / "cluster.json")
-        return load(path, falls_back=fallback is not None and fallback.is_due)
-    # Settings that an ephemeral cluster left behind when it was killed do not count.
-    return None if config.ephemeral else load(paths_of(config).config)
 
 
 def port_base(text: str | None) -> int | None:
