@@ -64,7 +64,9 @@ def revision_at(timeline: Timeline, moment: float | datetime, now_s: float) -> R
         time_s, wanted = now_s - moment, text(now_s - moment)
     unknown = f"the revision at {wanted} is unknown"
     if timeline.behind or not timeline.entries:
-        raise Conflict(f"{unknown}: the members have reported none so far", hint=OTHER_SOURCES)
+        raise Conflict(
+            f"{unknown}: the members have not reported their revision", hint=OTHER_SOURCES
+        )
     if (entry := timeline.before(time_s)) is None:
         first = timeline.entries[0]
         raise Conflict(
