@@ -121,7 +121,8 @@ class StatusWriter:
         return now - marks[0][1] if marks else 0.0
 
     def _publish_name(self) -> None:
-        if self._publishing or not self._loop.leader or self._check_published():
+        # Look even while a proposal is open: one that arrives in a snapshot is never answered.
+        if not self._loop.leader or self._check_published() or self._publishing:
             return
         self._publishing = True
         spec = self._spec

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from conclave.node.config import Limits
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import Refusal
@@ -85,6 +86,28 @@ def test_published_is_reported_once_with_a_leader_and_a_roster_entry(page: Path)
 
     assert without_leader == []
     assert reported == ["published"]
+
+
+def test_name_that_arrives_in_a_snapshot_is_reported_at_once(page: Path) -> None:
+    """Its proposal gets no answer until it times out."""
+    cluster = MemberCluster(limits=Limits(snapshot_count=4, log_entries_kept=1))
+    leader = cluster.elect()
+    node = cluster.followers()[0]
+    reported: list[str] = []
+    writer = writer_of(node, page, reported)
+    writer.tick(cluster.now)
+    node.turn()
+    leader.turn()
+    cluster.cut_off(node.id)
+    for number in range(20):
+        leader.put(b"%d" % number, b"v")
+    cluster.until(lambda: leader.parts.disk.first_index() > node.applied + 10)
+
+    cluster.network.heal()
+    cluster.converge()
+    run(cluster, writer, 50)
+
+    assert (reported, node.parts.proposals.pending) == (["published"], 1)
 
 
 def test_configured_addresses_are_published(page: Path) -> None:
