@@ -84,7 +84,8 @@ class Member(Protocol):
     @abstractmethod
     def has_leader(self) -> bool:
         """Whether there is a leader. As in etcd, a leader still counts for an election timeout
-        after its death, so that requests during a failover are not refused."""
+        after its death, so that requests during a failover are not refused. The same holds for the
+        first election after this member's start, during which etcd does not serve yet."""
 
     @property
     @abstractmethod

@@ -103,8 +103,9 @@ class Loop:
         self.figures = LoopFigures()
         self._turns_at_tick = 0
         self.leaderless_since = started_at
-        self.failover_deadline = started_at
-        """After the leader's connection has ended: the time by which a new leader is expected."""
+        self.failover_deadline = started_at + 2 * self.timers.election_seconds
+        """The time by which a leader is expected: after the start, or after the leader's connection
+        has ended."""
 
     # -- for the owner -------------------------------------------------------------------------
 
@@ -487,6 +488,7 @@ class Loop:
             parts.transfers.leader_is(soft.leader)
             if soft.leader:
                 self.figures.leader_changes += 1
+                self.failover_deadline = now
             self.on_change()
         if soft.role == Role.LEADER and before.role != Role.LEADER:
             parts.reporter.report("leader.elected", term=soft.term)

@@ -132,6 +132,18 @@ def test_ended_leader_counts_as_present_for_an_election_timeout() -> None:
     assert (at_first, survivor.member.has_leader) == (True, False)
 
 
+def test_starting_member_expects_a_leader_for_one_election() -> None:
+    """Go clients that require a leader cancel their watches for good if they are refused."""
+    cluster = MemberCluster(start=False)
+    node = cluster[1]
+    node.start()
+
+    at_first = node.member.has_leader
+    cluster.tick(2 * TICKS.election + 1)
+
+    assert (at_first, node.member.has_leader) == (True, False)
+
+
 # Bounds.
 
 
