@@ -193,8 +193,10 @@ class Loop:
         frames = parts.mesh.receive(FRAMES_PER_TURN)
         self._more_frames = len(frames) == FRAMES_PER_TURN
         now_ns = int(parts.host_clock() * 1e9)
-        step = parts.core.step
+        step, ignored = parts.core.step, parts.connections.ignored
         for frame in frames:
+            if frame.sender in ignored:
+                continue
             if frame.channel is Channel.BULK:
                 parts.snapshots.receive(frame.sender, frame.payload, now)
                 continue

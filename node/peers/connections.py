@@ -4,7 +4,8 @@ The *mesh* is the transport between members. A *call* is a message that is not p
 (`node.peers.messages`). Three cases need more than the configuration:
 
 - **Removed members** get a `RemovalNotice` and stay connected for a second, so that the notice is
-  sent before the socket closes. A member that was down gets it when it reconnects.
+  sent before the socket closes. A member that was down gets it when it reconnects. Its own
+  messages are ignored: after `--force-new-cluster`, it may lead the other removed members.
 - **Joining members** have no configuration before their first snapshot. Until then they accept
   messages from all members that they were started with.
 - **Returning members** may not know the current leader, because members changed while they were
@@ -66,6 +67,8 @@ class Connections:
         self._provisional: set[int] = set()
         self._disconnect_at: dict[int, float] = {}
         """Removed members that are still connected."""
+        self.ignored: set[int] = set()
+        """Removed members that have reconnected. The loop drops their frames."""
 
     def set_configuration(self, conf: ConfState) -> None:
         """Connect to the members of `conf` and disconnect all others at once."""
@@ -94,6 +97,7 @@ class Connections:
         self._mesh.refresh()
         for peer in filter(self._removed, self._mesh.take_unknown_peers()):
             self._mesh.add_peer(peer)
+            self.ignored.add(peer)
             self._disconnect_at[peer] = now + REMOVAL_NOTICE_SECONDS
         for peer, until in list(self._disconnect_at.items()):
             self._call(peer, [RemovalNotice()])

@@ -9,8 +9,10 @@ from conclave.node.machine import errors
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import Refusal
+from conclave.node.peers.connections import REMOVAL_NOTICE_SECONDS
 from conclave.node.peers.messages import ChangeAsk, ChangeReply
 from conclave.node.proto import rpc
+from conclave.node.raft.message import Heartbeat
 from conclave.node.raft.ready import Role
 from conclave.node.requests.member_changes import VERDICTS
 from tests.support.member_cluster import Call, MemberCluster, Node, Outcome
@@ -174,6 +176,27 @@ def test_removed_member_is_notified(victim: str) -> None:
     cluster.until(lambda: gone.id not in at.process.mesh.peers())
     assert gone.id not in cluster.elect().parts.conf.voters
     assert all(isinstance(put.answer, Answer) for put in cluster.put(3))
+
+
+def test_removed_member_that_returns_as_a_leader_is_ignored() -> None:
+    """After --force-new-cluster, the removed members may have a quorum of their own."""
+    cluster = MemberCluster(3)
+    leader = cluster.elect()
+    named(cluster)
+    gone = cluster.followers()[0]
+    gone.kill()
+    ask(cluster, leader, REMOVE, gone.id)
+    cluster.until(lambda: gone.id not in leader.process.mesh.peers())
+    term = leader.parts.core.term
+
+    gone.start()
+    for _ in range(int(REMOVAL_NOTICE_SECONDS / cluster.tick_seconds)):
+        heartbeat = Heartbeat(sender=gone.id, to=leader.id, term=term + 5, commit=0)
+        gone.parts.peers.send([heartbeat], int(cluster.now * 1e9))
+        cluster.tick()
+
+    assert gone.parts.member_changes.removed
+    assert leader.parts.core.term == term
 
 
 def test_removed_member_answers_the_client_that_requested_its_removal() -> None:
