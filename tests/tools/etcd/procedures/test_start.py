@@ -33,7 +33,6 @@ from tests.node.storage.test_snapshot_file import version
 from tests.support.etcdutl import etcdutl
 from tests.support.small_disk import leave_free, run_on_small_disk
 
-
 THREE = ",".join(f"m{n}=http://127.0.0.1:{n}" for n in (1, 2, 3))
 FORCE = "--force-new-cluster"
 
