@@ -1,27 +1,36 @@
 """Fast path for *bulk txns*, with which clients load many keys.
 
-A bulk txn only puts values under different keys. It has no compares, leases or options, and is
-small enough for one step. So its form is valid, and it needs no plan. The result is identical to
-that of `node.machine.txn` byte by byte.
+A bulk txn only puts values under different keys. It has no leases or options, and is small enough
+for one step. It has no compares, or one *guard* for each put: the key's expected mod_revision. So
+its form is valid, and it needs no plan. The result is identical to that of `node.machine.txn` byte
+by byte.
 """
 
 from __future__ import annotations
 
+from operator import attrgetter
+
 from google.protobuf.message import EncodeError
 
 from conclave.node.machine.change import Change
+from conclave.node.machine.record import main_of
 from conclave.node.machine.steps import STEP_BYTES, STEP_KEYS
 from conclave.node.machine.wire import field, revision_header
 from conclave.node.proto import rpc
 from conclave.node.proto.bulk_pb2 import MergedTxn
 
+_FORM = attrgetter("key", "range_end", "target", "result")
+_MOD, _EQUAL = rpc.Compare.MOD, rpc.Compare.EQUAL
+
 
 def puts_of(request: rpc.TxnRequest, size: int) -> dict[bytes, bytes] | None:
     """Return the keys and values of a txn of `size` bytes, in order; None = not a bulk txn."""
-    if size > STEP_BYTES or request.compare or request.failure:
+    if size > STEP_BYTES or request.failure:
         return None
     count = len(request.success)
     if not 1 < count <= STEP_KEYS:  # a single put would gain nothing
+        return None
+    if len(request.compare) not in (0, count):
         return None
     try:
         encoded = request.SerializeToString()
@@ -33,7 +42,18 @@ def puts_of(request: rpc.TxnRequest, size: int) -> dict[bytes, bytes] | None:
     if merged.lease or merged.prev_kv or merged.ignore_value or merged.ignore_lease:
         return None
     puts = dict(zip(merged.keys, merged.values, strict=False))
+    guards = map(_FORM, request.compare)
+    if request.compare and list(guards) != [(key, b"", _MOD, _EQUAL) for key in puts]:
+        return None
     return puts if len(puts) == count else None
+
+
+def guards_hold(change: Change, request: rpc.TxnRequest, puts: dict[bytes, bytes]) -> bool:
+    """Whether a bulk txn succeeds."""
+    for guard, record in zip(request.compare, map(change.current, puts), strict=False):
+        if guard.mod_revision != (0 if record is None else main_of(record)):
+            return False
+    return True
 
 
 def run(change: Change, puts: dict[bytes, bytes]) -> bytes:

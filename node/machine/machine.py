@@ -482,7 +482,9 @@ class Machine:
         if self.auth.enabled and (refusal := (yield from self.access.txn(by, request))):
             return refusal
         change = Change(self._keyspace)
-        if puts := bulk.puts_of(request, len(encoded)):
+        puts = bulk.puts_of(request, len(encoded))
+        if puts and bulk.guards_hold(change, request, puts):
+            self.tally.operations(len(request.compare), 0, 0)
             self.tally.operations(0, len(puts), 0)
             return change, [bulk.run(change, puts)]
         chosen, pace = txn.Plan(), Pace()

@@ -16,7 +16,6 @@ from conclave.node.machine.wire import field
 from conclave.node.proto import rpc
 
 UNUSED_BRANCH = rpc.TxnRequest(failure=[{"request_range": {"key": b"k"}}]).SerializeToString()
-"""Appended to a txn, it forces the general path."""
 
 
 def put(key: bytes, value: bytes = b"v", **options: int) -> bytes:
@@ -29,6 +28,11 @@ def delete(key: bytes) -> bytes:
     return rpc.TxnRequest(success=[{"request_delete_range": {"key": key}}]).SerializeToString()
 
 
+def guard(key: bytes, mod_revision: int = 0, **fields: object) -> bytes:
+    compare = {"key": key, "target": "MOD", "mod_revision": mod_revision, **fields}
+    return rpc.TxnRequest(compare=[compare]).SerializeToString()
+
+
 def puts_of(encoded: bytes) -> dict[bytes, bytes] | None:
     return bulk.puts_of(rpc.TxnRequest.FromString(encoded), len(encoded))
 
@@ -38,7 +42,10 @@ values = st.sampled_from([b"v" * size for size in (1, 128, INLINE_BYTES_MAX, INL
 bulk_txns = st.dictionaries(keys, values, min_size=2, max_size=3).map(
     lambda puts: b"".join(map(put, puts, puts.values()))
 )
-txns = bulk_txns | keys.map(delete) | keys.map(lambda key: put(key, lease=1))
+guarded_txns = st.dictionaries(keys, st.sampled_from([0, 0, 2, 3]), min_size=2, max_size=2).map(
+    lambda guards: b"".join(guard(key, revision) + put(key) for key, revision in guards.items())
+)
+txns = bulk_txns | guarded_txns | keys.map(delete) | keys.map(lambda key: put(key, lease=1))
 
 
 @settings(max_examples=100, deadline=None)
@@ -52,7 +59,9 @@ def test_bulk_txn_has_the_results_of_the_general_path(log: list[bytes], restarts
     for index, txn in enumerate(log, 2):
         applied = fast.apply(index, RequestKind.TXN, txn)
 
-        assert applied == general.apply(index, RequestKind.TXN, txn + UNUSED_BRANCH)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(bulk, "puts_of", lambda *_: None)
+            assert applied == general.apply(index, RequestKind.TXN, txn)
         for counter in ("puts", "put_bytes", "ranges", "txns"):
             assert getattr(fast.tally, counter) == getattr(general.tally, counter)
         view.stage(applied.effects)
@@ -64,6 +73,10 @@ def test_last_occurrence_of_a_field_counts() -> None:
     twice = field(2, field(2, field(1, b"x") + field(1, b"a") + field(2, b"1")))
 
     assert puts_of(twice + put(b"b", b"2")) == {b"a": b"1", b"b": b"2"}
+
+
+def test_guarded_txn_takes_the_fast_path() -> None:
+    assert puts_of(guard(b"a") + guard(b"b", 7) + put(b"a") + put(b"b")) == {b"a": b"v", b"b": b"v"}
 
 
 OTHERS = {
@@ -78,6 +91,10 @@ OTHERS = {
     "delete": delete(b"c"),
     "nested": field(2, field(4, put(b"c"))),
     "compare": field(1, b""),
+    "guard of another key": guard(b"a") + guard(b"c"),
+    "guard of a range": guard(b"a") + guard(b"b", range_end=b"c"),
+    "guard of a version": guard(b"a") + guard(b"b", target="VERSION"),
+    "guard with another operator": guard(b"a") + guard(b"b", result="LESS"),
     "failure": UNUSED_BRANCH,
     "many bytes": put(b"c", bytes(STEP_BYTES)),
     "many keys": b"".join(put(b"%d" % number) for number in range(STEP_KEYS)),
