@@ -67,6 +67,16 @@ class Cluster:
         self._neighbours, self._backups = Neighbours(shell), Backups(shell, etcd)
         self._journal, self._exits = Journal(), Exits(WORK / self.data)
 
+    @property
+    def keys(self) -> frozenset[str]:
+        """The intended keys, while no failed command leaves them open."""
+        (keys,) = {state.keys for state in self.intended}
+        return keys
+
+    @keys.setter
+    def keys(self, keys: frozenset[str]) -> None:
+        self.intended = {replace(state, keys=keys) for state in self.intended}
+
     def begin(self) -> None:
         """Create the disks and all clusters."""
         for node in self.setup.mount_points:

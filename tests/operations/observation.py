@@ -19,8 +19,12 @@ class Observation:
     settings: dict[str, object]
     member_ids: dict[str, str]
     revision: int
-    etcdctl: str
-    """The beginning of a line that runs etcdctl on a voter."""
+    clients: dict[str, str]
+    """For each voter, the beginning of a line that runs etcdctl on it."""
+
+    @property
+    def etcdctl(self) -> str:
+        return self.clients[self.state.voters[0]]
 
 
 def observe(shell: Shell, status: dict) -> Observation:
@@ -62,7 +66,7 @@ def observe(shell: Shell, status: dict) -> Observation:
         settings,
         {name: node["id"] for name, node in nodes.items()},
         reads[voters[-1]]["header"]["revision"],
-        client_of(voters[0]),
+        {node: client_of(node) for node in voters},
     )
 
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from tests.operations.cluster import Cluster, Setup
 from tests.operations.neighbours import SHOP, TEMPORARY
-from tests.operations.steps import commands, disks, settings
+from tests.operations.steps import care, commands, disks, settings
 from tests.operations.steps.commands import Interruption, Operation
 
 STEPS = 3
@@ -25,6 +25,15 @@ ENDING_WITH_START = (
     settings.change_setting,
     settings.resize_with_given_size,
 )
+BESIDE_ROLLING = ("replace", "add", "remove", "restore", "defrag", "save", "down", "put")
+CARE = {
+    care.roll_setting: 70,
+    care.roll_wrong_setting: 10,
+    care.undo_deletion: 40,
+    care.restore_scheduled_backup: 25,
+    care.defrag_if_free: 15,
+}
+"""The weights of further steps. They take long, so only every third seed has them."""
 SIGNALS = ("ctrl-c", "kill-command", "kill-supervisor", "kill-both")
 
 
@@ -62,7 +71,7 @@ class Dice(Random):
 def plan_of(seed: int) -> Plan:
     dice = Dice(seed)
     setup = draw_setup(dice)
-    weights = weights_for(setup)
+    weights = weights_for(setup) | (CARE if seed % 3 == 2 else {})
     kinds = dice.choices([*weights], [*weights.values()], k=STEPS)
     steps = [Step(partial(kind, **draw_arguments(dice, kind)), dice.chance(40)) for kind in kinds]
     if kinds[-1] not in ENDING_WITH_START:
@@ -140,4 +149,24 @@ def draw_arguments(dice: Dice, kind: Callable[..., None]) -> dict[str, object]:
         case settings.resize_with_given_size:
             source = dice.pick(settings.VARIABLE, *settings.FILES)
             return {"source": source, "operation": dice.operation("add", "remove")}
+    return draw_care_arguments(dice, kind)
+
+
+def draw_care_arguments(dice: Dice, kind: Callable[..., None]) -> dict[str, object]:
+    match kind:
+        case care.roll_setting:
+            interruption, other = dice.interruption(), dice.operation(*BESIDE_ROLLING)
+            return {"trouble": dice.pick(None, interruption, interruption, other, dice.pick(0, 16))}
+        case care.roll_wrong_setting:
+            return {"setting": dice.pick(*settings.TYPOS, *settings.FATAL)}
+        case care.undo_deletion:
+            return {
+                "source": dice.pick("rev", "at", "from"),
+                "interruption": dice.pick(None, None, dice.interruption()),
+                "takes_back": dice.chance(30),
+            }
+        case care.restore_scheduled_backup:
+            return {"is_stopped": dice.chance(50), "only_keys": dice.chance(30)}
+        case care.defrag_if_free:
+            return {"percent": dice.pick(0, 30, 100)}
     return {}

@@ -9,6 +9,7 @@ from tests.operations.sequence import ROOT, SANDBOX, run_sequence
 
 pytestmark = pytest.mark.e2e
 SEEDS = (105, 1503, 2011, 2952)
+CARE_SEEDS = (5, 26, 110)
 TIMEOUT_S = 180
 """Only ends a hang."""
 
@@ -21,7 +22,9 @@ def namespaces():
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(
+    "seed", [*SEEDS, *(pytest.param(e, marks=pytest.mark.long) for e in CARE_SEEDS)]
+)
 def test_sequence_keeps_the_invariants(seed):
     outcome = run_sequence(seed, TIMEOUT_S)
 
@@ -32,7 +35,9 @@ def test_seeds_lack_only_the_simplest_steps():
     def steps_of(seeds):
         return {step.name for seed in seeds for step in plan_of(seed).steps}
 
-    assert steps_of(range(200)) - steps_of(SEEDS) == {"operate", "restart", "boot without data"}
+    lacking = steps_of(range(200)) - steps_of(SEEDS + CARE_SEEDS)
+
+    assert lacking == {"operate", "restart", "boot without data"}
 
 
 def test_failpoint_kills_a_command_before_the_chosen_effect():

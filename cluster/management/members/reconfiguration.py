@@ -250,17 +250,17 @@ class Reconfiguration:
 
     def _stuck(self, node: Node, error: ClusterError, restarted: Sequence[str]) -> PartlyDone:
         name, hint = node.name, error.hint
+        data: dict[str, object] = {"done": restarted, "failed": {name: error.message}}
         if not node.live:
-            hint = f"conclave logs {name}; then conclave start {name}, or conclave replace {name}"
+            hint = f"conclave start {name}, or conclave replace {name}"
+            data["log"] = last_lines(self._paths.log(name), LOG_LINES)
         self._obstacle = ClusterError(f"{name}: {error.message}", hint=hint)
         text = f"{self._obstacle.message}; the new settings are remembered"
         if waiting := [each.name for each in self._outdated()]:
             text += f", and the supervisor restarts {' '.join(waiting)} as soon as that is safe"
         else:
             self._finish()
-        return PartlyDone(
-            text, hint=hint, data={"done": restarted, "failed": {name: error.message}}
-        )
+        return PartlyDone(text, hint=hint, data=data)
 
     async def _restart(self, rolling: Rolling, node: Node, restarted: list[str]) -> None:
         report(f"restarting {node.name}", len(restarted), len(self._live()))

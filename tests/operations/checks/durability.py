@@ -14,7 +14,7 @@ from tests.operations.shell import WORK
 JOURNAL = WORK / "tmp/journal"
 SUCCESS = [0, "success"]
 DATA = r"(volume/data|disk/home/conclave/\w+)"
-IN_DATA = r"n\d+/db(\.mark)?|cluster\.json|saved/\.operation(/intent\.json)?|saved/\.changes\.json"
+IN_DATA = r"n\d+/db(\.mark)?|cluster\.json|saved/\.operation(/intent\.json)?|saved/\.\w+\.json"
 PLACE = re.compile(rf"{WORK}/({DATA}/({IN_DATA})|(disk/home/)?\w+\.db(\.[\w.-]+)?)")
 
 

@@ -23,6 +23,8 @@ OPERATIONS = {
     "put": ("", 2),
 }
 """Each operation's arguments, and about how many effects it has (see `sandbox/failpoints.py`)."""
+EFFECTS = {name: effects for name, (_, effects) in OPERATIONS.items()} | {"roll": 40, "undo": 5}
+"""Also of the commands in `care.py`."""
 
 
 @dataclass(frozen=True)
@@ -39,7 +41,7 @@ class Interruption:
     """How far the operation gets."""
 
     def prefix(self, operation: str) -> str:
-        return f"interrupt {self.how} {1 + OPERATIONS[operation][1] * self.percent // 100} "
+        return f"interrupt {self.how} {1 + EFFECTS[operation] * self.percent // 100} "
 
 
 def prepare(cluster: Cluster, *operations: Operation) -> list[str]:
