@@ -37,7 +37,7 @@ def test_seeds_lack_only_the_simplest_steps():
 
     lacking = steps_of(range(200)) - steps_of(SEEDS + CARE_SEEDS)
 
-    assert lacking == {"operate", "restart", "boot without data"}
+    assert lacking == {"operate", "boot without data"}
 
 
 def test_failpoint_kills_a_command_before_the_chosen_effect():
