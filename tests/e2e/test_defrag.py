@@ -12,6 +12,7 @@ import pytest
 
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.tools.api.cluster import Cluster
+from tests.support.free_pages import write_until_etcd_counts_free_pages
 from tests.support.home import at_home
 from tests.support.target_drill import STEADY, WORKLOAD
 
@@ -43,7 +44,7 @@ def test_defrag_frees_space_and_is_a_fault_of_drills(tmp_path: Path, engine: str
     assert "n1" not in skipped["text"]
 
 
-@pytest.mark.parametrize("engine", [pytest.param("conclave", marks=pytest.mark.long), "etcd"])
+@pytest.mark.parametrize("engine", ["conclave", pytest.param("etcd", marks=pytest.mark.long)])
 def test_if_free_sees_the_last_compaction_and_the_leader_is_last(
     tmp_path: Path, engine: str
 ) -> None:
@@ -54,6 +55,8 @@ def test_if_free_sees_the_last_compaction_and_the_leader_is_last(
             cluster.kv.put(f"{'kept' if number < 8 else 'gone'}/{number}", os.urandom(400_000))
         cluster.kv.delete(prefix="gone/")
         cluster.compact()
+        if engine == "etcd":
+            write_until_etcd_counts_free_pages(cluster, 4_000_000)
 
         leader = cluster.leader.name
         done = home.document(*command, "30%")

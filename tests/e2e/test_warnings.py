@@ -15,6 +15,7 @@ from conclave.cluster.client.unix_http import request
 from conclave.cluster.settings.config import ClusterConfig, paths_of
 from conclave.cluster.settings.tls import ClusterTls
 from tests.support.certificates import reissue
+from tests.support.free_pages import write_until_etcd_counts_free_pages
 from tests.support.home import at_home
 from tests.support.polling import until
 from tests.support.small_disk import leave_free, run_on_small_disk
@@ -125,6 +126,7 @@ def test_connected_cluster_follows_a_renewal_and_skips_a_small_gain(tmp_path):
         assert [*home.document("defrag", "all", "--if-free=90%", "-c", "prod")["skipped"]] == ["n1"]
         etcd.kv.delete("large")
         etcd.compact()
+        write_until_etcd_counts_free_pages(etcd, 500_000)
         assert home.document("defrag", "all", "--if-free=50%", "-c", "prod")["done"] == ["n1"]
 
         reissue(tls / "server.crt", key, until=now + timedelta(days=300))

@@ -6,7 +6,9 @@ while, so a node is skipped only once it is current:
     conclave   the node's page has a size in use, which the state check measures within about 10 s
     etcd       the size in use has stopped falling. Each member compacts at its own pace.
 
-A node whose sizes stay unknown is not skipped.
+A node whose sizes stay unknown is not skipped. An idle etcd may understate its gain: it counts the
+pages of a compaction's last batch as free only after further writes, and conclave sends none.
+Source: etcd server/storage/backend/backend.go (begin).
 """
 
 from __future__ import annotations

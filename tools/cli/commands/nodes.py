@@ -134,7 +134,8 @@ defrag_command = _command(
     click.option(
         "--if-free",
         type=share,
-        help="Skip the nodes whose database has less unused space than this, such as 30%.",
+        help="Skip the nodes whose database has less unused space than this, such as 30%. "
+        "A real etcd counts all that a compaction has freed only after the next writes.",
     ),
     click.option(
         "--timeout",
