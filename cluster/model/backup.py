@@ -62,7 +62,7 @@ class ListedSnapshot(TypedDict):
     quorum: bool
     """A quorum has confirmed that it has every acknowledged write."""
     kept: str
-    """Why it is never deleted, and does not count toward the limit; "" = it counts."""
+    """Why it does not count toward `backup_keep`, and is not deleted; "" = it counts."""
 
 
 class SnapshotList(TypedDict):
@@ -71,3 +71,4 @@ class SnapshotList(TypedDict):
     snapshots: list[ListedSnapshot]
     """The newest is last."""
     directory: str
+    """Empty if the cluster has none."""

@@ -79,6 +79,20 @@ groups:
         annotations:
           summary: A certificate expires within 30 days, or has expired.
           next: conclave doctor
+      - alert: ConclaveBackupFailing
+        expr: conclave_backup_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Scheduled backups have failed for five minutes.
+          next: conclave status
+      - alert: ConclaveBackupOverdue
+        expr: conclave_backup_overdue == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: No scheduled backup has succeeded for two intervals.
+          next: conclave status; conclave snapshot ls
       - alert: ConclaveSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[1m])) > 0.1
         for: 1m

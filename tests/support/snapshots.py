@@ -7,9 +7,9 @@ from conclave.node.proto import kv
 from conclave.node.storage.snapshot_file import write_snapshot
 
 
-def snapshot_bytes(values, *, members=(b"1",), removed=(), compacted=0, has_auth=False):
+def snapshot_bytes(values, *, members=(b"1",), removed=(), compacted=0, has_auth=False, more=None):
     """A snapshot of writes from revision 2 on. A write is a key and a value, or a value for a key
-    of its own."""
+    of its own. `more` has further buckets."""
 
     def place(revision):
         return revision.to_bytes(8, "big") + b"_" + bytes(8)
@@ -32,5 +32,5 @@ def snapshot_bytes(values, *, members=(b"1",), removed=(), compacted=0, has_auth
         (b"meta", [(b"finishedCompactRev", place(compacted))] if compacted else []),
     ]
     with tempfile.TemporaryDirectory() as directory:
-        write_snapshot(Path(directory, "db"), buckets)
+        write_snapshot(Path(directory, "db"), sorted([*buckets, *(more or {}).items()]))
         return Path(directory, "db").read_bytes()

@@ -87,7 +87,7 @@ class RecoveryCommands:
     async def _restore(self, params: RestoreSnapshot) -> RestoredSnapshot:
         replacement, began_ms = self._replacement, self._supervisor.events.now_ms()
         bump = "auto" if params.bump_revision is True else params.bump_revision or 0
-        path, warnings = params.path, []
+        path, warnings = params.path, list[str]()
         if path == LATEST:
             from conclave.cluster.operations.backups.catalogue import choose_latest
 

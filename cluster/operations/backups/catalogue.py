@@ -33,6 +33,9 @@ DAMAGED: Final = "damaged or changed"
 EARLIER_HISTORY: Final = "from before a restore or a recovery"
 EARLIER_CLUSTER: Final = "from before a wipe, or of another data directory"
 OTHER_HOME: Final = "of another machine or user"
+WITHOUT_DIRECTORY: Final = (
+    "conclave snapshot ls DIR, or add --backup-every 1h --backup-to DIR to up or connect"
+)
 PLACEHOLDER: Final = r"(snapshot restore|--from-snapshot) FILE\b"
 OTHER_FILE: Final = r"snapshot save FILE|another backup"
 """In such a hint, FILE is a new snapshot, or one that the user has to choose."""
@@ -62,32 +65,37 @@ def listing(cluster: str, directory: Path | None = None, data: Path | None = Non
     """All backups in a directory, or by default those with the cluster's name in its own.
 
     Raises:
-        BadRequest: the cluster has no directory, or it cannot be read.
+        BadRequest: the directory cannot be read.
     """
     data = data or describe(cluster).directory
-    place, record = directory or directory_of(cluster, data), read_record(data)
+    if (place := directory or _directory_of(cluster, data)) is None:
+        return {"snapshots": [], "directory": ""}
+    record = read_record(data).about(str(place))
     try:
-        found = backups_in(place, record.about(str(place)).damaged)
+        found = backups_in(place, record.damaged)
     except OSError as error:
-        if directory or record.about(str(place)).newest or not isinstance(error, FileNotFoundError):
+        if directory or record.newest or not isinstance(error, FileNotFoundError):
             raise BadRequest(
                 f"cannot read the backups in {place}: {error.strerror}",
                 hint="check the path, and that its disk is mounted",
             ) from error
         found = []  # the first backup creates the directory
-    home, writer = home_id(), writer_id(data, record)
+    found = [each for each in found if directory or each.label.cluster == cluster]
+    home = home_id()
+    names = {each.label.cluster for each in found if each.label.home == home}
+    places = {name: data if name == cluster else describe(name).directory for name in names}
+    writers = {writer_id(each, read_record(each)) for each in (data, *places.values())}
     histories = {each.label.writer: each.label.history for each in found}
 
     def kept(backup: Backup) -> str:
         label = backup.label
         if backup.is_damaged:
             return DAMAGED
-        if label.cluster == cluster and label.writer != writer:
+        if label.writer not in writers:
             return EARLIER_CLUSTER if label.home == home else OTHER_HOME
         return "" if label.history == histories[label.writer] else EARLIER_HISTORY
 
-    wanted = (each for each in found if directory or each.label.cluster == cluster)
-    return {"snapshots": [listed(each, kept(each)) for each in wanted], "directory": str(place)}
+    return {"snapshots": [listed(each, kept(each)) for each in found], "directory": str(place)}
 
 
 def listed(backup: Backup, kept: str = "") -> ListedSnapshot:
@@ -107,23 +115,14 @@ def listed(backup: Backup, kept: str = "") -> ListedSnapshot:
     }
 
 
-def directory_of(cluster: str, data: Path) -> Path:
-    """The directory in a cluster's settings, or else that of its last backup.
-
-    Raises:
-        BadRequest: it has neither.
-    """
+def _directory_of(cluster: str, data: Path) -> Path | None:
+    """The directory in a cluster's settings, or else that of its last backup."""
     configured = ""
     with suppress(ClusterError):  # the backups matter most when the data is damaged
         if (stored := load(data / "cluster.json")) and stored[0].name == cluster:
             configured = stored[0].backup_to
-    if directory := configured or remembered_directory(cluster):
-        return Path(directory)
-    raise BadRequest(
-        f"cluster {cluster!r} has no scheduled backups",
-        hint="to list those in a directory: conclave snapshot ls DIR; to schedule them, add "
-        "--backup-every 1h --backup-to DIR to up or connect",
-    )
+    directory = configured or remembered_directory(cluster)
+    return Path(directory) if directory else None
 
 
 def with_revision(cluster: str, revision: int, data: Path | None = None) -> ListedSnapshot | None:
@@ -161,6 +160,8 @@ def choose_latest(cluster: str, found: SnapshotList) -> Latest:
     Raises:
         BadRequest: there is none.
     """
+    if not found["directory"]:
+        raise BadRequest(f"cluster {cluster!r} has no scheduled backups", hint=WITHOUT_DIRECTORY)
     rows = found["snapshots"]
     usable = [each for each in rows if each["kept"] not in (DAMAGED, OTHER_HOME)]
     foreign = [each for each in rows if each["kept"] == OTHER_HOME and each["keys"]]

@@ -14,6 +14,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from conclave.cluster.model.names import NAME
+
 SUFFIX: Final = ".db.gz"
 PLAIN_HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03"
 """Deflate, no flags, no time, Unix."""
@@ -80,4 +82,8 @@ def read_backup(path: Path) -> Backup | None:
     except (OSError, ValueError, struct.error, msgspec.DecodeError, RecursionError):
         return None
     is_damaged = plain_size != label.size_bytes % (1 << 32)
-    return Backup(path, label, size, is_damaged) if label.name == path.name else None
+    return (
+        Backup(path, label, size, is_damaged)
+        if label.name == path.name and NAME.fullmatch(label.cluster)
+        else None
+    )

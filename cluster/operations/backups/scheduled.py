@@ -130,7 +130,8 @@ class _Series:
         Raises:
             Degraded: no quorum has confirmed the snapshot, and it adds no revision.
         """
-        sequence = history = 1 + max((each.label.sequence for each in self.found), default=0)
+        sequence, name = self._next_name(time)
+        history = sequence
         for previous in reversed(self._own()):
             if (old := self._open(previous)) is None:
                 continue
@@ -145,9 +146,8 @@ class _Series:
                 history = label.history
             del old  # frees its disk space
             break
-        moment = re.sub(r"[-:]|\.\d+", "", time)
         label = Label(
-            name=f"{self._cluster}-{sequence:06}-{moment}-{self._writer[:6]}{SUFFIX}",
+            name=name,
             cluster=self._cluster,
             home=home_id(),
             writer=self._writer,
@@ -165,6 +165,16 @@ class _Series:
         files.add(snapshot, label.header(), path, f"{self._cluster}-{label.home}.")
         self.found.append(Backup(path, label, path.stat().st_size))
         return self.found[-1], True
+
+    def _next_name(self, time: str) -> tuple[int, str]:
+        """The next sequence number, and an unused name with it."""
+        sequence = max((each.label.sequence for each in self.found), default=0)
+        moment = re.sub(r"[-:]|\.\d+", "", time)
+        while True:
+            sequence += 1
+            name = f"{self._cluster}-{sequence:06}-{moment}-{self._writer[:6]}{SUFFIX}"
+            if not os.path.lexists(self._directory / name):
+                return sequence, name
 
     def _open(self, backup: Backup) -> SnapshotFile | None:
         """None = it is damaged."""

@@ -80,6 +80,10 @@ EVENTS: Mapping[str, str] = {
     "cluster.saved, cluster.restored": "`name` of the saved state, or `recover` or `restore`",
     "keys.restored": "`kv.restore` has written keys: `created`, `changed`, `deleted`, and the "
     "command `undo`",
+    "backup.saved": "a scheduled backup is verified: `path`, `revision`, `keys`, `file_bytes` and "
+    "`ms`. `deleted` older files are gone, `beyond_limit` others stay, and `warning` says why",
+    "backup.failed": "an attempt has failed, and will be repeated: `reason`, `hint`",
+    "backup.overdue": "no backup in `directory` has succeeded for two intervals, since `confirmed`",
     "leader.elected, leader.regained, leader.lost": "`term`; `lost` also has its `cause`",
     "quorum.lost, quorum.regained": "`up` voters are running, quorum requires `needed`",
     "health.healthy, health.degraded, health.unavailable": "the health or its `reasons` have "

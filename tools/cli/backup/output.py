@@ -38,7 +38,7 @@ def list_lines(found: SnapshotList) -> list[str]:
     headings = [*LIST_HEADINGS, *(["NOTE"] if any(map(_note, rows)) else [])]
     lines = [f"in {directory}", *columns([headings, *map(_listed_cells, rows)])]
     if kept := sum(bool(each["kept"]) for each in rows):
-        lines.append(f"{kept} kept beyond --backup-keep; delete what you no longer need")
+        lines.append(f"{kept} kept beyond --backup-keep, and not deleted by this schedule")
     return lines
 
 

@@ -117,7 +117,7 @@ def ls_command(session: Session, directory: str | None, user: str | None) -> Non
     With --engine etcd and authentication, backups need a user with the role root. --user gives it
     to the supervisor, which keeps it in memory until it stops.
     """
-    from conclave.cluster.operations.backups.catalogue import listing
+    from conclave.cluster.operations.backups.catalogue import WITHOUT_DIRECTORY, listing
 
     if login := root_login(user):
         connect(session).authenticate(*login)
@@ -125,7 +125,9 @@ def ls_command(session: Session, directory: str | None, user: str | None) -> Non
         found = listing(chosen_name(session))
     else:
         found = listing(checked_name(session.cluster or DEFAULT), Path(directory))
-    session.result({"schema": LIST_SCHEMA, **found}, list_lines(found))
+    without = [f"no scheduled backups; try: {WITHOUT_DIRECTORY}"]
+    lines = list_lines(found) if found["directory"] else without
+    session.result({"schema": LIST_SCHEMA, **found}, lines)
 
 
 @snapshot_command.command("status", cls=Command, short_help="Check the snapshot in FILE.")
@@ -203,6 +205,7 @@ def restore_command(
         raise Failure(
             f"cluster {client.name!r} does not exist",
             code=Exit.NOT_RUNNING,
+            cause="\n".join(doubts),
             hint=f"conclave ls, or {create}" if Path(file).is_file() else "conclave ls",
         ) from error
     with working(session, driver, "reading the snapshot"):

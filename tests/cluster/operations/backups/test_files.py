@@ -27,6 +27,16 @@ def test_damaged_snapshot_does_not_replace_a_good_one(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [file]
 
 
+def test_compressed_save_has_the_snapshot_and_keeps_a_newer_one(tmp_path: Path) -> None:
+    file, newer, older = tmp_path / "saved.gz", snapshot_bytes(WRITES), snapshot_bytes(WRITES[:9])
+    write([newer], file, compress=True)
+
+    write([older], file, compress=True)
+
+    contents = [gzip.decompress(each.read_bytes()) for each in sorted(tmp_path.iterdir())]
+    assert contents == [older, newer]
+
+
 def test_device_or_pipe_is_not_replaced(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)

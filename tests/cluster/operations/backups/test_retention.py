@@ -1,0 +1,69 @@
+"""A backup is expendable only if enough backups succeed it."""
+
+import random
+from pathlib import Path
+
+import pytest
+
+from conclave.cluster.operations.backups.label import Backup, Label
+from conclave.cluster.operations.backups.retention import expendable
+
+KINDS = {
+    "a": {},
+    "q": {"quorum": False},
+    "h": {"history": 0},
+    "w": {"writer": "another"},
+    "d": {},
+}
+"""Ordinary, without a quorum, of an earlier history, of another writer, and damaged."""
+
+
+def backups(kinds):
+    usual = {"name": "", "cluster": "c", "home": "", "writer": "we", "history": 1, "quorum": True}
+    usual |= {"revision": 1, "compacted": 0, "keys": 1, "size_bytes": 1, "sha256": ""}
+    return [
+        Backup(Path(), Label(**usual | KINDS[kind], sequence=n, time=str(-n)), 1, kind == "d")
+        for n, kind in enumerate(kinds)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("kinds", "keep", "left"),
+    [
+        ("a", 1, "a"),
+        ("aaa", 3, "aaa"),
+        ("aaaa", 2, "--aa"),
+        ("aaa", 1, "--a"),
+        ("hhhaa", 1, "hhh-a"),
+        ("wawawa", 2, "w-wawa"),
+        ("adda", 2, "adda"),
+        ("daaa", 2, "d-aa"),
+        ("aaqqq", 2, "aa-qq"),
+        ("aaaq", 1, "aaaq"),
+        ("aqqa", 2, "a-qa"),
+        ("aqaa", 2, "--aa"),
+    ],
+)
+def test_only_backups_with_enough_successors_are_expendable(kinds, keep, left):
+    found = backups(kinds)
+
+    gone = expendable(found, found[-1], keep)
+
+    assert "".join("-" if each in gone else k for each, k in zip(found, kinds, strict=True)) == left
+
+
+def test_any_series_keeps_its_last_confirmed_backups_and_stays_bounded():
+    chance = random.Random(1)
+    for _ in range(200):
+        keep, kinds, present = chance.randint(1, 4), chance.choices("aaaqqhwd", k=30), []
+        series = list(zip(backups(kinds), kinds, strict=True))
+        for new, kind in series:
+            present.append(new)
+            if kind in "aq":
+                gone = expendable(chance.sample(present, len(present)), new, keep)
+                present = [each for each in present if each not in gone]
+
+        confirmed = [each for each, kind in series if kind == "a"]
+        others = [each for each, kind in series if kind in "hwd"]
+        assert all(each in present for each in [*confirmed[-keep:], *others])
+        assert len(present) - len(others) <= 2 * keep

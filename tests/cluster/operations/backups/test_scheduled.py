@@ -1,0 +1,285 @@
+"""Scheduled backups in a real directory: what is written, what is deleted, and what `latest` is."""
+
+import gzip
+import os
+import shutil
+import subprocess
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+
+from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded
+from conclave.cluster.operations.backups import catalogue
+from conclave.cluster.operations.backups.newest import NO_QUORUM, Newest
+from conclave.cluster.operations.backups.scheduled import take
+from conclave.progress import listening
+from tests.support.small_disk import leave_free, run_on_small_disk
+from tests.support.snapshots import snapshot_bytes
+
+
+class Schedule:
+    """The backups of a cluster `c`."""
+
+    def __init__(self, data, directory):
+        self.data, self.directory = data, directory
+        data.mkdir(exist_ok=True)
+
+    def take(self, keys, *, value=b"v", keep=2, doubt="", **options):
+        """Back up a history that has written one key after the other."""
+        member = Newest("n1", doubt, [snapshot_bytes([value] * keys, **options)])
+        return take(lambda: nullcontext(member), "c", self.data, self.directory, keep)
+
+    def path(self, keys, **options):
+        return Path(self.take(keys, **options)["newest"]["path"])
+
+    def rows(self):
+        return catalogue.listing("c", data=self.data)["snapshots"]
+
+    def keys(self):
+        return [each["keys"] for each in self.rows()]
+
+    def latest(self):
+        return catalogue.latest("c", self.data)
+
+    def wipe(self):
+        shutil.rmtree(self.data)
+        self.data.mkdir()
+
+
+@pytest.fixture
+def schedule(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "home"))
+    return Schedule(tmp_path / "data", tmp_path / "my backups")
+
+
+def flip_a_bit(path):
+    content = bytearray(path.read_bytes())
+    content[-50] ^= 1
+    path.write_bytes(content)
+
+
+def truncate(path):
+    os.truncate(path, path.stat().st_size - 9)
+
+
+def test_backup_is_one_private_gzip_file(schedule):
+    path = schedule.path(3, compacted=2)
+
+    assert list(schedule.directory.iterdir()) == [path]
+    assert gzip.decompress(path.read_bytes()) == snapshot_bytes([b"v"] * 3, compacted=2)
+    assert (path.stat().st_mode & 0o777, path.parent.stat().st_mode & 0o777) == (0o600, 0o700)
+    [row] = schedule.rows()
+    assert (row["revision"], row["compacted"], row["file_bytes"]) == (4, 2, path.stat().st_size)
+
+
+def test_only_the_newest_backups_stay(schedule):
+    outcomes = [schedule.take(keys) for keys in range(5)]
+
+    assert schedule.keys() == [3, 4]
+    assert [each["deleted"] for each in outcomes] == [0, 0, 1, 1, 1]
+
+
+@pytest.mark.parametrize(
+    ("change", "is_new"),
+    [
+        ({}, False),
+        ({"compacted": 4}, False),
+        ({"more": {b"lease": [(b"1", b"less time left")]}}, False),
+        ({"more": {b"lease": [(b"1", b""), (b"2", b"")]}}, True),
+        ({"more": {b"lease": [(b"1", b"")], b"authUsers": [(b"root", b"")]}}, True),
+        ({"has_auth": True}, True),
+        ({"members": [b"1", b"2"]}, True),
+        ({"value": b"written after a restore"}, True),
+    ],
+)
+def test_equal_revision_gets_a_file_only_if_the_data_differs(schedule, change, is_new):
+    lease = {"more": {b"lease": [(b"1", b"")]}}
+    first = schedule.take(3, **lease)
+
+    second = schedule.take(3, **lease | change)
+
+    assert (second["is_new"], len(schedule.rows())) == (is_new, 1 + is_new)
+    assert second["confirmed"] > first["confirmed"]
+
+
+@pytest.mark.parametrize("harm", [Path.unlink, flip_a_bit, truncate])
+def test_lost_newest_backup_is_written_again_and_pushes_none_out(schedule, harm):
+    schedule.take(1)
+    harm(schedule.path(2))
+
+    assert schedule.take(2)["is_new"]
+
+    assert [each["keys"] for each in schedule.rows() if not each["kept"]] == [1, 2]
+
+
+def test_files_of_the_user_stay(schedule):
+    changed, linked = schedule.path(1), schedule.path(2)
+    copy, similar = linked.with_name(f"my-{linked.name}"), linked.with_name("c-000000-x.db.gz")
+    linked.rename(copy)
+    linked.symlink_to(copy)
+    similar.write_bytes(gzip.compress(snapshot_bytes([b"v"])))
+    os.mkfifo(pipe := linked.with_name("pipe.db.gz"))
+    schedule.take(3)
+    flip_a_bit(changed)
+
+    for keys in range(4, 8):
+        schedule.take(keys)
+
+    assert all(each.exists() for each in (changed, linked, copy, similar, pipe))
+    assert [each["kept"] for each in schedule.rows()] == [catalogue.DAMAGED, "", ""]
+
+
+def test_copy_of_the_data_directory_deletes_no_backup_of_the_original(schedule, tmp_path):
+    schedule.take(1)
+    twin = Schedule(shutil.copytree(schedule.data, tmp_path / "twin"), schedule.directory)
+
+    for keys in range(2, 6):
+        twin.take(keys)
+
+    assert schedule.keys() == [1, 4, 5]
+    assert (schedule.latest().snapshot["keys"], twin.latest().snapshot["keys"]) == (1, 5)
+
+
+@pytest.mark.parametrize("other", [{"value": b"other"}, {"members": [b"9"]}])
+def test_restore_or_recovery_pushes_no_backup_out(schedule, other):
+    schedule.take(3)
+    schedule.take(4)
+
+    outcomes = [schedule.take(keys, **other) for keys in range(5, 10)]
+
+    assert schedule.keys() == [3, 4, 8, 9]
+    assert [each["kept"] for each in schedule.rows()][1:3] == [catalogue.EARLIER_HISTORY, ""]
+    assert "the earlier backups stay" in outcomes[0]["warnings"][0]
+    assert outcomes[-1]["beyond_limit"] == 2
+
+
+def test_latest_after_a_wipe_is_not_the_empty_cluster(schedule):
+    before = schedule.path(3, keep=1)
+    schedule.wipe()
+    assert schedule.latest() == (schedule.rows()[0], [])
+
+    empty = schedule.path(0, keep=1)
+
+    found = schedule.latest()
+    assert found.snapshot["path"] == str(before)
+    assert found.warnings == [f"the newer backup {empty} was skipped, because it has no keys"]
+
+
+def test_latest_warns_if_a_backup_from_before_a_wipe_has_more_keys(schedule):
+    before = schedule.path(3)
+    schedule.wipe()
+    schedule.take(1)
+
+    found = schedule.latest()
+
+    assert found.snapshot["keys"] == 1
+    assert found.warnings[0].endswith(f"has more keys: {before}")
+
+
+def test_latest_skips_a_truncated_file(schedule):
+    schedule.take(1)
+    truncate(schedule.path(2))
+
+    found = schedule.latest()
+
+    assert found.snapshot["keys"] == 1
+    assert found.warnings[0].endswith("because it is damaged or changed")
+
+
+def test_latest_does_not_guess_that_another_home_has_the_same_cluster(schedule, monkeypatch):
+    theirs = schedule.path(3)
+    schedule.wipe()
+    monkeypatch.setenv("XDG_DATA_HOME", str(schedule.data.with_name("another home")))
+    schedule.take(0)
+
+    with pytest.raises(BadRequest, match="another machine or user") as refusal:
+        schedule.latest()
+
+    assert str(theirs) in refusal.value.hint
+
+
+def test_cluster_without_a_schedule_has_an_empty_list_and_no_latest(schedule):
+    assert schedule.rows() == []
+    with pytest.raises(BadRequest, match="has no scheduled backups"):
+        schedule.latest()
+
+
+def test_backup_without_a_quorum_is_kept_only_if_it_is_ahead(schedule):
+    schedule.take(2, keep=1)
+
+    with pytest.raises(Degraded, match="no quorum"):
+        schedule.take(1, keep=1, doubt=NO_QUORUM)
+    ahead = schedule.take(3, keep=1, doubt=NO_QUORUM)
+
+    assert (schedule.keys(), ahead["confirmed"]) == ([2, 3], None)
+    assert "without a quorum" in schedule.latest().warnings[0]
+    assert schedule.take(3, keep=1)["newest"]["quorum"]
+    assert schedule.keys() == [3]
+
+
+def test_file_that_the_disk_has_changed_deletes_nothing(schedule):
+    good = schedule.path(1, keep=1)
+
+    def spoil(step):
+        if step.activity == "compressing the snapshot":
+            [unfinished] = schedule.directory.glob("*.conclave-part")
+            unfinished.write_bytes(b"x" * 100_000)
+
+    with listening(spoil), pytest.raises(ClusterError, match="differs from what was written"):
+        schedule.take(2, keep=1)
+
+    assert list(schedule.directory.iterdir()) == [good]
+
+
+def test_unfinished_file_of_a_killed_worker_is_deleted(schedule):
+    seen = set()
+    with listening(lambda _: seen.update(schedule.directory.glob("*.conclave-part"))):
+        schedule.take(1)
+    (left := seen.pop()).write_text("half")
+
+    schedule.take(2)
+
+    assert not left.exists()
+
+
+def test_hint_names_the_latest_backup_and_its_age(schedule):
+    hint = "conclave snapshot restore FILE --bump-revision -c c"
+    fresh = "conclave snapshot save FILE, then conclave up --from-snapshot FILE"
+    assert catalogue.name_backup(hint, "c", schedule.data) == hint
+
+    path = schedule.path(1)
+
+    named = catalogue.name_backup(hint, "c", schedule.data)
+    assert named.startswith(f"conclave snapshot restore '{path}' --bump-revision -c c  # the ")
+    assert named.endswith(("seconds old", "second old"))
+    assert catalogue.name_backup(fresh, "c", schedule.data) == fresh
+
+
+def test_directory_inside_the_data_is_refused(schedule):
+    schedule.directory.symlink_to(schedule.data)
+
+    with pytest.raises(BadRequest, match="inside the data directory"):
+        schedule.take(1)
+
+
+def fill_and_unmount(disk):
+    os.environ["XDG_DATA_HOME"] = str(disk.with_name("home"))
+    schedule = Schedule(disk.with_name("data"), disk / "backups")
+    good = schedule.path(1, keep=1)
+    leave_free(disk, 8_192)
+    with pytest.raises(ClusterError, match="space"):
+        schedule.take(2, keep=1)
+    assert list(schedule.directory.iterdir()) == [good]
+
+    subprocess.check_call(["umount", "--lazy", disk])
+
+    with pytest.raises(ClusterError, match="no longer mounted"):
+        schedule.take(2)
+    assert list(disk.iterdir()) == []
+
+
+@pytest.mark.slow
+def test_full_or_unmounted_disk_fails_and_changes_nothing(tmp_path):
+    (tmp_path / "disk").mkdir()
+    run_on_small_disk(fill_and_unmount, tmp_path / "disk")

@@ -1,0 +1,61 @@
+"""The options of scheduled backups, and how `cluster.json` stores them."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.settings.config import OF_BACKUPS, Identity, load, paths_of, save
+from conclave.tools.settings.cluster_options.config import config_from
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path, monkeypatch):
+    for name in ("XDG_DATA_HOME", "XDG_RUNTIME_DIR"):
+        monkeypatch.setenv(name, str(tmp_path / name))
+    monkeypatch.chdir(tmp_path)
+
+
+def stored(config):
+    path = paths_of(config).config
+    path.parent.mkdir(parents=True)
+    save(path, config, Identity.draw(config.names))
+    return path
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("--backup-every 1h", "requires --backup-to"),
+        ("--backup-to b", "require --backup-every"),
+        ("--backup-every 5ms --backup-to b", "use 1s to"),
+        ("--backup-every 1h --backup-to b --backup-keep 0", "use 1 to"),
+        ("--backup-every 1h --backup-to d/b --data d", "inside the data directory"),
+        ("--backup-every 1h --backup-to /dev/null/b", "not a writable directory"),
+    ],
+)
+def test_schedule_that_would_not_protect_is_refused(arguments, message):
+    with pytest.raises(BadRequest, match=message):
+        config_from("backed", arguments.split())
+
+
+def test_settings_are_remembered_with_an_absolute_path(tmp_path):
+    stored(config_from("backed", ["--backup-every", "1h", "--backup-to", "b"]))
+
+    config = config_from("backed", ["--backup-keep", "3"])
+
+    assert [getattr(config, name) for name in OF_BACKUPS] == [3_600_000, 3, str(tmp_path / "b")]
+
+
+def test_remembered_directory_that_is_away_does_not_prevent_a_start():
+    stored(replace(config_from("backed", []), backup_every_ms=1_000, backup_to="/dev/null/b"))
+
+    assert config_from("backed", []).backup_to == "/dev/null/b"
+
+
+def test_file_without_backups_has_no_field_that_earlier_releases_refuse():
+    path = stored(config := config_from("backed", []))
+
+    assert json.loads(path.read_text())["config"].keys().isdisjoint(OF_BACKUPS)
+    assert load(path)[0] == config
