@@ -60,12 +60,12 @@ def test_latest_brings_the_data_back_after_a_wipe(home):
     assert "revision 3, every 1s to" in home.done("status")
 
     home.done("down", "--wipe", "--yes")
-    assert newest["path"] in home.document("snapshot", "restore", "latest")["error"]["hint"]
+    assert newest["path"] in home.document("snapshot", "restore", "latest")["hint"]
     home.done(*UP, *SCHEDULE)
     await_backup(cluster, 0)
     restored = cluster.restore_snapshot("latest")
 
-    assert (restored["path"], cluster.kv.get("k2")) == (newest["path"], "v")
+    assert (restored["path"], cluster.kv.get("k2")) == (newest["path"], b"v")
     assert "has no keys" in restored["warnings"][0]
     assert len(home.document("snapshot", "ls")["snapshots"]) >= 3
 
@@ -113,7 +113,7 @@ def test_schedule_survives_a_killed_supervisor_and_a_loss_names_the_backup(home)
     plan = home.document("recover", "--dry-run")["plan"]
     assert plan["warnings"][0].endswith("old")
     assert home.shell(f"{plan['instead'][0]} --yes").returncode == 0
-    assert cluster.kv.get("a") == "v"
+    assert cluster.kv.get("a") == b"v"
 
 
 @pytest.mark.long
@@ -140,7 +140,7 @@ def test_failing_backups_become_overdue_and_recover(home):
 def test_etcd_with_users_is_backed_up_and_no_file_has_the_password(home):
     password = "not-in-any-file"
     home.done(*UP, "-c", "real", *ENGINES["etcd"], *SCHEDULE)
-    real, prod = Cluster("real"), Cluster("prod")
+    real = Cluster("real")
     real.kv.put("a", "v")
     enable = f"etcdctl user add root:{password} && etcdctl auth enable"
     assert home.shell(f'eval "$(conclave env -c real)"; {enable}').returncode == 0
@@ -152,7 +152,7 @@ def test_etcd_with_users_is_backed_up_and_no_file_has_the_password(home):
 
     endpoint = real.status()["endpoints"][0]
     home.done("connect", "prod", "--endpoints", endpoint, "--user", "root", *SCHEDULE)
-    await_backup(prod, 1)
+    await_backup(prod := Cluster("prod"), 1)
     commit = real.status()["commit"]
     await_confirmation(prod)
 

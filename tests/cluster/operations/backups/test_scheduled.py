@@ -55,7 +55,7 @@ def schedule(tmp_path, monkeypatch):
 
 def flip_a_bit(path):
     content = bytearray(path.read_bytes())
-    content[-50] ^= 1
+    content[-8] ^= 1  # of the checksum; another bit may leave the content as it is
     path.write_bytes(content)
 
 
