@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from conclave.tools.bench.etcd import free_ports
 from conclave.tools.etcd.flag import read
 from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.listeners import Listeners, bind
@@ -120,3 +121,26 @@ def test_socket_of_an_ended_process_is_replaced_and_all_else_is_not(tmp_path: Pa
 def test_path_that_is_too_long_is_named(tmp_path: Path) -> None:
     with pytest.raises(OSError, match=r"listen unix /.*x: bind: af_unix path too long"):
         bind(read_url(f"unix://{tmp_path}/{'x' * 120}"))
+
+
+@pytest.mark.parametrize(
+    ("listened", "advertised", "hosts"),
+    [
+        ("http://0.0.0.0", "http://localhost", ["127.0.0.1"]),
+        ("http://[::]", "http://203.0.113.1", ["127.0.0.1"]),
+        ("http://0.0.0.0", "http://127.0.0.2", ["127.0.0.1", "127.0.0.2"]),
+        ("https://0.0.0.0", "https://localhost", ["0.0.0.0"]),
+    ],
+)
+def test_wildcard_without_tls_means_loopback_and_the_advertised_address(
+    opened: list[Listeners], listened: str, advertised: str, hosts: list[str]
+) -> None:
+    [port] = free_ports(1)
+    urls = (
+        f"--listen-peer-urls={listened}:{port}",
+        f"--initial-advertise-peer-urls={advertised}:{port}",
+    )
+
+    listeners = listeners_of(opened, *client_flags(ANY, ANY), *urls, "--peer-auto-tls")
+
+    assert [bound.getsockname()[0] for bound, _ in listeners.peers] == hosts
