@@ -24,6 +24,7 @@ from conclave.node.peers.addresses import address_of
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
 from conclave.transport.claim import Claim, Claimed
+from conclave.transport.mesh.route import is_port, split_tls
 
 FORMAT = 1
 UNFINISHED = "converting"
@@ -146,7 +147,8 @@ def former_peer_port(directory: Path) -> int:
     if record is None:
         return 0
     own = next(each for each in record.identity.members if each.id == record.identity.member_id)
-    return int(address_of(own.peer_urls).rpartition(":")[2] or 0)
+    address = split_tls(address_of(own.peer_urls))[1]
+    return int(address.rpartition(":")[2]) if is_port(address) else 0
 
 
 def _document(record: Record) -> dict[str, Any]:
