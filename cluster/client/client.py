@@ -22,6 +22,7 @@ from __future__ import annotations
 import json
 import os
 import time
+from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, Self, cast
@@ -349,7 +350,7 @@ class ClusterClient:
 
     def restore_keys(
         self,
-        key: str,
+        key: str | bytes,
         *,
         prefix: bool = False,
         revision: int | None = None,
@@ -362,7 +363,8 @@ class ClusterClient:
         """Write keys again as they were at a revision, at a time, or in a snapshot."""
         done = self.call(
             "kv.restore",
-            key=key,
+            key=key if isinstance(key, str) else None,
+            key_base64=None if isinstance(key, str) else b64encode(key).decode(),
             prefix=prefix,
             revision=revision,
             at=at,

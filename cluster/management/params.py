@@ -345,8 +345,10 @@ class RestoreKeys(Params, frozen=True):
     `snapshot`. If some keys were not written, the error's `data` has the fields of the result. The
     restore goes on if the client disconnects."""
 
-    key: str
-    """The key, or with `prefix` the beginning of the keys."""
+    key: str | None = None
+    """The key, or with `prefix` the beginning of the keys. It or `key_base64` is required."""
+    key_base64: str | None = None
+    """Instead of `key`, if that is not UTF-8."""
     prefix: bool = False
     """Restore all keys that begin with `key`."""
     revision: Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)] | None = None

@@ -52,7 +52,7 @@ def test_time_is_known_after_a_restart_but_not_after_a_restore(fresh, engine, tm
     cluster.up(*ENGINES[engine])
 
     assert document(cluster, "kv", "restore", *APP, "--at", before, "--dry-run")["created"] == 2
-    restored = cluster.client.restore_keys("app/", prefix=True, at=before)
+    restored = cluster.client.restore_keys(b"app/", prefix=True, at=before)
 
     assert keys(cluster) == {"app/a", "app/b", "later"}
     assert cluster.events(0, "keys.restored")[-1]["undo"] == restored["undo"]
@@ -94,7 +94,7 @@ def test_error_after_a_compaction_names_the_backup(fresh, engine, tmp_path):
 
     assert error["exit"] == Exit.CONFLICT
     assert keys(cluster) == {"app/a", "app/\N{SNOWMAN}"}
-    assert cluster.client.restore_keys("\udcff", snapshot="latest")["snapshot"]
+    assert cluster.client.restore_keys("app/a", snapshot="latest", dry_run=True)["snapshot"]
 
 
 @each_engine

@@ -533,7 +533,7 @@ class Cluster(Nodes):
 
     def restore_keys(
         self,
-        key: str,
+        key: str | bytes,
         *,
         prefix: bool = False,
         revision: int | None = None,

@@ -6,6 +6,7 @@ so the event `keys.restored` has the command that undoes it.
 
 from __future__ import annotations
 
+from base64 import b64decode
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, cast
@@ -14,7 +15,7 @@ from conclave.cluster.management import params as api
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.data.revision_recorder import RevisionRecorder
 from conclave.cluster.management.members.requests import Requests
-from conclave.cluster.model.errors import ClusterError, OutcomeUnknown
+from conclave.cluster.model.errors import BadRequest, ClusterError, OutcomeUnknown
 from conclave.cluster.model.restored_keys import WRITTEN
 from conclave.cluster.operations.keys.request import as_bytes, check_arguments
 from conclave.cluster.operations.turns import Turns
@@ -40,10 +41,11 @@ class KeyCommands:
         return self._revisions.revision_at(params.at)
 
     async def _restore(self, params: api.RestoreKeys) -> Result:
-        check_arguments(params.key, params.prefix, params.revision, params.at, params.snapshot)
+        key = _key_of(params)
+        check_arguments(key, params.prefix, params.revision, params.at, params.snapshot)
         at = None if params.at is None else self._revisions.revision_at(params.at)
         order = {
-            "key": as_bytes(params.key).hex(),
+            "key": key.hex(),
             "request": {
                 "prefix": params.prefix,
                 "revision": at["revision"] if at else params.revision or 0,
@@ -75,3 +77,14 @@ class KeyCommands:
         if report.get("undo"):
             facts = {name: report[name] for name in (*WRITTEN, "undo")}
             self._supervisor.events.append("keys.restored", **facts)
+
+
+def _key_of(params: api.RestoreKeys) -> bytes:
+    if params.key is not None and params.key_base64 is None:
+        return as_bytes(params.key)
+    if params.key is not None or params.key_base64 is None:
+        raise BadRequest("kv.restore requires either 'key' or 'key_base64'")
+    try:
+        return b64decode(params.key_base64, validate=True)
+    except ValueError:
+        raise BadRequest("'key_base64' is not valid base64") from None

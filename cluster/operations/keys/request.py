@@ -47,7 +47,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def check_arguments(
-    key: str, prefix: bool, revision: int | None, at: str | None, snapshot: str | None
+    key: str | bytes, prefix: bool, revision: int | None, at: str | None, snapshot: str | None
 ) -> None:
     """Raise `BadRequest` unless the arguments name some keys and one source."""
     if not key and not prefix:
