@@ -99,7 +99,8 @@ def test_error_after_a_compaction_names_the_backup(fresh, engine, tmp_path):
 
 @each_engine
 @pytest.mark.long
-def test_hint_for_a_full_database_keeps_the_revision(fresh, engine):
+def test_hint_for_a_full_database_keeps_the_revision(fresh, engine, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)  # the hint saves a file
     cluster = fresh(1, *ENGINES[engine], "--quota-backend-bytes", "4MiB")
     put(cluster, "app/a", "app/b")
     delete_app(cluster)
