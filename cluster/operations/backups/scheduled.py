@@ -42,7 +42,8 @@ from conclave.cluster.settings.config import check_backup_directory
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_file import COPYING, NoCopy, SnapshotFile, Summary
 
-NICENESS: Final = 10
+NICENESS: Final = 5
+"""The nodes come first, but a busy machine must not starve the backups."""
 WARNINGS_MAX: Final = 3
 ELSEWHERE: Final = "choose another --backup-to"
 Choose = Callable[[], AbstractContextManager[Newest]]
