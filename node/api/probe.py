@@ -49,7 +49,7 @@ class Probes:
         self.last: dict[tuple[str, str], bool] = {}
         """The newest result of each check."""
         self.endpoints: dict[str, Endpoint] = {"/health": self._health}
-        reads: dict[str, Check] = {"serializable_read": self._serializable_read}
+        reads: dict[str, Check] = {"serializable_read": self._responds}
         self._add_endpoints("livez", reads)
         self._add_endpoints(
             "readyz",
@@ -113,6 +113,14 @@ class Probes:
         status = self._member.status()
         corrupt = any(alarm.kind == rpc.AlarmType.CORRUPT for alarm in status.alarms)
         on_result("alarm activated: CORRUPT" if corrupt else status.corrupt_reason)
+
+    def _responds(self, on_result: OnResult) -> None:
+        """A corrupt member passes, as in etcd. A failed /livez causes restarts, which repair
+        nothing and cost the cluster a vote."""
+        if self._member.corrupt:
+            on_result("")
+        else:
+            self._serializable_read(on_result)
 
     def _serializable_read(self, on_result: OnResult) -> None:
         outcome = self._member.machine.range(_PROBE)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import pytest
 
 from conclave.node.proto import health, rpc
+from tests.node.api.test_http import get
 from tests.node.api.test_maintenance import ALARM, CHECK, MEMBER_LIST, status
 from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient, Failed, messages
+from tests.support.api_member import ServedMember
 
 DATA_LOSS = Failed(15, "etcdserver: corrupt cluster")
 OWN, NOBODY, OTHER = 0xA1, 0, 0xB2
@@ -59,6 +61,14 @@ def test_corrupt_member_answers_status_and_can_be_disarmed(client: ApiClient) ->
     assert client.get(b"k").count == 1
     check = client.call(CHECK, health.HealthCheckRequest(), health.HealthCheckResponse)
     assert check.status == health.HealthCheckResponse.SERVING
+
+
+def test_corrupt_member_is_live_but_not_ready(served: ServedMember, client: ApiClient) -> None:
+    alarm(client, "ACTIVATE", OWN)
+
+    pages = ("/livez", "/readyz", "/readyz?exclude=data_corruption", "/health?serializable=true")
+
+    assert [get(served, page).status for page in pages] == [200, 503, 503, 503]
 
 
 def test_alarm_of_another_member_stops_nothing_here(client: ApiClient) -> None:
