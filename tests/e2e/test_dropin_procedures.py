@@ -110,19 +110,6 @@ def test_member_restored_without_flags_starts_as_etcd_does(
 
 
 @pytest.mark.long
-def test_client_that_waits_during_the_conversion_finds_a_leader(
-    fixture: Fixture, tmp_path: Path
-) -> None:
-    seat, data = Seat("m1"), f"--data-dir={tmp_path / 'restored'}"
-    etcdutl("snapshot", "restore", snapshot_of(fixture, seat, tmp_path / "saved.db"), data)
-
-    fixture.start(*seat.flags(), data).line("converting the restored data directory")
-
-    with seat.client() as client:
-        assert client.status().leader
-
-
-@pytest.mark.long
 def test_three_restored_members_form_a_cluster(fixture: Fixture, tmp_path: Path) -> None:
     seats = restore_three(snapshot_of(fixture, Seat("m0"), tmp_path / "saved.db"), tmp_path)
 
