@@ -9,7 +9,7 @@ from tests.operations.sequence import ROOT, SANDBOX, run_sequence
 
 pytestmark = pytest.mark.e2e
 SEEDS = (105, 1503, 2011, 2952)
-CARE_SEEDS = (5, 26, 110)
+CARE_SEEDS = (5, 26, 47, 110)
 TIMEOUT_S = 180
 """Only ends a hang."""
 

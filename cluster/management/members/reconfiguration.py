@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from conclave.cluster.directories.space import DiskLow, check_room
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import refusal as disk_refusal
 from conclave.cluster.management.caller import without_caller
@@ -86,6 +87,8 @@ class Reconfiguration:
             return
         try:
             await self._change({})
+        except DiskLow as error:
+            self._obstacle = error
         except (BadRequest, Conflict, StartFailed) as error:  # another attempt would fail too
             self._cancel(error)
         except ClusterError as error:
@@ -135,6 +138,9 @@ class Reconfiguration:
         if new.quota_backend_bytes != old.quota_backend_bytes:
             await self._check_quota(_quota_bytes(old), _quota_bytes(new))
         supervisor = self._supervisor
+        for node in supervisor.nodes.serving:  # on a full disk, it would not start again
+            folder = self._paths.folder(node.name)
+            await asyncio.to_thread(check_room, f"the restart of {node.name}", folder, 0)
         with suppress(WaitTimeout):  # an election may be under way
             await supervisor.until(
                 lambda: supervisor.health.ready() or supervisor.nodes.lacks_quorum,

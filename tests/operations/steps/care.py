@@ -29,6 +29,8 @@ def roll_setting(cluster: Cluster, trouble: Interruption | Operation | int | Non
     elif isinstance(trouble, int):
         cluster.has_fault = True
         results = [run_with_free_space(cluster, command, trouble)]
+        if "has failed with the new ones" in results[0].output:
+            raise Violation("up --rolling has restarted a node on a full disk")
     elif others:
         others = [cluster.named(line) for line in others]
         results = cluster.shell.overlap(cluster.named(command), *others)
