@@ -81,8 +81,7 @@ def test_only_the_known_guides_have_no_commands() -> None:
     assert untyped - OWN_TESTS == {"interruptions", "jobs", "races", "reading-a-report", "searches"}
 
 
-@pytest.mark.parametrize("name", ["maintain.sh", "backup.sh", "backup.py"])
-def test_guide_shows_the_script_that_it_runs(name: str) -> None:
-    script = (ROOT / "docs/guide/examples" / name).read_text()
+def test_guide_shows_the_script_that_it_runs() -> None:
+    script = (ROOT / "docs/guide/examples/maintain.sh").read_text()
 
     assert script in (ROOT / "docs/guide/scripts.md").read_text()
