@@ -49,6 +49,14 @@ def errors_of(member: Started, message: str) -> str:
     return "\n".join(line["error"] for line in member.lines() if line["msg"] == message)
 
 
+def assert_rejects_plain_query(seat: Seat, member: Started) -> None:
+    def is_logged() -> bool:
+        assert ask(seat.peer_url.replace("https", "tcp"), MEMBER_LIST_QUERY, 0.2) is None
+        return "does not look like a TLS handshake" in errors_of(member, REJECTED)
+
+    until(is_logged)
+
+
 def has_ended(process: psutil.Process) -> bool:
     try:
         return process.status() == psutil.STATUS_ZOMBIE
@@ -68,8 +76,7 @@ def test_members_with_peer_tls_survive_a_kill_and_exclude_strangers(
     trio.started[leader] = trio.start(trio.seats[leader]).ready()
 
     assert_replicates(trio.seats, "x" * 1_000_000)
-    assert ask(trio.seats[0].peer_url.replace("https", "tcp"), MEMBER_LIST_QUERY, 0.3) is None
-    assert trio.started[0].line(REJECTED)["level"] == "warn"
+    assert_rejects_plain_query(trio.seats[0], trio.started[0])
 
 
 @pytest.mark.long
@@ -187,8 +194,7 @@ def test_tunnel_outlasts_the_members_signals_but_not_the_member(fixture: Fixture
     [tunnel] = psutil.Process(member.pid).children()
 
     tunnel.terminate()
-    ask(seat.peer_url.replace("https", "tcp"), MEMBER_LIST_QUERY, 0.3)
-    member.line(REJECTED)
+    assert_rejects_plain_query(seat, member)
     tunnel.kill()
 
     assert member.ended() == 72

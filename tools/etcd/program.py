@@ -164,9 +164,7 @@ def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal, prepa
     journal.write("info", "configuring client listeners", listening("client", settings.client_urls))
     try:
         # Bind first, so that the data directory records no peer URL whose port cannot be bound.
-        chooses_port = settings.peer_listen_urls[0].any_port
-        former_port = former_peer_port(settings.directory) if chooses_port else 0
-        with closing(Listeners(settings, former_port)) as listeners:
+        with closing(Listeners(settings, former_peer_port(settings.directory))) as listeners:
             end = run_member(listeners, journal)
     except (Refused, OSError) as error:
         return refuse(journal, "failed to start etcd", error)

@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from conclave.transport.mesh.tunnel.pump import Session
-from conclave.transport.tls.admission import names_address
+from conclave.transport.tls.admission import names_address, names_host
 from conclave.transport.tls.context import BadCertificate, reason_of
 from conclave.transport.tls.files import PeerFiles, file_stamp
 from conclave.transport.tls.peer import PeerContexts
@@ -106,7 +106,7 @@ class Handshake:
         self._tls = contexts.accepting.wrap_bio(self._incoming, self._outgoing, server_side=True)
         await self._shake_hands(contexts)
         checks_address = client_host and not self._certificates.files.skip_client_san_verification
-        if self._certificate and checks_address:
+        if self._certificate and checks_address and not names_host(self._certificate, client_host):
             named = self._events.run_in_executor(
                 None, names_address, self._certificate, client_host
             )
