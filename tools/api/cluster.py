@@ -756,9 +756,13 @@ def recover(name: str | None = None, *, dry_run: bool = False) -> Recovery:
         Conflict: other commands bring the quorum back; the hint names them.
         Degraded: no node has readable data.
     """
-    from conclave.cluster.operations.stores.drive import Driver  # few programs need it
+    from conclave.cluster.operations.backups.catalogue import name_backup_in
+    from conclave.cluster.operations.stores.drive import Driver  # few programs need these
 
-    return Driver(_client_of(name), conclave_command()).recover(dry_run=dry_run)
+    done = Driver(_client_of(name), conclave_command()).recover(dry_run=dry_run)
+    if done["plan"]:
+        name_backup_in(done["plan"], done["cluster"])
+    return done
 
 
 def _client_of(name: str | None) -> ClusterClient:
