@@ -11,7 +11,15 @@ from msgspec.structs import FieldInfo, fields
 
 from conclave.cluster.management.http import STATUS_BY_EXIT, Envelope
 from conclave.cluster.management.methods import METHODS, SECTIONS, Method
-from conclave.cluster.model import backup, diagnosis, document, errors, recovery, service_settings
+from conclave.cluster.model import (
+    backup,
+    diagnosis,
+    document,
+    errors,
+    recovery,
+    restored_keys,
+    service_settings,
+)
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
 
@@ -287,7 +295,7 @@ def reachable() -> list[type]:
 def documents_in(hint: Any) -> Iterator[type]:
     """The documents that an annotation names."""
     if isinstance(hint, type) and get_origin(hint) is None:
-        modules = (backup, diagnosis, document, recovery, service_settings)
+        modules = (backup, diagnosis, document, recovery, restored_keys, service_settings)
         if hint.__module__.startswith(tuple(each.__name__ for each in modules)):
             yield hint
         return
