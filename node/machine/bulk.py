@@ -20,6 +20,7 @@ from conclave.node.proto import rpc
 from conclave.node.proto.bulk_pb2 import MergedTxn
 
 _FORM = attrgetter("key", "range_end", "target", "result")
+_MOD_REVISION = attrgetter("mod_revision")
 _MOD, _EQUAL = rpc.Compare.MOD, rpc.Compare.EQUAL
 
 
@@ -48,16 +49,15 @@ def puts_of(request: rpc.TxnRequest, size: int) -> dict[bytes, bytes] | None:
     return puts if len(puts) == count else None
 
 
-def guards_hold(change: Change, request: rpc.TxnRequest, puts: dict[bytes, bytes]) -> bool:
-    """Whether a bulk txn succeeds."""
-    for guard, record in zip(request.compare, map(change.current, puts), strict=False):
-        if guard.mod_revision != (0 if record is None else main_of(record)):
-            return False
-    return True
-
-
-def run(change: Change, puts: dict[bytes, bytes]) -> bytes:
-    """Execute a bulk txn. Returns the TxnResponse without its header."""
-    change.put_all(puts)
+def run(change: Change, request: rpc.TxnRequest, puts: dict[bytes, bytes]) -> bytes | None:
+    """Execute a bulk txn. Returns the TxnResponse without its header; None = a guard fails."""
+    guards = list(map(_MOD_REVISION, request.compare))
+    if not any(guards) and (tombstones := change.tombstones_of(puts)):
+        change.put_over(puts, tombstones)
+    else:
+        for guard, record in zip(guards, map(change.current, puts), strict=False):
+            if guard != (0 if record is None else main_of(record)):
+                return None
+        change.put_all(puts)
     # TxnResponse: 0x10 succeeded, 3 = responses. ResponseOp: 2 = put.
     return b"\x10\x01" + field(3, field(2, revision_header(change.now))) * len(puts)

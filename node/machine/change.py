@@ -12,7 +12,7 @@ A change that puts or deletes thousands of keys is *long*. It moves its effects 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import islice
 from operator import itemgetter
@@ -41,6 +41,7 @@ from conclave.node.machine.record import (
     main_of,
     number,
     position,
+    position_of,
     positions,
     version_of,
 )
@@ -233,6 +234,41 @@ class Change:
             events.append(Event(revision, sub, key, False, key_value, record, b""))
         self.event_count += len(puts)
         self.put_bytes += sum(map(len, puts)) + sum(map(len, puts.values()))
+
+    def tombstones_of(self, keys: Iterable[bytes]) -> list[bytes] | None:
+        """Return the tombstone that precedes each key; None = some key has none.
+
+        A put removes such a tombstone, so it also proves that its key does not exist.
+        """
+        if self.event_count or not self._has_tombstones():
+            return None
+        get, oldest = self._view.get, position(max(0, self._compact_revision), 0)
+        tombstones = []
+        for key in keys:
+            if (tombstone := get(DEAD + key)) is None or position_of(tombstone) < oldest:
+                return None
+            tombstones.append(tombstone)
+        return tombstones
+
+    def put_over(self, puts: dict[bytes, bytes], tombstones: list[bytes]) -> None:
+        """Like `put_all`, but faster. `tombstones` is the result of `tombstones_of`."""
+        effects, events, revision, mod = self.effects, self.events, self.revision, self._mod
+        names = [CURRENT + key for key in puts]
+        self._key_filter.add_all(names)
+        subs = range(len(puts))
+        for sub, place, name, (key, value), tombstone in zip(
+            subs, positions(revision, subs), names, puts.items(), tombstones, strict=True
+        ):
+            before_key, before_value = new_key_framing(len(key), len(value), mod)
+            key_value = b"".join((before_key, key, before_value, value))
+            record = build(0, place, tombstone, revision, 1, 0, key_value)
+            effects[DEAD + key] = None
+            effects[REVISION + place] = record
+            effects[name] = record if len(value) <= INLINE_BYTES_MAX else as_reference(record)
+            events.append(Event(revision, sub, key, False, key_value, record, tombstone))
+        self.event_count = len(puts)
+        self.put_bytes += sum(map(len, puts)) + sum(map(len, puts.values()))
+        self.end_full_segment()
 
     def delete(self, key: bytes, old: bytes) -> None:
         """Delete a key. `old` is its current version record."""

@@ -97,10 +97,10 @@ def state_at(view: View, record: bytes, revision: int) -> bytes | None:
 
 def current(view: View, lo: bytes, hi: bytes | None, *, reverse: bool = False) -> Iterator[Version]:
     """The live keys of an interval, in key order."""
-    return _records(view, CURRENT, lo, hi, reverse=reverse)
+    return of_table(view, CURRENT, lo, hi, reverse=reverse)
 
 
-def _records(
+def of_table(
     view: View, table: bytes, lo: bytes, hi: bytes | None, *, reverse: bool = False
 ) -> Iterator[Version]:
     """The records of a table for an interval of keys.
@@ -123,8 +123,15 @@ def visible(view: View, lo: bytes, hi: bytes | None, revision: int) -> Iterator[
     it also yields *pauses*: the next key to look at, with an empty record. A reader ends its step
     there.
     """
+    return visible_of(view, current(view, lo, hi), of_table(view, DEAD, lo, hi), revision)
+
+
+def visible_of(
+    view: View, live: Iterator[Version], dead: Iterator[Version], revision: int
+) -> Iterator[Version]:
+    """Like `visible`, for the interval's records in the tables of current and of dead keys."""
     looked, last = 0, b""
-    for key, record in _newest(view, lo, hi):
+    for key, record in _newest(live, dead):
         if looked >= LOOKED_RECORDS and key[1:] != last[1:]:
             looked = 0
             yield key, b""
@@ -135,15 +142,14 @@ def visible(view: View, lo: bytes, hi: bytes | None, revision: int) -> Iterator[
             yield key, then
 
 
-def _newest(view: View, lo: bytes, hi: bytes | None) -> Iterator[Version]:
+def _newest(live: Iterator[Version], dead: Iterator[Version]) -> Iterator[Version]:
     """The newest version of each key, including recently deleted ones, in key order.
 
     If a key was deleted below the compact revision and created again, its tombstone may appear too.
     That is harmless, because no reader asks for a revision before the tombstone.
     """
-    dead = _records(view, DEAD, lo, hi)
     tombstone = next(dead, None)
-    for key, record in current(view, lo, hi):
+    for key, record in live:
         while tombstone is not None and tombstone[0][1:] < key[1:]:
             yield tombstone
             tombstone = next(dead, None)

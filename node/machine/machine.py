@@ -483,10 +483,10 @@ class Machine:
             return refusal
         change = Change(self._keyspace)
         puts = bulk.puts_of(request, len(encoded))
-        if puts and bulk.guards_hold(change, request, puts):
+        if puts and (response := bulk.run(change, request, puts)):
             self.tally.operations(len(request.compare), 0, 0)
             self.tally.operations(0, len(puts), 0)
-            return change, [bulk.run(change, puts)]
+            return change, [response]
         chosen, pace = txn.Plan(), Pace()
         yield from txn.plan(change, request, chosen, pace)
         self.tally.operations(chosen.initial_reads, 0, 0)

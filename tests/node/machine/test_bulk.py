@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from conclave.node.machine import bulk
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.record import INLINE_BYTES_MAX
+from conclave.node.machine.record import INLINE_BYTES_MAX, NEAR_STEP
 from conclave.node.machine.steps import STEP_BYTES, STEP_KEYS
 from conclave.node.machine.view import MemoryView
 from conclave.node.machine.wire import field
@@ -67,6 +67,31 @@ def test_bulk_txn_has_the_results_of_the_general_path(log: list[bytes], restarts
         view.stage(applied.effects)
         if restarts:
             fast, general = Machine(view), Machine(view)
+
+
+@given(
+    deleted=st.lists(keys, min_size=4, unique=True),
+    txn=bulk_txns | guarded_txns,
+    depth=st.sampled_from([1, NEAR_STEP // 2, NEAR_STEP]),
+    compacted=st.integers(0, 3),
+)
+@settings(deadline=None)
+def test_puts_over_tombstones_have_the_results_of_the_general_path(
+    deleted: list[bytes], txn: bytes, depth: int, compacted: int
+) -> None:
+    view = MemoryView()
+    machine = Machine(view)
+    log = [b"".join(map(put, deleted)), *map(delete, deleted)] * depth
+    for index, each in enumerate(log, 1):
+        view.stage(machine.apply(index, RequestKind.TXN, each).effects)
+    compaction = rpc.CompactionRequest(revision=machine.revision - compacted).SerializeToString()
+    view.stage(machine.apply(len(log) + 1, RequestKind.COMPACT, compaction).effects)
+
+    applied = Machine(view).apply(len(log) + 2, RequestKind.TXN, txn)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(bulk, "puts_of", lambda *_: None)
+        assert applied == Machine(view).apply(len(log) + 2, RequestKind.TXN, txn)
 
 
 def test_last_occurrence_of_a_field_counts() -> None:

@@ -8,6 +8,9 @@ from hypothesis import strategies as st
 
 from conclave.node.machine.errors import Compacted, FutureRevision
 from conclave.node.machine.paging import Page, Paging
+from conclave.node.machine.record import CURRENT
+from conclave.node.machine.steps import STEP_KEYS
+from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
 from tests.support.machine import Replica, answered
 
@@ -80,6 +83,34 @@ def test_pages_together_are_the_range_at_its_beginning(
         counted += page_of(replica.machine.count_page(counting, keys_max)).keys
     assert list(rpc.RangeResponse.FromString(found).kvs) == list(whole.kvs)
     assert counted == whole.count
+
+
+@pytest.mark.parametrize("recreated", [1, 2 * STEP_KEYS])
+def test_pages_scan_an_empty_table_again_only_for_its_new_keys(
+    recreated: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    replica, keys = Replica(), [b"k%04d" % number for number in range(4 * STEP_KEYS)]
+    do(replica, [(key, b"old") for key in keys])
+    request = rpc.RangeRequest(key=b"k", range_end=b"l", revision=replica.machine.revision)
+    do(replica, [(key, None) for key in keys])
+    paging, scan, starts = Paging(request, replica.machine.revision), MemoryView.scan, []
+
+    def noted(view: MemoryView, lo: bytes, hi: bytes, *, reverse: bool = False) -> object:
+        starts.append(lo)
+        return scan(view, lo, hi, reverse=reverse)
+
+    monkeypatch.setattr(MemoryView, "scan", noted)
+    found = b""
+    for _ in range(3):
+        found += page_of(replica.machine.next_page(paging, 10, BYTES_MAX)).key_values
+        replica.put(b"other")
+    assert [lo for lo in starts if lo.startswith(CURRENT)] == [CURRENT + b"k"]
+    do(replica, [(key, b"new") for key in keys[-recreated:]])
+    while not paging.ended:
+        found += page_of(replica.machine.next_page(paging, 10, BYTES_MAX)).key_values
+
+    pairs = [(each.key, each.value) for each in rpc.RangeResponse.FromString(found).kvs]
+    assert pairs == [(key, b"old") for key in keys]
 
 
 def test_page_is_full_by_bytes_behind_the_key_that_fills_it() -> None:
