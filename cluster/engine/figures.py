@@ -24,6 +24,7 @@ RECEIVED: Final = re.compile(
 STARTED: Final = re.compile(rb"^process_start_time_seconds (\S+)$", re.M)
 QUOTA: Final = re.compile(rb"^etcd_server_quota_backend_bytes (\S+)$", re.M)
 LEARNER: Final = re.compile(rb"^etcd_server_is_learner (\S+)$", re.M)
+REVISION: Final = re.compile(rb"^etcd_debugging_mvcc_current_revision (\S+)$", re.M)
 
 Buckets: TypeAlias = Mapping[float, int]
 """Counts by upper bound in seconds, not cumulative."""

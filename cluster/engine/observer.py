@@ -5,14 +5,15 @@ conclave's nodes write a *status page* (figures in shared memory) and *reports* 
 
     request              when                                 gives
     Maintenance.Status   20 times a second                    the page, and most reports
-    /debug/vars          instead, while that needs a user     the same, without alarms
+    /debug/vars          instead, while that needs a user     the same, without alarms and revision
     /health              then also once a second              the alarms
     Cluster.MemberList   at the leader, after new entries     the report "members"
     linearizable read    at a follower, 10 times a second     its contact with the leader
     linearizable read    at the leader, 10 times a second     by difference, their round trip
     /metrics             at the leader, 4 times a second,     its contact with external members,
                          while there are external members     which the supervisor did not start
-    /metrics             every 5 seconds                      disk syncs, other round trips, totals
+    /metrics             every 5 seconds                      disk syncs, other round trips, totals,
+                                                              a revision for /debug/vars
 
 It runs on the supervisor's event loop and never blocks it. There is no timeout for a paused member
 of this machine, because the end of its process ends the connection.
@@ -58,6 +59,9 @@ ETCD_PROBES_PERIOD_NS: Final = 60_000_000_000
 """The period of the round trips from etcd's metrics. etcd probes a peer up to 30 s apart."""
 READ_S_MAX: Final = 2.0
 METRICS_S: Final = 5.0
+REVISION_S: Final = 1.5
+"""How long a page shows the revision of the metrics. The supervisor reads it once a second, and
+takes it for the present one."""
 EXTERNAL_S: Final = 0.25
 STOPPING_S: Final = 0.25
 ALARMS_S: Final = 1.0
@@ -176,6 +180,8 @@ class Observer:
         self._trips: dict[str, dict[float, int]] = {}
         self._sync_p99_ns = 0
         self._totals = Totals()
+        self._revision, self._revision_until_s = 0, 0.0
+        """That of the last metrics, and the time from which it is too old."""
         self._lateness = Lateness()
         self._process_start: float | None = None
         """When the process has started, by its own metrics."""
@@ -292,6 +298,9 @@ class Observer:
         self._time_status(began_ns)
         if (status := figures.status_from_variables(text, learner=learner)) is not None:
             status.errors.extend(self._alarms or ())
+            # Members are read at different times, so a follower's lag would look like a rollback.
+            if status.leader == status.header.member_id and began_ns < self._revision_until_s * 1e9:
+                status.header.revision = self._revision
             self._handle_status(status)
         return status is not None and self._alarms is not None
 
@@ -441,6 +450,8 @@ class Observer:
     async def _ask_for_metrics(self) -> None:
         text = (await self._get("/metrics")).body
         self._take_start(figures.gauge(text, figures.STARTED))
+        self._revision = int(figures.gauge(text, figures.REVISION) or 0)
+        self._revision_until_s = time.monotonic() + REVISION_S
         self._totals = totals_of(text, time.monotonic_ns())
         with suppress(ValueError):  # another release may have another format
             self._take_syncs(figures.buckets(text, figures.SYNCS).get("", {}))

@@ -138,7 +138,9 @@ def test_user_of_one_prefix_restores_it_over_tls(fresh, engine):
     assert done["created"] == 2
     assert done["undo"].endswith(f"-c {cluster.name} --user app")
     cluster.client.authenticate("root", "secret")
+    restored = recorded_time(cluster.client, 5)  # etcd 3.7 now refuses its status to the supervisor
     assert cluster.client.restore_keys("app/a", revision=1, delete_extras=True)["deleted"] == 1
+    assert cluster.client.restore_keys("app/a", at=restored)["created"] == 1
 
 
 @pytest.mark.long
