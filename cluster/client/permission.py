@@ -235,11 +235,10 @@ class ConfinedClient(EtcdClient):
         self._objection = target["objection"]
         """Why no keys may be added to the target now; "" = they may."""
 
-    def _write(self, method: str, request: bytes) -> bytes:
+    def _check_write(self, method: str, request: bytes) -> None:
         self._permission.check_write(method, request)
         if self._objection and method in PUTS:
             raise Unsafe(self._objection)
-        return super()._write(method, request)
 
 
 def client_for(

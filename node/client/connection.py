@@ -1,17 +1,17 @@
-"""One connection of the blocking client, with or without TLS. It makes one call at a time."""
+"""One connection of the blocking client, with or without TLS."""
 
 from __future__ import annotations
 
 import socket
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from conclave.node.proto import rpc
-from conclave.transport.errors import ConnectionLost
+from conclave.transport.errors import ConnectionLost, StreamsExhausted
 from conclave.transport.grpc import (
     CallEnded,
     ClientEvent,
@@ -175,7 +175,43 @@ class Connection:
                     case MessageReceived(receiver, message) if receiver == call_id:
                         answer = message
                     case CallEnded(ended, status, text) if ended == call_id:
-                        return _answer_or_raise(answer, status, text)
+                        if isinstance(result := _result(answer, status, text), CallFailed):
+                            raise result
+                        return result
+
+    def call_all(
+        self, path: str, requests: Iterable[bytes], timeout_s: float
+    ) -> list[bytes | ClientError]:
+        """Make unary calls at the same time. Each is sent before the next request is taken.
+
+        Returns:
+            The response or the error of each call that was started. There are fewer than requests
+            if the server limits the calls, or if the connection fails.
+        """
+        results: dict[int, bytes | ClientError | None] = {}
+        messages: dict[int, bytes] = {}
+        failure: ClientError = AnswerLost("the connection was lost before the response arrived")
+        try:
+            self._socket.settimeout(timeout_s)
+            with suppress(StreamsExhausted):
+                for request in requests:
+                    results[self._grpc.unary(path, request, timeout=timeout_s)] = None
+                    self._socket.sendall(self._grpc.data_to_send())
+            deadline = time.monotonic() + timeout_s
+            while None in results.values():
+                for event in self.exchange(deadline):
+                    match event:
+                        case UnaryReply(call_id, message) if call_id in results:
+                            results[call_id] = message
+                        case MessageReceived(call_id, message):
+                            messages[call_id] = message
+                        case CallEnded(call_id, status, text) if call_id in results:
+                            results[call_id] = _result(messages.get(call_id), status, text)
+        except CallFailed as error:
+            failure = error
+        except (OSError, ConnectionLost, Unreachable):
+            self._going_away = True
+        return [failure if result is None else result for result in results.values()]
 
     def _await_events(self, time_left: Callable[[], float]) -> list[ClientEvent]:
         while (left_s := time_left()) > 0:
@@ -244,12 +280,12 @@ class Connection:
         return events
 
 
-def _answer_or_raise(answer: bytes | None, status: int, text: str) -> bytes:
+def _result(answer: bytes | None, status: int, text: str) -> bytes | CallFailed:
     if status == Status.OK and answer is not None:
         return answer
     if status == Status.OK:
-        raise CallFailed(Status.INTERNAL, "the call ended without a response")
-    raise CallFailed(status, text)
+        return CallFailed(Status.INTERNAL, "the call ended without a response")
+    return CallFailed(status, text)
 
 
 def tls_context(files: ClientFiles | None) -> ssl.SSLContext:

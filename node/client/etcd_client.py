@@ -1,7 +1,7 @@
 """A small blocking client of the etcd v3 API, for the command line and the supervisor's probes.
 
-It has no threads and makes one call at a time. Requests and responses are the protobuf messages of
-`node.proto.rpc`.
+It has no threads. Only `txns` makes several calls at a time. Requests and responses are the
+protobuf messages of `node.proto.rpc`.
 
 - **Endpoints** are tried in order until one accepts the connection, which is then kept. For
   https:// endpoints, the server's certificate must match the host name and be trusted.
@@ -15,7 +15,7 @@ It has no threads and makes one call at a time. Requests and responses are the p
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, Self
@@ -169,6 +169,37 @@ class EtcdClient:
     def txn(self, request: rpc.TxnRequest) -> rpc.TxnResponse:
         """Run a transaction."""
         return rpc.TxnResponse.FromString(self._write("KV/Txn", request.SerializeToString()))
+
+    def txns(self, requests: Iterable[rpc.TxnRequest]) -> list[rpc.TxnResponse | ClientError]:
+        """Run transactions at the same time. They may commit in any order.
+
+        It uses the connection and the token of the last call, and repeats nothing.
+
+        Returns:
+            The response or the error of each request that was sent. The others follow them in
+            `requests`, and need `txn`.
+        """
+
+        def encode(request: rpc.TxnRequest) -> bytes:
+            self._check_write("KV/Txn", encoded := request.SerializeToString())
+            return encoded
+
+        if self._connection is None or not self._connection.usable():
+            return []
+        try:
+            path = "/etcdserverpb.KV/Txn"
+            results = self._connection.call_all(path, map(encode, requests), self._timeout)
+        except BaseException:
+            self.close()
+            raise
+        if errors := [each for each in results if isinstance(each, ClientError)]:
+            self._preferred += any(
+                not isinstance(each, CallFailed) or each.status in _MEMBER_IS_STUCK
+                for each in errors
+            )
+            self.close()
+        decode = rpc.TxnResponse.FromString
+        return [each if isinstance(each, ClientError) else decode(each) for each in results]
 
     def compact(self, revision: int, *, physical: bool = False) -> rpc.CompactionResponse:
         """Remove the history before a revision. `physical`: wait until it is removed from disk."""
@@ -454,8 +485,12 @@ class EtcdClient:
                     raise Unreachable(loss) from error
                 raise
 
+    def _check_write(self, method: str, request: bytes) -> None:
+        """Called before each write is sent. A subclass may refuse it."""
+
     def _write(self, method: str, request: bytes) -> bytes:
         """Make a call that must not be repeated."""
+        self._check_write(method, request)
         try:
             return self._call(method, request, time.monotonic() + self._timeout)
         except ConnectionLost as lost:

@@ -65,6 +65,14 @@ class Tally:
             if self._listed_bytes[outcome] <= LISTED_BYTES_MAX:
                 self.listed.append(listed(outcome, key))
 
+    def add_writes(self, writes: list[Write]) -> None:
+        outcomes = [write.outcome for write in writes]
+        if all(self.counts[outcome] >= LISTED_MAX for outcome in set(outcomes)):
+            self.counts.update(outcomes)
+        else:
+            for outcome, write in zip(outcomes, writes, strict=True):
+                self.add(outcome, write.key)
+
 
 def listed(outcome: KeyOutcome, key: bytes) -> ListedKey:
     try:

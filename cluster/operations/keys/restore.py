@@ -199,6 +199,7 @@ class KeyRestore:
             raise PartlyDone(f"{text}, and kept the new state", hint=hint, data={**report})
         if report["too_large"]:
             text = f"the cluster refuses {count_of_keys(report['too_large'])} as too large"
+            text += "; each write needs room for a guard against concurrent changes"
             hint = f"raise its --max-request-bytes, then {self.completion()}"
             raise PartlyDone(text, hint=hint, data={**report})
         return report
@@ -282,7 +283,3 @@ class KeyRestore:
             yield "the undo also takes back later changes to these keys; read its plan first"
         elif writer.after - writer.before > writer.transactions:
             yield OTHERS_WROTE
-        for key, revision in writer.overwritten[:5]:
-            changed = msgspec.structs.replace(self._request, key=key)
-            command = changed.key_command("get", "--rev", str(revision))
-            yield f"a value too large for a transaction has replaced a concurrent write: {command}"

@@ -1,10 +1,13 @@
 """Sends the writes of a plan in transactions, each key guarded by its revision at the plan.
 
+The first transaction is sent alone, and the others in *groups*, which the cluster can commit
+together. A transaction of a group that does not succeed is then sent alone:
+
 | the response                  | the writer                                                    |
 |-------------------------------|---------------------------------------------------------------|
 | a guard failed                | reads the keys, leaves out those that changed, sends the rest |
 | a lease is unknown            | leaves out the keys of expired leases, sends the rest         |
-| the request is too large      | splits it                                                     |
+| the request is too large      | splits it, or reports its only key as too large               |
 | the quota is exceeded         | reads the keys, because etcd may have applied it, and stops   |
 | none, or there is no leader   | sends it again: after one success, its guards fail            |
 
@@ -15,10 +18,9 @@ server/etcdserver/v3_server.go (processInternalRaftRequestOnce), server/etcdserv
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from conclave.cluster.client.etcd_access import is_unanswered
 from conclave.cluster.model.restored_keys import KeyOutcome
@@ -36,7 +38,11 @@ ENVELOPE_BYTES: Final = 256
 """A server adds an ID and the user's name to a request before it checks the size."""
 TOO_LARGE: Final = ("request is too large", "larger than max")
 MOD: Final = rpc.Compare.MOD
-Response = TypeVar("Response")
+GROUP_TRANSACTIONS: Final = 16
+GROUP_BYTES: Final = 1 << 20
+"""A group ends at either limit."""
+Batch = list[Write]
+"""The writes of one transaction."""
 
 
 @dataclass(slots=True)
@@ -46,9 +52,9 @@ class Limits:
     operations: int = OPERATIONS
     request_bytes: int = REQUEST_BYTES
 
-    def batches(self, writes: Iterable[Write]) -> Iterator[list[Write]]:
+    def batches(self, writes: Iterable[Write]) -> Iterator[Batch]:
         """Divide writes into transactions. A change of the limits applies to the next one."""
-        batch: list[Write] = []
+        batch: Batch = []
         size = ENVELOPE_BYTES
         for write in writes:
             size += write.size
@@ -58,6 +64,19 @@ class Limits:
             batch.append(write)
         if batch:
             yield batch
+
+    def groups(self, writes: Iterable[Write]) -> Iterator[list[Batch]]:
+        """Divide writes into groups of transactions. The first group has only one."""
+        group: list[Batch] = []
+        size = GROUP_BYTES
+        for batch in self.batches(writes):
+            group.append(batch)
+            size += sum(write.size for write in batch)
+            if len(group) >= GROUP_TRANSACTIONS or size >= GROUP_BYTES:
+                yield group
+                group, size = [], 0
+        if group:
+            yield group
 
 
 def operations_max(history: History, key: bytes, wanted: int) -> int:
@@ -95,10 +114,15 @@ class Writer:
         """Those that have changed keys."""
         self.before = self.after = planned_at
         """The revisions before the first of them, and after the last."""
-        self.unknown: Sequence[Write] = ()
-        """The writes of a request that has no response, and may have been committed."""
-        self.overwritten: list[tuple[bytes, int]] = []
-        """Keys and revisions of the changes that `_put_alone` could not protect."""
+        self._group_after = planned_at
+        """All transactions of the present group have later revisions."""
+        self._unanswered: dict[bytes, Batch] = {}
+        """The transactions that may have been committed, by their first key."""
+
+    @property
+    def unknown(self) -> Sequence[Write]:
+        """The writes of the requests that have no response, and may have been committed."""
+        return [write for batch in self._unanswered.values() for write in batch]
 
     def steps(self, writes: Iterable[Write]) -> Iterator[None]:
         """Send the writes. At each yield, the attributes are right and the caller may stop.
@@ -106,87 +130,81 @@ class Writer:
         Raises:
             ClientError: the cluster has refused a request, or has not responded for too long.
         """
-        for batch in self._limits.batches(writes):
-            yield from self._complete(batch)
+        for group in self._limits.groups(writes):
+            self._group_after, rest = self.after, group
+            if len(group) > 1:
+                rest = self._send_together(group)
+                yield
+            for batch in rest:
+                yield from self._complete(batch)
 
-    def _complete(
-        self, batch: list[Write], send: Callable[..., bool] | None = None
-    ) -> Iterator[None]:
-        send = send or self._transact
+    def _send_together(self, group: list[Batch]) -> list[Batch]:
+        """Return the transactions that have not succeeded."""
+        results = self._client.txns(map(_request_of, group))
+        rest, refused = [], []
+        for batch, result in zip(group, results, strict=False):
+            if not isinstance(result, ClientError) and result.succeeded:
+                self._committed(batch, result.header.revision)
+                continue
+            rest.append(batch)
+            if isinstance(result, ClientError):
+                self._note_failure(batch, result)
+                refused += [(batch, result)] if is_out_of_space(result) else []
+        for batch, _ in refused:
+            self._without_changed(batch)
+        if refused:
+            raise refused[0][1]
+        return rest + group[len(results) :]
+
+    def _complete(self, batch: Batch) -> Iterator[None]:
         end_s = time.monotonic() + ATTEMPTS * self._client.timeout_s
         while batch:
             try:
-                batch = [] if send(batch) else self._without_changed(batch)
+                batch = [] if self._send(batch) else self._without_changed(batch)
             except ClientError as error:
                 if _is_too_large(error):
-                    yield from self._split(batch, send)
+                    yield from self._split(batch)
                     return
                 if is_out_of_space(error):
-                    self.unknown = batch
                     self._without_changed(batch)
                     raise
                 if "lease not found" in str(error) and (gone := self._expired(batch)):
+                    self._unanswered.pop(batch[0].key, None)
                     self._count("expired", [each for each in batch if each.lease in gone])
-                    batch, self.unknown = [each for each in batch if each.lease not in gone], ()
+                    batch = [each for each in batch if each.lease not in gone]
                 elif not _may_pass(error) or time.monotonic() > end_s:
                     raise
                 time.sleep(PAUSE_S)
             yield
 
-    def _split(self, batch: list[Write], failed: Callable[..., bool]) -> Iterator[None]:
-        self.unknown = ()
-        if len(batch) > 1:
-            self._limits.request_bytes = sum(write.size for write in batch) // 2
-            yield from self.steps(batch)
-        elif failed == self._transact and batch[0].value is not None:
-            yield from self._complete(batch, self._put_alone)
-        else:
+    def _split(self, batch: Batch) -> Iterator[None]:
+        """A single write is not sent without its guard, even if it would fit then."""
+        self._unanswered.pop(batch[0].key, None)
+        if len(batch) == 1:
             self._count("too_large", batch)
+            return
+        half = sum(write.size for write in batch) // 2
+        self._limits.request_bytes = min(self._limits.request_bytes, half)
+        for part in self._limits.batches(batch):
+            yield from self._complete(part)
 
-    def _transact(self, batch: list[Write]) -> bool:
+    def _send(self, batch: Batch) -> bool:
         """Send the writes, and return whether their guards held."""
-        request = rpc.TxnRequest()
-        guard, operation = request.compare.add, request.success.add
-        for write in batch:
-            guard(key=write.key, target=MOD, mod_revision=write.mod_revision)
-            if write.value is None:
-                operation().request_delete_range.key = write.key
-            else:
-                put = operation().request_put
-                put.key, put.value, put.lease = write.key, write.value, write.lease
-        answer = self._sent(batch, lambda: self._client.txn(request))
+        try:
+            answer = self._client.txn(_request_of(batch))
+        except ClientError as error:
+            self._note_failure(batch, error)
+            raise
         if answer.succeeded:
+            self._unanswered.pop(batch[0].key, None)
             self._committed(batch, answer.header.revision)
         return bool(answer.succeeded)
 
-    def _put_alone(self, batch: list[Write]) -> bool:
-        """Write a value that is so near the limit that no guard fits into its request. The key is
-        checked just before the put. A change in between stays in the history, and is reported."""
-        (write,) = batch
-        if self._mod_revision(write.key, 0) != write.mod_revision:
-            return False
-        request = rpc.PutRequest(key=write.key, value=write.value, lease=write.lease)
-        revision = self._sent(batch, lambda: self._client.put(request)).header.revision
-        self._committed(batch, revision)
-        with suppress(ClientError):  # the put must not be repeated
-            replaced = self._history.patiently(lambda: self._mod_revision(write.key, revision - 1))
-            if replaced != write.mod_revision:
-                self.overwritten.append((write.key, revision - 1))
-        return True
+    def _note_failure(self, batch: Batch, error: ClientError) -> None:
+        if is_unanswered(error) or _is_expired_context(error) or is_out_of_space(error):
+            self._unanswered[batch[0].key] = batch
 
-    def _mod_revision(self, key: bytes, revision: int) -> int:
-        found = self._client.range(rpc.RangeRequest(key=key, revision=revision, keys_only=True)).kvs
-        return found[0].mod_revision if found else 0
-
-    def _sent(self, batch: list[Write], call: Callable[[], Response]) -> Response:
-        try:
-            return call()
-        except ClientError as error:
-            if is_unanswered(error) or _is_expired_context(error):
-                self.unknown = batch
-            raise
-
-    def _without_changed(self, batch: list[Write]) -> list[Write]:
+    def _without_changed(self, batch: Batch) -> list[Write]:
         """Count the writes whose guards fail, and return the others."""
         answers = [self._client.range(rpc.RangeRequest(key=write.key)) for write in batch]
         rest, done, revisions = [], [], []
@@ -199,32 +217,42 @@ class Writer:
                 revisions += [] if present is None else [present.mod_revision]
             else:
                 self._tally.add("conflicts", write.key)
-        if not (self.unknown and done):
+        if not (self._unanswered.pop(batch[0].key, None) and done):
             self._count("unchanged", done)  # another client has restored them
         elif revisions:
             self._committed(done, min(revisions), max(revisions))
         else:  # a deletion does not show its revision
-            self._committed(done, self.after + 1, answers[-1].header.revision)
-        self.unknown = ()
+            self._committed(done, self._group_after + 1, answers[-1].header.revision)
         return rest
 
-    def _expired(self, batch: list[Write]) -> set[int]:
+    def _expired(self, batch: Batch) -> set[int]:
         self._history.granted_ttl.cache_clear()
         leases = {write.lease for write in batch} - {0}
         return {lease for lease in leases if not self._history.granted_ttl(lease)}
 
-    def _committed(self, batch: list[Write], first: int, last: int = 0) -> None:
+    def _committed(self, batch: Batch, first: int, last: int = 0) -> None:
         """Count a transaction whose revision is between `first` and `last`."""
-        if not self.transactions:
-            self.before = first - 1
+        self.before = min(self.before, first - 1) if self.transactions else first - 1
+        self.after = max(self.after, first, last)
         self.transactions += 1
-        self.after, self.unknown = max(first, last), ()
-        for write in batch:
-            self._tally.add(write.outcome, write.key)
+        self._tally.add_writes(batch)
 
     def _count(self, outcome: KeyOutcome, writes: list[Write]) -> None:
         for write in writes:
             self._tally.add(outcome, write.key)
+
+
+def _request_of(batch: Batch) -> rpc.TxnRequest:
+    request = rpc.TxnRequest()
+    guard, operation = request.compare.add, request.success.add
+    for write in batch:
+        guard(key=write.key, target=MOD, mod_revision=write.mod_revision)
+        if write.value is None:
+            operation().request_delete_range.key = write.key
+        else:
+            put = operation().request_put
+            put.key, put.value, put.lease = write.key, write.value, write.lease
+    return request
 
 
 def is_out_of_space(error: Exception) -> bool:

@@ -1,7 +1,7 @@
 """The plan and the writes of a restore of keys, against one member behind its client port."""
 
 import subprocess
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 
@@ -31,6 +31,7 @@ class Store(EtcdClient):
     def __init__(self, address):
         super().__init__([address], timeout_s=30)
         self.faults = []
+        self.group_faults = []
         self.has_streams = True
 
     def txn(self, request):
@@ -38,6 +39,13 @@ class Store(EtcdClient):
         if self.faults and request.success:
             return self.faults.pop(0)(lambda: send(request))
         return send(request)
+
+    def txns(self, requests):
+        """A fault of a group gets the requests, and a function that sends some of them."""
+        send = super().txns
+        return (
+            self.group_faults.pop(0)(list(requests), send) if self.group_faults else send(requests)
+        )
 
     def range_parts(self, request):
         if not self.has_streams:
@@ -168,7 +176,7 @@ def test_transactions_are_as_large_as_the_server_permits(serve, planned, limit, 
     assert len(store.contents()) == 140
 
 
-def test_value_at_an_unknown_size_limit_is_restored(serve, planned):
+def test_value_without_room_for_its_guard_is_not_written(serve, planned):
     store, size = serve(max_request_bytes=2_000), 2_000
     while not store.contents():
         try:
@@ -176,10 +184,12 @@ def test_value_at_an_unknown_size_limit_is_restored(serve, planned):
         except CallFailed:
             size -= 1
 
-    report = planned(store, revision=store.lose(a="1", z="1")).apply()
+    with pytest.raises(PartlyDone, match="1 key as too large; each write needs room") as raised:
+        planned(store, revision=store.lose(a="1", z="1")).apply()
 
-    assert store.contents() == {"a": "1", "large": "x" * size, "z": "1"}
-    assert "not atomic" in report["warnings"][0]
+    assert store.contents() == {"a": "1", "z": "1"}
+    assert counts(raised.value.data) == {"created": 2, "too_large": 1}
+    assert "not atomic" in raised.value.data["warnings"][0]
 
 
 def test_value_above_the_limit_does_not_stop_the_others(store, serve, planned, tmp_path):
@@ -209,6 +219,7 @@ def test_outage_during_a_transaction_is_an_unknown_outcome(serve, planned, monke
     restore = planned(store, revision=store.lose(a="1", b="1", c="1"))
     monkeypatch.setattr(writer, "ATTEMPTS", 0)
     store.faults = [lambda send: send(), fail(AnswerLost("lost"), after_commit=True)]
+    store.group_faults = [lambda *_: []]
 
     with pytest.raises(OutcomeUnknown) as raised:
         restore.apply()
@@ -228,6 +239,72 @@ def test_full_database_gets_a_hint_that_saves_the_history_first(store, planned, 
     assert counts(raised.value.data) == {"created" if after_commit else "remaining": 1}
     assert raised.value.hint.startswith("conclave snapshot save before-compaction-3.db")
     assert raised.value.hint.endswith("--from before-compaction-3.db --rev 2")
+
+
+@pytest.fixture
+def grouped(serve, planned):
+    """A restore of one transaction for each of five keys. The last four are a group."""
+    store = serve(max_txn_ops=1)
+    return store, planned(store, revision=store.lose(**dict.fromkeys("abcde", "1")))
+
+
+def test_conflict_in_a_group_stops_only_its_key(grouped):
+    store, restore = grouped
+    store.write(c="2")
+
+    with pytest.raises(PartlyDone) as raised:
+        restore.apply()
+
+    assert counts(raised.value.data) == {"created": 4, "conflicts": 1}
+    assert store.contents() == {"a": "1", "b": "1", "c": "2", "d": "1", "e": "1"}
+
+
+def lose_some(error):
+    """Commit d before b. Only b gets its response, c is not applied, and e is not sent."""
+
+    def fault(requests, send):
+        send(requests[2:3])
+        return [*send(requests[:1]), error, error]
+
+    return fault
+
+
+def test_lost_responses_of_a_group_are_counted_once(grouped):
+    store, restore = grouped
+    store.group_faults = [lose_some(AnswerLost("lost"))]
+
+    report = restore.apply()
+
+    assert (counts(report), report["transactions"], report["warnings"]) == ({"created": 5}, 5, [])
+    assert report["undo"].endswith("--rev 7 --until 12 --delete-extras")
+
+
+def test_interruption_after_a_group_reports_all_of_its_unknown_keys(grouped):
+    store, restore = grouped
+    store.group_faults = [lose_some(AnswerLost("lost"))]
+
+    @contextmanager
+    def interrupted():
+        yield
+        if not store.group_faults:
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        restore.apply(interrupted)
+
+    assert counts(restore.report()) == {"created": 2, "unknown": 2, "remaining": 1}
+    assert restore.report()["undo"].endswith("--rev 7 --delete-extras")
+
+
+def test_full_database_leaves_no_key_of_a_group_unknown(grouped):
+    store, restore = grouped
+    store.group_faults = [lose_some(NO_SPACE)]
+
+    with pytest.raises(PartlyDone) as raised:
+        restore.apply()
+
+    assert counts(raised.value.data) == {"created": 3, "remaining": 2}
+    assert raised.value.data["undo"].endswith("--rev 7 --until 10 --delete-extras")
 
 
 def test_only_keys_with_a_living_lease_return(store, planned):

@@ -12,6 +12,7 @@ from conclave.node.proto import rpc
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.command import document_of, error_of
+from tests.support.terminal import Terminal
 
 ALL = ("", "--prefix")
 BEFORE = (*ALL, "--rev", "4")
@@ -68,6 +69,23 @@ def test_script_needs_yes(kv):
     assert contents(kv) == []
     assert kv("restore", *BEFORE, "--yes", "-q").output == ""
     assert len(contents(kv)) == 6
+
+
+@pytest.mark.parametrize(
+    ("answer", "code", "result"),
+    [("y", Exit.PARTLY_DONE, "a 1 b 2 c 1"), ("n", Exit.FAILED, "b 2")],
+)
+def test_key_that_changes_during_the_prompt_stays(kv, served, answer, code, result):
+    terminal = Terminal("kv", "restore", "--endpoints", served.address, *BEFORE)
+    try:
+        assert "Plan: create 3 keys" in terminal.read_until("[y/N]")
+        kv("put", "b", "2")
+    finally:
+        terminal.answer(answer)
+        screen, exit_code = terminal.read_screen(), terminal.close()
+
+    assert (exit_code, contents(kv)) == (code, result.split()), screen
+    assert ("1 key changed after the plan" in terminal.seen) == (answer == "y")
 
 
 def test_undo_keeps_later_writes(kv, run):
