@@ -38,6 +38,8 @@ _NOT_STAGED = bytes(bytearray(b"not staged"))
 
 _DEAD_NAMES_MAX = 1024
 """Retired keys that `_order` may hold, in addition to one for each key of `_latest`."""
+SCAN_KEYS = 16
+"""Fewer keys are looked up faster than a scan begins."""
 READ_RECORDS_MAX = 16_384
 READ_BYTES_MAX = 1024
 """Limits of the read cache: number of records, and size of one record. 16 MiB in total."""
@@ -88,6 +90,23 @@ class StateView:
                 value = self._records.get(key)
                 self._cache_record(key, value)
         return value
+
+    def get_all(self, keys: list[bytes]) -> Iterator[bytes | None]:
+        """Yield `get` of each key. Nothing may be staged or retired meanwhile.
+
+        Neighbours come from one scan, which costs a fraction of their lookups. Both ends must
+        exist, because a scan passes over any number of deleted records.
+        """
+        records, latest, done = self._records, self._latest, 0
+        is_run = len(keys) >= SCAN_KEYS and keys == sorted(keys)
+        if is_run and records.get(keys[0]) and records.get(keys[-1]):
+            scanned = records.scan(keys[0], keys[-1] + b"\0")
+            for key, (found, value) in zip(keys, scanned, strict=False):
+                if found != key:
+                    break
+                yield latest.get(key, value)
+                done += 1
+        yield from map(self.get, keys[done:])
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
         """Records in `[lo, hi)` as of this call. Effects staged later are not included."""

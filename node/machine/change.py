@@ -176,6 +176,10 @@ class Change:
         """Return a view of the keyspace without this change."""
         return Change(self._keyspace, self._view)
 
+    def get_all(self, keys: list[bytes]) -> Iterator[bytes | None]:
+        """See `LiveView.get_all`."""
+        return map(self.get, keys)
+
     def kept(self) -> View:
         """See `LiveView.kept`. Nothing else changes the records while a change is made."""
         return self
@@ -242,10 +246,9 @@ class Change:
         """
         if self.event_count or not self._has_tombstones():
             return None
-        get, oldest = self._view.get, position(max(0, self._compact_revision), 0)
-        tombstones = []
-        for key in keys:
-            if (tombstone := get(DEAD + key)) is None or position_of(tombstone) < oldest:
+        oldest, tombstones = position(max(0, self._compact_revision), 0), []
+        for tombstone in self._keyspace.view.get_all([DEAD + key for key in keys]):
+            if tombstone is None or position_of(tombstone) < oldest:
                 return None
             tombstones.append(tombstone)
         return tombstones

@@ -29,6 +29,9 @@ class View(Protocol):
 class LiveView(View, Protocol):
     """Records that change."""
 
+    def get_all(self, keys: list[bytes]) -> Iterator[bytes | None]:
+        """Yield `get` of each key. It may be faster for neighbours in key order."""
+
     def kept(self) -> View:
         """The records of this moment, which later changes do not affect. They use memory and disk
         space until the last reference to them is gone."""
@@ -50,6 +53,10 @@ class MemoryView:
         """See `View.scan`."""
         keys = self._keys[bisect_left(self._keys, lo) : bisect_left(self._keys, hi)]
         return iter([(key, self._records[key]) for key in (reversed(keys) if reverse else keys)])
+
+    def get_all(self, keys: list[bytes]) -> Iterator[bytes | None]:
+        """See `LiveView.get_all`."""
+        return map(self.get, keys)
 
     def kept(self) -> View:
         """See `LiveView.kept`."""

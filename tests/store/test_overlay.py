@@ -15,7 +15,7 @@ from conclave.store.errors import InvariantViolated
 from conclave.store.leveldb import LevelDBEngine
 from conclave.store.log import Batch, HardState, Position
 from conclave.store.memory import MemoryEngine
-from conclave.store.overlay import StateView
+from conclave.store.overlay import SCAN_KEYS, StateView
 from tests.support.store_parts import MEMBER, appended, entries
 
 
@@ -59,6 +59,25 @@ def test_get_of_a_staged_deletion_hides_the_engine() -> None:
 
     assert view.get(b"k") is None
     assert list(view.scan(b"", b"")) == []
+
+
+KEYS = [b"%02d" % number for number in range(3 * SCAN_KEYS)]
+
+
+@given(
+    absent=st.sets(st.sampled_from(KEYS), max_size=2),
+    staged=st.dictionaries(st.sampled_from(KEYS), st.none() | st.just(b"staged"), max_size=4),
+    unwanted=st.sets(st.sampled_from(KEYS), max_size=2),
+    reverse=st.booleans(),
+)
+def test_get_all_equals_get_of_each(
+    absent: set[bytes], staged: dict[bytes, bytes | None], unwanted: set[bytes], reverse: bool
+) -> None:
+    view = durable_with([(key, b"v" + key) for key in KEYS if key not in absent]).view
+    view.stage(list(staged.items()))
+    keys = sorted(set(KEYS) - unwanted, reverse=reverse)
+
+    assert list(view.get_all(keys)) == [view.get(key) for key in keys]
 
 
 def test_retire_keeps_what_a_newer_batch_overwrote() -> None:
