@@ -44,7 +44,8 @@ def test_defrag_frees_space_and_is_a_fault_of_drills(tmp_path: Path, engine: str
     assert "n1" not in skipped["text"]
 
 
-@pytest.mark.parametrize("engine", ["conclave", pytest.param("etcd", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("engine", ["conclave", "etcd"])
 def test_if_free_sees_the_last_compaction_and_the_leader_is_last(
     tmp_path: Path, engine: str
 ) -> None:

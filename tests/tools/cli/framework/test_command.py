@@ -57,7 +57,10 @@ def sections_of(text: str) -> dict[str, list[str]]:
 @pytest.mark.parametrize(
     ("verb", "first"),
     [
-        ("up", {"Options": "nodes attach data ephemeral timeout retain ports from-snapshot"}),
+        (
+            "up",
+            {"Options": "nodes attach data ephemeral timeout retain ports from-snapshot rolling"},
+        ),
         (
             "run",
             {
