@@ -184,6 +184,8 @@ def choose_latest(cluster: str, found: SnapshotList) -> Latest:
         for each in after
         if each["kept"] != OTHER_HOME
     ][-1:]
+    if chosen["kept"]:
+        warnings.append(f"the latest backup is {chosen['kept']}")
     if not chosen["keys"]:
         warnings.append("the latest backup has no keys")
     if not chosen["quorum"]:

@@ -179,7 +179,8 @@ def del_command(session: Session, /, **options: Any) -> None:
     "--until",
     type=REVISION,
     metavar="N",
-    help="Keep the keys that have changed after this revision.",
+    help="Keep each key that differs from its state at this revision. A key that was created and "
+    "deleted again since then counts as unchanged.",
 )
 @click.option("--delete-extras", is_flag=True, help="Delete the keys that were created since.")
 @click.option("--dry-run", is_flag=True, help="Only print the plan. With -v, it lists all keys.")

@@ -14,8 +14,11 @@ KINDS = {
     "h": {"history": 0},
     "w": {"writer": "another"},
     "d": {},
+    "e": {"keys": 0},
+    "n": {"keys": 0, "quorum": False},
 }
-"""Ordinary, without a quorum, of an earlier history, of another writer, and damaged."""
+"""Ordinary, without a quorum, of an earlier history, of another writer, damaged, empty, and empty
+without a quorum."""
 
 
 def backups(kinds):
@@ -42,6 +45,11 @@ def backups(kinds):
         ("aaaq", 1, "aaaq"),
         ("aqqa", 2, "a-qa"),
         ("aqaa", 2, "--aa"),
+        ("aaeee", 2, "aa-ee"),
+        ("aaeea", 2, "-a-ea"),
+        ("eaa", 2, "-aa"),
+        ("qee", 1, "q-e"),
+        ("eqq", 1, "e-q"),
     ],
 )
 def test_only_backups_with_enough_successors_are_expendable(kinds, keep, left):
@@ -52,18 +60,19 @@ def test_only_backups_with_enough_successors_are_expendable(kinds, keep, left):
     assert "".join("-" if each in gone else k for each, k in zip(found, kinds, strict=True)) == left
 
 
-def test_any_series_keeps_its_last_confirmed_backups_and_stays_bounded():
+@pytest.mark.parametrize(("weaker", "factor"), [("qq", 2), ("ee", 2), ("qen", 4)])
+def test_any_series_keeps_its_last_confirmed_backups_and_stays_bounded(weaker, factor):
     chance = random.Random(1)
     for _ in range(200):
-        keep, kinds, present = chance.randint(1, 4), chance.choices("aaaqqhwd", k=30), []
+        keep, kinds, present = chance.randint(1, 4), chance.choices(f"aaa{weaker}hwd", k=30), []
         series = list(zip(backups(kinds), kinds, strict=True))
         for new, kind in series:
             present.append(new)
-            if kind in "aq":
+            if kind not in "hwd":
                 gone = expendable(chance.sample(present, len(present)), new, keep)
                 present = [each for each in present if each not in gone]
 
         confirmed = [each for each, kind in series if kind == "a"]
         others = [each for each, kind in series if kind in "hwd"]
         assert all(each in present for each in [*confirmed[-keep:], *others])
-        assert len(present) - len(others) <= 2 * keep
+        assert len(present) - len(others) <= factor * keep

@@ -157,13 +157,22 @@ def test_restore_or_recovery_pushes_no_backup_out(schedule, other):
 def test_latest_after_a_wipe_is_not_the_empty_cluster(schedule):
     before = schedule.path(3, keep=1)
     schedule.wipe()
-    assert schedule.latest() == (schedule.rows()[0], [])
+    ended = f"the latest backup is {catalogue.EARLIER_CLUSTER}"
+    assert schedule.latest() == (schedule.rows()[0], [ended])
 
     empty = schedule.path(0, keep=1)
 
     found = schedule.latest()
     assert found.snapshot["path"] == str(before)
-    assert found.warnings == [f"the newer backup {empty} was skipped, because it has no keys"]
+    skipped = f"the newer backup {empty} was skipped, because it has no keys"
+    assert found.warnings == [skipped, ended]
+
+
+def test_latest_warns_if_its_history_has_ended(schedule):
+    schedule.take(3)
+    schedule.take(0)
+
+    assert f"the latest backup is {catalogue.EARLIER_HISTORY}" in schedule.latest().warnings
 
 
 def test_latest_warns_if_a_backup_from_before_a_wipe_has_more_keys(schedule):
