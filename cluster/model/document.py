@@ -474,7 +474,8 @@ class BackupsDocument(TypedDict):
     failures: int
     """Failed attempts since the supervisor started."""
     overdue: bool
-    """No backup was confirmed for two intervals, and for at least 10 s."""
+    """No backup was confirmed for two intervals, and for at least 10 s. Or none was confirmed
+    yet, and an attempt has failed."""
 
 
 class StatusDocument(TypedDict):

@@ -63,6 +63,8 @@ class Timetable:
 
     def is_overdue(self, now_s: float, every_s: float) -> bool:
         """See `BackupsDocument.overdue`."""
+        if self.confirmed_s is None and self._failures:
+            return True
         limit_s = max(2 * every_s, OVERDUE_S_MIN)
         if self._ended_s is None and now_s - self._created_s < min(limit_s, FIRST_ATTEMPT_S):
             return False

@@ -53,3 +53,14 @@ def test_backup_is_overdue_after_two_intervals(age_s, has_failed, now_s, is_over
         times.note(0, 1, is_confirmed=False)
 
     assert times.is_overdue(now_s, HOUR) == is_overdue
+
+
+def test_first_backup_is_overdue_from_its_failure_to_its_success():
+    times = Timetable(0, None)
+    assert not times.is_overdue(1, HOUR)
+
+    times.note(0, 1, is_confirmed=False)
+    assert times.is_overdue(1, HOUR)
+
+    times.note(6, 7, is_confirmed=True)
+    assert not times.is_overdue(7, HOUR)
