@@ -271,8 +271,13 @@ class ClusterConfig(ClusterLimits):
         """
         if "tls" in document:
             document = {**document, "tls": ClusterTls.from_document(document["tls"])}
-        unknown = set(document) - {field.name for field in fields(cls)}
-        _require(not unknown, f"unknown settings: {', '.join(sorted(unknown))}")
+        known = {field.name for field in fields(cls)}
+        if unknown := sorted(set(document) - known):
+            from conclave.spelling import meant  # only this failure needs it
+
+            near = ", ".join(filter(None, (meant(name, known) for name in unknown)))
+            question = f"; did you mean {near}?" if near else ""
+            raise BadRequest(f"unknown settings: {', '.join(unknown)}{question}")
         return cls(**document)
 
 

@@ -572,7 +572,12 @@ class Cluster(Nodes):
 
         Args:
             settings: fields of `ClusterConfig`, such as `quota_backend_bytes=8 << 30`.
+                `backup_to` may be relative, and a path may be a `Path`.
         """
+        for name, value in settings.items():
+            is_directory = name == "backup_to" and isinstance(value, str) and value
+            if is_directory or isinstance(value, os.PathLike):
+                settings[name] = _absolute(value)
         return self.client.reconfigure(settings)
 
     def recover(self, *, dry_run: bool = False) -> Recovery:

@@ -24,6 +24,8 @@ class PathType(click.Path):
     """A path. An empty one, usually from an unset variable, does not mean the working directory.
 
     `-` is a file of that name, unless `allow_dash` says that it stands for a standard stream.
+    `~` is the home directory, unless the path exists as it is written. No shell expands it in a
+    settings file, or in `--option=~/path`.
     """
 
     def convert(
@@ -37,6 +39,8 @@ class PathType(click.Path):
             self.fail("the path is empty", param, ctx)
         if value == "-" and not self.allow_dash and sys.stderr.isatty():
             click.echo("warning: '-' is treated as the file ./-, not as stdin or stdout", err=True)
+        if not os.path.lexists(value):
+            value = os.path.expanduser(value)
         return super().convert(value, param, ctx)
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.settings.config import OF_BACKUPS, Identity, load, paths_of, save
+from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, Identity, load, paths_of, save
 from conclave.tools.settings.cluster_options.config import config_from
 
 
@@ -59,3 +59,21 @@ def test_file_without_backups_has_no_field_that_earlier_releases_refuse():
 
     assert json.loads(path.read_text())["config"].keys().isdisjoint(OF_BACKUPS)
     assert load(path)[0] == config
+
+
+@pytest.mark.parametrize(
+    ("option", "field"), [("--backup-to", "backup_to"), ("--data", "directory")]
+)
+def test_tilde_is_the_home_directory_unless_the_path_exists(tmp_path, monkeypatch, option, field):
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    arguments = ["--backup-every=1h", "--backup-to=other", f"{option}=~/b"]
+    assert getattr(config_from("backed", [*arguments]), field) == str(tmp_path / "home/b")
+
+    (tmp_path / "~/b").mkdir(parents=True)
+
+    assert getattr(config_from("backed", [*arguments]), field) == str(tmp_path / "~/b")
+
+
+def test_unknown_setting_is_answered_with_the_near_name():
+    with pytest.raises(BadRequest, match="backup_every; did you mean backup_every_ms"):
+        ClusterConfig.from_document({"backup_every": "1h"})
