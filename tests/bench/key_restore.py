@@ -10,6 +10,7 @@ round has one run for each engine and source. `--etcd` names the program for the
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import random
 import tempfile
@@ -60,9 +61,11 @@ def run(cluster: LiveCluster, source: str, keys: int) -> tuple[Cost, Cost]:
             client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
 
     def restore() -> None:
-        command = ("kv", "restore", "app/", "--prefix", source, argument, "--yes")
-        report = cluster.home.document("-c", cluster.name, *command)
-        assert report.get("created") == keys, report
+        words = ("kv", "restore", "app/", "--prefix", source, argument, "--yes", "--json")
+        with cluster.home.start("-c", cluster.name, *words) as command:
+            output, errors = command.communicate()  # a busy machine exceeds the tests' deadline
+        assert command.returncode == 0, errors
+        assert json.loads(output)["created"] == keys, output
 
     with EtcdClient([cluster.endpoint(cluster.leader)], timeout_s=DEADLINE_S) as client:
         loaded = cost_of(cluster, load)
