@@ -23,6 +23,8 @@ ALPN: Final = ("http/1.1", "h2")
 browsers) want the plain endpoints, which are HTTP/1.1."""
 
 _VERSIONS: Final = {"TLS1.2": ssl.TLSVersion.TLSv1_2, "TLS1.3": ssl.TLSVersion.TLSv1_3}
+_MISMATCHES: Final = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
+"""OpenSSL keeps one certificate per type of key, so it finds none for a key of another type."""
 
 
 class BadCertificate(TransportError):
@@ -132,8 +134,13 @@ def _load_chain(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
         try:
             context.load_cert_chain(certificate, key, refuse_password)
         except ssl.SSLError as error:
-            if error.reason == "KEY_VALUES_MISMATCH":
+            if error.reason in _MISMATCHES:
                 text = f"key {key_file} does not match certificate {cert_file}"
+            elif error.reason in ("EE_KEY_TOO_SMALL", "CA_KEY_TOO_SMALL"):
+                text = (
+                    f"certificate {cert_file} has a key that is too short for OpenSSL; "
+                    "issue one with RSA of at least 2048 bits, or with ECDSA"
+                )
             else:
                 reason = reason_of(error)
                 text = f"certificate {cert_file} or its key {key_file} is invalid: {reason}"

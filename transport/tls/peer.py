@@ -6,9 +6,11 @@ Source: etcd client/pkg/transport/listener.go (ServerConfig, ClientConfig).
 from __future__ import annotations
 
 import ssl
+from pathlib import Path
 
 from conclave.transport.tls.admission import Admission, names_host
 from conclave.transport.tls.context import (
+    BadCertificate,
     client_context,
     common_name_of,
     server_context,
@@ -48,6 +50,30 @@ class PeerContexts:
         if hosts and not any(names_host(certificate, host) for host in hosts):
             return "client certificate authentication failed: it has no allowed host name"
         return self._revoked.refusal(tls)
+
+
+def check_key_usage(files: PeerFiles) -> None:
+    """Check that peers can accept the certificate with which a member dials. OpenSSL enforces its
+    key usage, which Go ignores.
+
+    Raises:
+        BadCertificate: its key must not sign.
+    """
+    path = files.client_cert_file or files.server.cert_file
+    if not path or not (files.server.trusted_ca_file or files.server.client_cert_auth):
+        return
+    from cryptography import x509  # slow to load, and not needed in the tunnel
+
+    try:
+        certificate = x509.load_pem_x509_certificate(Path(path).read_bytes())
+        usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
+    except (OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
+        return  # OpenSSL decides about the file
+    if not usage.digital_signature and not usage.key_agreement:
+        raise BadCertificate(
+            f"certificate {path} lacks the key usage digitalSignature, so peers would refuse it; "
+            "issue one with that usage"
+        )
 
 
 def _accepting(files: ServerFiles) -> ssl.SSLContext:
