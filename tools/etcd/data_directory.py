@@ -13,7 +13,11 @@ cluster.
 
 from __future__ import annotations
 
+import os
+import pwd
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
@@ -74,6 +78,25 @@ class DataDirectory:
         """Whether a new store waits to take the place of the old data."""
         return any((self._member / name).exists() for name in ("building", "staged"))
 
+    @contextmanager
+    def naming_its_owner(self) -> Iterator[None]:
+        """Turn a block's PermissionError into Refused, if another account's directory causes it."""
+        try:
+            yield
+        except PermissionError as error:
+            denied = Path(os.path.abspath(error.filename or "/"))
+            if not denied.is_relative_to(os.path.abspath(self.directory)):
+                raise
+            nearest = next(each for each in (denied, *denied.parents) if os.path.exists(each))
+            owner = nearest.stat().st_uid
+            if owner == os.geteuid() or not os.path.exists(self.directory):
+                raise
+            raise Refused(
+                f"data directory {self.directory} belongs to the user {_user_name(owner)}",
+                "run conclave-etcd as that user, or use another --data-dir. To take it over: "
+                f"sudo chown -R {os.geteuid()} {quote(str(self.directory.resolve()))}",
+            ) from error
+
     def lock(self) -> None:
         """Create the directory if needed, and lock it until this process ends.
 
@@ -81,6 +104,10 @@ class DataDirectory:
             Refused: the directory belongs to another program, or its member runs.
             OSError: the directory cannot be used.
         """
+        with self.naming_its_owner():
+            self._lock()
+
+    def _lock(self) -> None:
         self._refuse_others()
         for directory in (self.directory, self._member):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -103,7 +130,8 @@ class DataDirectory:
             Refused: the record cannot be read.
         """
         try:
-            document = parse_json(self._record.read_bytes())
+            with self.naming_its_owner():
+                document = parse_json(self._record.read_bytes())
             if document.get("format", 0) > FORMAT:
                 raise Refused(f"{self._record} was written by a newer release of conclave")
             return Record(
@@ -149,6 +177,12 @@ def former_peer_port(directory: Path) -> int:
     own = next(each for each in record.identity.members if each.id == record.identity.member_id)
     address = split_tls(address_of(own.peer_urls))[1]
     return int(address.rpartition(":")[2]) if is_port(address) else 0
+
+
+def _user_name(uid: int) -> str:
+    with suppress(KeyError):
+        return pwd.getpwuid(uid).pw_name
+    return str(uid)
 
 
 def _document(record: Record) -> dict[str, Any]:
