@@ -37,6 +37,8 @@ ETCD_ELECTION_MS = 1_000
 MARKS_MAX = 1_000
 DISKS_S_MAX = 0.5
 DISKS_POLL_S = 0.001
+SIZES_AGE_S_MAX = 10.0
+"""A member's reported sizes are renewed about every 5 s, or more often."""
 FIRST_HEARTBEATS_NS = 1_000_000_000
 """A link that has no known heartbeats after this time is judged by its other probes."""
 Links = Mapping[int, Mapping[int, LinkFigures]]
@@ -119,6 +121,8 @@ class HealthMonitor:
         """Returns `Outlook.backups`."""
         self.remote: RemoteView | None = None
         self._disks = Disks()
+        self._sizes: dict[str, tuple[float, int, int]] = {}
+        """By node, the monotonic time and the arguments of the last `note_sizes`."""
 
     def use(self, config: ClusterConfig) -> None:
         """Take the cluster's present settings."""
@@ -151,6 +155,16 @@ class HealthMonitor:
                 reasons="; ".join(reason["text"] for reason in reasons),
             )
         return health
+
+    def note_sizes(self, name: str, total_bytes: int, in_use_bytes: int) -> None:
+        """Use these sizes of a node's database while its reported ones may be older."""
+        self._sizes[name] = time.monotonic(), total_bytes, in_use_bytes
+
+    def _with_noted_sizes(self, database: Database) -> Database:
+        noted_s, total, in_use = self._sizes.get(database.member, (-inf, 0, 0))
+        if time.monotonic() - noted_s > SIZES_AGE_S_MAX:
+            return database
+        return database._replace(total_bytes=total, in_use_bytes=in_use)
 
     async def measure_disks(self) -> None:
         """Bring the warnings about disks up to date, unless a disk takes too long."""
@@ -245,7 +259,8 @@ class HealthMonitor:
         outlook = self.remote.outlook(outlook) if self.remote else outlook
         running = (each for each in facts.members if each.process is State.RUNNING)
         is_full = any("NOSPACE" in each.alarms for each in running)  # that is a reason
-        return replace(outlook, databases=()) if is_full else outlook
+        databases = () if is_full else outlook.databases
+        return replace(outlook, databases=[self._with_noted_sizes(each) for each in databases])
 
     def _facts(self) -> ClusterFacts:
         nodes, leadership, now_ns = self._nodes, self._readiness.leadership, time.monotonic_ns()

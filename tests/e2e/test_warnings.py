@@ -89,6 +89,22 @@ def test_hint_for_a_nearly_full_quota_ends_the_warning(tmp_path, engine):
         until(lambda: not warnings(cluster.health(), "quota-near"))
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("engine", ["conclave", "etcd"])
+def test_warning_about_the_quota_is_right_at_once_after_a_defragmentation(tmp_path, engine):
+    with at_home(tmp_path), Cluster.up(1, engine=engine, quota_backend_bytes=64 << 20) as cluster:
+        for number in range(8 * 53):
+            cluster.kv.put(f"k{number}", os.urandom(1 << 17))
+        await_warning(cluster, "quota-near")
+        cluster.client.defrag(["all"])
+        assert warnings(cluster.health(), "quota-near")
+
+        cluster.clear().compact()
+        cluster.client.defrag(["all"], if_free=0.3)
+
+        assert not warnings(cluster.health(), "quota-near")
+
+
 @pytest.mark.parametrize("engine", ["conclave", pytest.param("etcd", marks=pytest.mark.long)])
 def test_certificates_are_named_to_their_owner_and_to_observers(tmp_path, engine):
     settings = {"engine": engine, "tls": ClusterTls(own=True, client_cert_auth=True)}

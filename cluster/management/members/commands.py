@@ -213,7 +213,7 @@ class MemberCommands:
             except ClusterError:
                 failed.extend([] if node.learner else [node.name])  # a learner refuses the request
                 raise
-            self._supervisor.events.append("node.defragmented", node.name)
+            await gain.note_defragmented(node)
             return True
 
         order = partial(leader_last, self._supervisor.readiness.leadership, lambda _: ())

@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable
+from contextlib import suppress
 from math import floor
 from typing import Final
 
@@ -71,6 +72,13 @@ class Gain:
             before, (total, in_use) = in_use, await self._sizes(node)
             is_current = in_use >= before or self._supervisor.config.engine != "etcd"
         return False
+
+    async def note_defragmented(self, node: Node) -> None:
+        """Append the event, and give the health the node's new sizes."""
+        self._supervisor.events.append("node.defragmented", node.name)
+        self._supervisor.health.note_sizes(node.name, 0, 0)
+        with suppress(ClusterError):  # the defragmentation has succeeded anyway
+            self._supervisor.health.note_sizes(node.name, *await self._sizes(node))
 
     async def reported(self, command: Awaitable[Result]) -> Result:
         """Add the skipped nodes to the command's result, or to its error."""

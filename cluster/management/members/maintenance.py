@@ -142,7 +142,7 @@ class ConnectedMaintenance:
             report(f"defragmenting {node.name}", 0)
             request = (await self._requests.client()).defragment
             await asyncio.to_thread(request, node.endpoint, left_s(), member_id=node.member_id)
-            self._supervisor.events.append("node.defragmented", node.name)
+            await gain.note_defragmented(node)
             await self._await_return(rolling, node)
             return True
 
