@@ -49,7 +49,8 @@ def kinds_of_events(home, *options):
     return home.done("events", "--type", "backup.*", *options)
 
 
-def test_latest_brings_the_data_back_after_a_wipe(home):
+def test_latest_brings_the_data_back_after_a_wipe(home, monkeypatch):
+    monkeypatch.chdir(home.directory)
     home.done(*UP, *SCHEDULE)
     cluster = Cluster("default")
     for keys in (1, 2):
@@ -58,8 +59,10 @@ def test_latest_brings_the_data_back_after_a_wipe(home):
     assert [each["keys"] for each in cluster.snapshots()] == [1, 2]
     assert "conclave_backup_overdue 0.0" in cluster.metrics()
     assert "revision 3, every 1s to" in home.done("status")
+    assert "settings: backup every\n" in home("up", "--backup-every", "2h").stderr
 
     home.done("down", "--wipe", "--yes")
+    assert newest["path"] in home.document("up", "--from-snapshot", "latest")["hint"]
     assert newest["path"] in home.document("snapshot", "restore", "latest")["hint"]
     home.done(*UP, *SCHEDULE)
     await_backup(cluster, 0)
@@ -68,6 +71,8 @@ def test_latest_brings_the_data_back_after_a_wipe(home):
     assert (restored["path"], cluster.kv.get("k2")) == (newest["path"], b"v")
     assert "has no keys" in restored["warnings"][0]
     assert len(home.document("snapshot", "ls")["snapshots"]) >= 3
+    cluster.reconfigure(backup_to=Path("other"), backup_every_ms=3_600_000)
+    assert f"every 1h to {Path.cwd() / 'other'}" in home.done("status")
 
 
 @pytest.mark.long
@@ -146,12 +151,22 @@ def test_etcd_with_users_is_backed_up_and_no_file_has_the_password(home):
     assert home.shell(f'eval "$(conclave env -c real)"; {enable}').returncode == 0
     home.environment["CONCLAVE_PASSWORD"] = password
     hint = until(lambda: backups_of(real)["hint"], "a failure")
+    add = f"etcdctl --user root:{password} user add al:{password}"
+    assert home.shell(f'eval "$(conclave env -c real)"; {add}').returncode == 0
+    assert "role root" in home("snapshot", "ls", "--user", "al", "-c", "real").stderr
     assert home.shell(hint).returncode == 0
     await_confirmation(real)
     home.done("up", "-c", "real", "--rolling", "--backup-every", "0")
 
     endpoint = real.status()["endpoints"][0]
-    home.done("connect", "prod", "--endpoints", endpoint, "--user", "root", *SCHEDULE)
+    weak = home.document("connect", "weak", "--endpoints", endpoint, "--user", "al", *SCHEDULE)
+    assert "conclave connect weak --user root" in weak["warnings"][0]
+    home.done("rm", "weak", "--yes")
+    access = "--endpoints", endpoint, "--user", "root"
+    assert home.document("connect", "prod", *access, *SCHEDULE)["warnings"] == []
+    assert "conclave connect prod --backup-keep 5" in (
+        home("up", "-c", "prod", "--rolling", "--backup-keep", "5").stderr
+    )
     await_backup(prod := Cluster("prod"), 1)
     commit = real.status()["commit"]
     await_confirmation(prod)

@@ -13,7 +13,13 @@ from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, NotRunning, Stopping, Unreachable, WaitTimeout
 from conclave.cluster.model.reconfigured import Reconfigured
-from conclave.cluster.settings.config import ANY_PORTS, ClusterConfig, load, read_fallback
+from conclave.cluster.settings.config import (
+    ANY_PORTS,
+    OF_BACKUPS,
+    ClusterConfig,
+    load,
+    read_fallback,
+)
 from conclave.cluster.settings.live_change import (
     AFTER_DOWN,
     WAYS,
@@ -49,7 +55,9 @@ def check_settings(wanted: ClusterConfig, status: StatusDocument) -> None:
         Failure: it has others.
     """
     old, new = compared(wanted, status["directory"])
-    if others := [name.replace("_", " ") for name in differences(old, new)]:
+    # Scripts may match the texts of the other settings, which are the names of their fields.
+    names = (option_of(name) if name in OF_BACKUPS else name for name in differences(old, new))
+    if others := [name.replace("_", " ").replace("-", " ") for name in names]:
         can_roll = not refusal(old, new) and _can_reconfigure(wanted.name)
         raise Failure(
             f"cluster {status['cluster']!r} is already running with different settings: "

@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import click
 
+from conclave.cluster.model.backup import LATEST
 from conclave.tools.settings.quantity import (
     parse_duration,
     parse_offset,
@@ -42,6 +43,24 @@ class PathType(click.Path):
         if not os.path.lexists(value):
             value = os.path.expanduser(value)
         return super().convert(value, param, ctx)
+
+
+class SnapshotPath(PathType):
+    """A path, or `latest`."""
+
+    def convert(
+        self,
+        value: str | os.PathLike[str],
+        param: click.Parameter | None,
+        ctx: click.Context | None,
+    ) -> str | bytes | os.PathLike[str]:
+        """Check a path as click does."""
+        return value if means_latest(value) else super().convert(value, param, ctx)
+
+
+def means_latest(file: object) -> bool:
+    """Whether an argument stands for the newest scheduled backup."""
+    return file == LATEST and not os.path.lexists(LATEST)
 
 
 FILE = PathType(exists=True, dir_okay=False, resolve_path=True)

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.errors import NotRunning, Unreachable
+from conclave.cluster.model.hints import AS_ROOT
 from conclave.cluster.model.recovery import BUMP, command_for
-from conclave.tools.cli.backup.latest import SnapshotPath, chosen_file
+from conclave.tools.cli.backup.latest import chosen_file
 from conclave.tools.cli.backup.output import contents_text, list_lines, result_lines, working
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT, checked_name, chosen_name, connect
@@ -23,7 +24,7 @@ from conclave.tools.cli.framework.session import Session, pass_session, write_by
 from conclave.tools.cli.member_changes import root_login, root_option
 from conclave.tools.cli.options.connection import connection_options
 from conclave.tools.own_program import conclave_command
-from conclave.tools.settings.click_types import PathType, click_type
+from conclave.tools.settings.click_types import PathType, SnapshotPath, click_type
 from conclave.tools.terminal.progress_bar import WorkBar
 
 if TYPE_CHECKING:
@@ -120,7 +121,16 @@ def ls_command(session: Session, directory: str | None, user: str | None) -> Non
     from conclave.cluster.operations.backups.catalogue import WITHOUT_DIRECTORY, listing
 
     if login := root_login(user):
-        connect(session).authenticate(*login)
+        from conclave.cluster.operations.backups.rights import lacks_root
+
+        client = connect(session)
+        if (status := client.status())["engine"] == "etcd" and lacks_root(status, "", login):
+            raise Failure(
+                f"backups require the role root, which the user {login[0]!r} lacks",
+                code=Exit.USAGE,
+                hint=AS_ROOT,
+            )
+        client.authenticate(*login)
     if directory is None:
         found = listing(chosen_name(session))
     else:

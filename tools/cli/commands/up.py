@@ -17,7 +17,7 @@ from conclave.cluster.directories.missing import location_warnings
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, for_cluster
-from conclave.cluster.settings.config import ClusterConfig, paths_of
+from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, paths_of
 from conclave.progress import also_listening
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
@@ -28,6 +28,8 @@ from conclave.tools.cli.options.setting_sources import naming_sources, preset_op
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
 from conclave.tools.cli.quick import EXTERNAL
 from conclave.tools.cli.reconfigure import changed_lines, check_rolling, reconfigure
+from conclave.tools.settings.click_types import means_latest
+from conclave.tools.settings.cluster_options.backups import backup_arguments
 from conclave.tools.settings.cluster_options.config import (
     OPTION_SECTIONS,
     cluster_config,
@@ -55,6 +57,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     if is_connected(describe(name)):
         reconnect(ctx, name, notify_socket, attached=options["attach"])
         return
+    check_not_latest(name, options["seed_path"])
     with naming_sources(ctx, name):
         config = cluster_config(name, options, preset=preset_options(ctx))
         if options["rolling"]:
@@ -111,6 +114,21 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         announce()
 
 
+def check_not_latest(name: str, seed_path: str | None) -> None:
+    """The cluster remembers its snapshot, and `latest` would soon be another file."""
+    if not means_latest(seed_path):
+        return
+    from conclave.cluster.operations.backups.catalogue import age_text, latest
+
+    snapshot, warnings = latest(name)
+    raise Failure(
+        "--from-snapshot requires a file, not latest",
+        code=Exit.USAGE,
+        cause="\n".join([age_text(snapshot), *warnings]),
+        hint=f"rerun this command with --from-snapshot {quote(snapshot['path'])}",
+    )
+
+
 def reconnect(ctx: click.Context, name: str, notify_socket: str, *, attached: bool) -> None:
     """Start the supervisor of a connected cluster with its stored settings."""
     from conclave.tools.cli.attach import attach
@@ -119,6 +137,12 @@ def reconnect(ctx: click.Context, name: str, notify_socket: str, *, attached: bo
     typed = {
         key for key in ctx.params if ctx.get_parameter_source(key) is ParameterSource.COMMANDLINE
     }
+    if typed & {*OF_BACKUPS} and typed <= {*OF_BACKUPS, "attach", "timeout", "rolling"}:
+        raise Failure(
+            f"{name!r} is the name of an external etcd, whose backups are set by conclave connect",
+            code=Exit.CONFLICT,
+            hint=f"conclave connect {name} {backup_arguments(ctx.params)}",
+        )
     if typed - {"attach", "timeout"}:
         raise Failure(
             f"{name!r} is the name of an external etcd, and these options are for a local cluster",

@@ -84,6 +84,17 @@ class Connection:
         config = dataclasses.replace(cluster.config(self._name), **backups)
         with secrets.passed():
             list(launch(config, owner=owner, conclave=conclave_command()))
+        if config.backup_every_ms:
+            self._check_backup_rights()
+
+    def _check_backup_rights(self) -> None:
+        from conclave.cluster.operations.backups.rights import lacks_root  # few connections need it
+
+        if lacks_root(self.client.status(), self.client.token()):
+            self.warnings.append(
+                "the backups will fail, because the user lacks the role root; "
+                f"try: conclave connect {self._name} --user root"
+            )
 
     def _wanted(self, options: Options) -> tuple[ExternalCluster, Secrets]:
         allowed = options["allow_maintenance"]

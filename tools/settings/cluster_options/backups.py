@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from shlex import join
 from typing import Any
 
 import click
@@ -33,6 +34,15 @@ def backup_options() -> list[click.Parameter]:
             help="Directory for scheduled backups, outside of the data directory.",
         ),
     ]
+
+
+def backup_arguments(options: Mapping[str, Any]) -> str:
+    """The options that were given, for a hint."""
+    words = []
+    for option in backup_options():
+        if (value := options[name := str(option.name)]) is not None:
+            words += [option.opts[0], f"{value}ms" if name.endswith("_ms") else str(value)]
+    return join(words)
 
 
 def chosen_backups(options: Mapping[str, Any], base: ClusterConfig) -> dict[str, Any]:

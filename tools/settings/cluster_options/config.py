@@ -22,7 +22,7 @@ from conclave.cluster.settings.config import (
     other_kind,
 )
 from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
-from conclave.tools.settings.click_types import FILE, PathType, duration
+from conclave.tools.settings.click_types import FILE, PathType, SnapshotPath, duration
 from conclave.tools.settings.cluster_options.backups import backup_options, chosen_backups
 from conclave.tools.settings.cluster_options.limits import (
     chosen_settings,
@@ -152,7 +152,7 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--from-snapshot", "seed_path"],
             metavar="FILE",
-            type=FILE,
+            type=SnapshotPath(exists=True, dir_okay=False, resolve_path=True),
             help="Initialize the data from an etcd snapshot.",
         ),
         *backup_options(),

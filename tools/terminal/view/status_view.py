@@ -6,6 +6,7 @@ index is shown with its age.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -95,7 +96,7 @@ def status_lines(
 
 
 def backup_lines(document: StatusDocument, paint: Paint) -> list[str]:
-    """`backup: 12s ago, revision 7, every 1h00m to /srv/backups`, and the last error."""
+    """`backup: 12s ago, revision 7, every 1h to /srv/backups`, and the last error."""
     if (backups := document.get("backups")) is None:
         return []
     newest, age_ms, last = backups["newest"], backups["age_ms"], "none yet"
@@ -104,7 +105,8 @@ def backup_lines(document: StatusDocument, paint: Paint) -> list[str]:
         last = f"{age}, revision {newest['revision']}"
     if backups["overdue"]:
         last = f"{paint('OVERDUE', 'red')}, {last}"
-    every, directory = format_duration(backups["every_ms"]), printable(backups["directory"])
+    every = re.sub(r"(?<=[dhm])0+[hms]$", "", format_duration(backups["every_ms"]))
+    directory = printable(backups["directory"])
     lines = [f"backup: {last}, every {every} to {directory}"]
     if backups["error"]:
         hint = f"; try: {backups['hint']}" if backups["hint"] else ""

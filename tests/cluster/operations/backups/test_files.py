@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.operations.backups.files import write
+from conclave.cluster.operations.backups.files import save, write
+from conclave.cluster.operations.backups.newest import Newest
 from conclave.node.storage.snapshot_file import COPYING, write_snapshot
 from conclave.progress import listening
 from tests.support.snapshots import snapshot_bytes
@@ -35,6 +36,20 @@ def test_compressed_save_has_the_snapshot_and_keeps_a_newer_one(tmp_path: Path) 
 
     contents = [gzip.decompress(each.read_bytes()) for each in sorted(tmp_path.iterdir())]
     assert contents == [older, newer]
+
+
+@pytest.mark.parametrize(
+    ("name", "compress", "warns"),
+    [("a.gz", False, True), ("a.gz", True, False), ("a", False, False)],
+)
+def test_save_warns_if_only_the_name_is_compressed(
+    tmp_path: Path, name: str, compress: bool, warns: bool
+) -> None:
+    member = Newest("n1", "", [snapshot_bytes(WRITES[:1])])
+
+    saved = save(member, tmp_path / name, compress=compress)
+
+    assert ["not compressed" in each for each in saved["warnings"]] == [True] * warns
 
 
 def test_device_or_pipe_is_not_replaced(tmp_path: Path) -> None:
