@@ -52,6 +52,8 @@ def test_time_is_known_after_a_restart_but_not_after_a_restore(fresh, engine, tm
     cluster.up(*ENGINES[engine])
 
     assert document(cluster, "kv", "restore", *APP, "--at", before, "--dry-run")["created"] == 2
+    with pytest.raises(BadRequest, match="no such key"):
+        cluster.client.restore_keys("app/", at=before)
     restored = cluster.client.restore_keys(b"app/", prefix=True, at=before)
 
     assert keys(cluster) == {"app/a", "app/b", "later"}
@@ -94,7 +96,8 @@ def test_error_after_a_compaction_names_the_backup(fresh, engine, tmp_path):
 
     assert error["exit"] == Exit.CONFLICT
     assert keys(cluster) == {"app/a", "app/\N{SNOWMAN}"}
-    assert cluster.client.restore_keys("app/a", snapshot="latest", dry_run=True)["snapshot"]
+    plan = cluster.client.restore_keys("app/a", snapshot="latest", delete_extras=True, dry_run=True)
+    assert plan["snapshot"]
 
 
 @each_engine

@@ -39,6 +39,13 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         words += ["--delete-extras"] if own.delete_extras else []
         return self.key_command("restore", *words, *options)
 
+    def source_advice(self) -> str:
+        """How to find a source from before the wrong write."""
+        if self.snapshot:
+            return "If the snapshot has the wrong write, add --rev N, or use an older one."
+        watch = self.key_command("watch", *["--prefix"] * self.prefix, "--rev", "1", "--json")
+        return f"Choose a time or revision before the wrong write. To list the writes: {watch}"
+
     def key_command(self, verb: str, *options: str) -> str:
         """A command of `conclave kv` for the key."""
         key, words = self.key.decode(errors="surrogateescape"), (*options, *self.connection)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
+from itertools import chain
 from typing import Any, Final, cast
 
 import msgspec
@@ -36,7 +37,7 @@ from conclave.cluster.model.restored_keys import (
     count_of_keys,
 )
 from conclave.cluster.operations.keys import backup_choice
-from conclave.cluster.operations.keys.plan import Plan, Tally, listed
+from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, listed
 from conclave.cluster.operations.keys.ranges import is_transient
 from conclave.cluster.operations.keys.request import Request, joined
 from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot
@@ -95,7 +96,8 @@ class KeyRestore:
         """Compare the keys, and return the report of a dry run.
 
         Raises:
-            BadRequest: a revision does not exist yet, or the snapshot is unusable.
+            BadRequest: a revision does not exist yet, the snapshot is unusable, or the source has
+                none of the keys.
             Conflict: a revision has been compacted.
             ClientError: a read failed.
         """
@@ -112,7 +114,7 @@ class KeyRestore:
 
         try:
             self._plan.compare(
-                (snapshot or history).keys(revision),
+                self._wanted(snapshot or history, revision),
                 history.keys(self._planned_at),
                 history.keys(request.until) if request.until else None,
                 delete_extras=request.delete_extras,
@@ -124,6 +126,21 @@ class KeyRestore:
         self._warnings += snapshot.warnings if snapshot else []
         self._divide()
         return self.report()
+
+    def _wanted(self, source: Snapshot | History, revision: int) -> Keys:
+        """A source without the keys is a mistake, unless the request may delete them."""
+        request, keys = self._request, source.keys(revision)
+        if (first := next(keys, None)) is not None:
+            return chain([first], keys)
+        if request.delete_extras:
+            return ()
+        hint = f"check the key. {request.source_advice()}"
+        if next(self._history.keys(self._planned_at), None) is not None:
+            hint = "choose a later source; or to delete what was created since, add --delete-extras"
+        elif not request.prefix and source.has_prefix(revision):
+            hint = f"{request.command(prefix=True)}  # other keys begin with it"
+        place = f" of {request.snapshot}" if request.snapshot else ""
+        raise BadRequest(f"no such key exists at revision {revision}{place}", hint=hint)
 
     def _check_revisions(self, snapshot: Snapshot | None) -> None:
         request = self._request

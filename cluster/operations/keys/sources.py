@@ -22,7 +22,7 @@ from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.spool import RECORD_BYTES, Spool
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.client.position import COMPACTED
-from conclave.node.machine.interval import contains, interval
+from conclave.node.machine.interval import contains, interval, prefix_range
 from conclave.node.machine.restore import SnapshotUnusable, compact_revision
 from conclave.node.proto import kv_pb2, rpc
 
@@ -84,6 +84,14 @@ class History:
                 raise Compacted(revision) from error
             raise
 
+    def has_prefix(self, revision: int) -> bool:
+        """Whether the request's key begins any key that the user may read at a revision."""
+        key, range_end = prefix_range(self._key)
+        request = rpc.RangeRequest(key=key, range_end=range_end, revision=revision, count_only=True)
+        with suppress(ClientError):
+            return bool(self.client.range(request).count)
+        return False
+
     def _read(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
         return self.patiently(lambda: self.client.range(request))
 
@@ -128,13 +136,21 @@ class Snapshot:
             )
 
     def keys(self, revision: int) -> Iterator[kv_pb2.KeyValue]:
-        """Yield the keys at a revision. The file is in the order of revisions, so this sorts runs
-        of its versions and merges them."""
+        """Yield the keys at a revision."""
+        return self._keys(revision, self._request.range)
+
+    def has_prefix(self, revision: int) -> bool:
+        """Whether the request's key begins any key at a revision."""
+        return next(self._keys(revision, prefix_range(self._request.key)), None) is not None
+
+    def _keys(self, revision: int, bounds: tuple[bytes, bytes]) -> Iterator[kv_pb2.KeyValue]:
+        """The file is in the order of revisions, so this sorts runs of its versions and merges
+        them."""
         with ExitStack() as files:
             runs: list[Spool[Version]] = []
             newest: dict[bytes, bytes] = {}
             size = 0
-            for key, stored in self._versions(revision):
+            for key, stored in self._versions(revision, bounds):
                 newest[key] = stored
                 size += len(stored) + 2 * RECORD_BYTES
                 if size >= RUN_BYTES:
@@ -150,8 +166,8 @@ class Snapshot:
                 if stored := next(of_key)[1]:
                     yield kv_pb2.KeyValue.FromString(stored)
 
-    def _versions(self, revision: int) -> Iterator[Version]:
-        low, high = interval(*self._request.range)
+    def _versions(self, revision: int, bounds: tuple[bytes, bytes]) -> Iterator[Version]:
+        low, high = interval(*bounds)
         database, decode = self._file.database, kv_pb2.KeyValue.FromString
         report = partial(progress.report, "reading the snapshot", total=database.used_bytes)
         with self._decoding():

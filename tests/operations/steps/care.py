@@ -58,6 +58,8 @@ def undo_deletion(
     cluster: Cluster, source: str, interruption: Interruption | None, takes_back: bool
 ) -> None:
     """Delete all keys, write another, and restore the deleted ones. `source` is an option."""
+    if not cluster.keys:  # a source without keys is refused
+        cluster.write()
     command = "conclave kv restore k --prefix" + " --user root" * cluster.setup.has_auth
     restored = BACKUP_KEYS if source == "from" else cluster.keys
     if source == "at":

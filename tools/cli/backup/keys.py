@@ -114,10 +114,7 @@ def _print(session: Session, lines: Iterable[str]) -> None:
 def _advice(request: Request) -> str:
     """The next step after a plan without writes."""
     first = "" if request.prefix else "For all keys that begin with KEY, add --prefix. "
-    if request.snapshot:
-        return f"{first}If the snapshot has the wrong write, add --rev N, or use an older one."
-    watch = request.key_command("watch", *["--prefix"] * request.prefix, "--rev", "1", "--json")
-    return f"{first}Choose a time or revision before the wrong write. To list the writes: {watch}"
+    return first + request.source_advice()
 
 
 def _revision_at(session: Session, options: Mapping[str, Any]) -> RevisionAt:

@@ -137,7 +137,9 @@ def test_restore_writes_only_the_difference_below_the_prefix(store, planned, has
 def test_key_that_did_not_exist_is_deleted_only_on_request(store, planned):
     store.write(a="1", ab="1")
 
-    assert counts(planned(store, b"a", False, revision=1).apply()) == {"extras": 1}
+    with pytest.raises(BadRequest) as refusal:
+        planned(store, b"a", False, revision=1)
+    assert "--delete-extras" in refusal.value.hint
     report = planned(store, b"a", False, revision=1, delete_extras=True).apply()
 
     assert (counts(report), store.contents()) == ({"deleted": 1}, {"ab": "1"})
@@ -374,3 +376,16 @@ def test_quoted_word_reaches_a_program_unchanged(word):
 
     assert command.isprintable()
     assert subprocess.check_output(["bash", "-c", command]) == word
+
+
+@pytest.mark.parametrize("is_file", [False, True])
+@pytest.mark.parametrize(("key", "is_prefix"), [(b"app", True), (b"typo", False)])
+def test_source_without_the_key_is_refused(store, planned, tmp_path, is_file, key, is_prefix):
+    revision = store.lose(apple="1")
+    source = {"revision": revision, "snapshot": store.save(tmp_path / "s") if is_file else ""}
+
+    with pytest.raises(BadRequest, match=f"no such key exists at revision {revision}") as refusal:
+        planned(store, key, prefix=False, **source)
+
+    assert ("--prefix" in refusal.value.hint) == is_prefix
+    assert counts(planned(store, key, prefix=False, delete_extras=True, **source).apply()) == {}

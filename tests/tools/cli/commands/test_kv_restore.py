@@ -99,7 +99,7 @@ def test_undo_keeps_later_writes(kv, run):
 
 
 def test_plan_without_writes_says_so(kv):
-    result = kv("restore", *ALL, "--rev", "5")
+    result = kv("restore", *ALL, "--rev", "5", "--delete-extras")
 
     assert result.stdout == "Nothing to restore: no such key exists at revision 5.\n"
     assert "conclave kv watch '' --prefix --rev 1 --json --endpoints" in result.stderr
@@ -152,3 +152,10 @@ def test_interruption_reports_what_was_written(kv, run, monkeypatch):
 )
 def test_bad_arguments_are_explained(kv, arguments, message):
     assert message in kv("restore", *arguments, "--yes", code=Exit.USAGE).stderr
+
+
+def test_source_without_the_key_fails(kv, run, served):
+    result = run("kv", "restore", "typo", "--rev", "1", "--yes", "--endpoints", served.address)
+
+    assert result.exit_code == 2
+    assert "no such key exists at revision 1" in result.stderr
