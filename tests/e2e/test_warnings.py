@@ -93,14 +93,17 @@ def test_hint_for_a_nearly_full_quota_ends_the_warning(tmp_path, engine):
 @pytest.mark.parametrize("engine", ["conclave", "etcd"])
 def test_warning_about_the_quota_is_right_at_once_after_a_defragmentation(tmp_path, engine):
     with at_home(tmp_path), Cluster.up(1, engine=engine, quota_backend_bytes=64 << 20) as cluster:
-        for number in range(8 * 53):
-            cluster.kv.put(f"k{number}", os.urandom(1 << 17))
-        await_warning(cluster, "quota-near")
-        cluster.client.defrag(["all"])
+        for step in range(9):  # etcd wastes pages, and would exceed the quota
+            assert not warnings(cluster.health(), "quota-near")
+            for number in range(48):
+                cluster.kv.put(f"k{step}/{number}", os.urandom(1 << 17))
+            cluster.client.defrag(["all"])
         assert warnings(cluster.health(), "quota-near")
 
         cluster.clear().compact()
-        cluster.client.defrag(["all"], if_free=0.3)
+        if engine == "etcd":
+            write_until_etcd_counts_free_pages(cluster, 40 << 20)
+        assert cluster.client.defrag(["all"], if_free=0.3)["done"] == ["n1"]
 
         assert not warnings(cluster.health(), "quota-near")
 
