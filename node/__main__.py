@@ -186,7 +186,7 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
     check_not_removed(store, config.member_id)
     peer_ports = context.peer_ports
     hosts = HostNames(on_network=config.peers_on_network) if peer_ports else None
-    book = AddressBook(config.cluster_id, config.members, hosts)
+    book = AddressBook(config.cluster_id, config.members, hosts, config.origin)
     plain_mesh = open_mesh(config, incarnation, book, reporter, peer_ports)
     mesh: MeshPort = plain_mesh
     page = StatusPage(config.page_path) if config.page_path else StatusPage.private()
@@ -317,7 +317,7 @@ def open_mesh(
             listeners, book.address, own_address, book.set_announced, ports.tunnel.path_to
         )
     mesh_config = MeshConfig(
-        cluster_id=config.cluster_id,
+        cluster_id=config.cluster_id ^ config.origin,
         member_id=config.member_id,
         incarnation=incarnation,
         directory=config.run_directory,
@@ -330,7 +330,9 @@ def open_mesh(
     def ring_failed(error: OSError) -> None:
         reporter.log("transport.ring_failed", reason=str(error))
 
-    return Mesh(mesh_config, routes, introduce=book.introduction, ring_failed=ring_failed)
+    mesh = Mesh(mesh_config, routes, introduce=book.introduction, ring_failed=ring_failed)
+    mesh.on_other_cluster = lambda peer: reporter.log("transport.other_cluster", peer=f"{peer:x}")
+    return mesh
 
 
 def check_not_removed(store: Store, member_id: int) -> None:

@@ -207,6 +207,9 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """An etcd snapshot with the first state of a new cluster; "" = an empty state."""
     seed_digest: str = ""
     """SHA-256 of that file in hex."""
+    origin: int = 0
+    """Identifies the first state, if clusters with this ID may have begun with others; else 0. Only
+    members of one origin exchange frames, because Raft does not compare first states."""
     own_token: str = ""
     """Auth token of the supervisor, which is valid without a user; "" = none."""
     unsafe_no_fsync: bool = False

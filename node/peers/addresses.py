@@ -56,6 +56,8 @@ class Introduction(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[Introduced, ...]
     machine: str = ""
     """The machine of the member that answers; "" = it is reached over loopback only."""
+    origin: int = 0
+    """As `NodeConfig.origin`."""
 
 
 class AddressBook:
@@ -66,13 +68,17 @@ class AddressBook:
     """
 
     def __init__(
-        self, cluster_id: int, configured: Iterable[MemberSpec], hosts: HostNames | None = None
+        self,
+        cluster_id: int,
+        configured: Iterable[MemberSpec],
+        hosts: HostNames | None = None,
+        origin: int = 0,
     ) -> None:
         """`configured` are the members that this one was started with. Without `hosts`, all members
         are on loopback."""
         self._find = hosts.address if hosts else None
         self._on_network = hosts is not None and hosts.on_network
-        self._cluster_id = cluster_id
+        self._cluster_id, self._origin = cluster_id, origin
         self._configured = {spec.id: spec for spec in configured}
         self._supervised = hosts is None or any(
             is_supervised(spec.peer_urls) for spec in self._configured.values()
@@ -120,7 +126,9 @@ class AddressBook:
         members = tuple(self._introduced(record) for record in self.members())
         machine = machine_id() if self._find else ""
         return msgspec.json.encode(
-            Introduction(cluster_id=self._cluster_id, members=members, machine=machine)
+            Introduction(
+                cluster_id=self._cluster_id, members=members, machine=machine, origin=self._origin
+            )
         )
 
     def _introduced(self, record: MemberRecord) -> Introduced:

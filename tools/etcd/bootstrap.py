@@ -63,10 +63,11 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
             "use Linux 5.3 or newer, and allow these calls in the container's seccomp profile",
         )
     data_dir = DataDirectory(settings.directory)
-    if data_dir.is_of_etcd or data_dir.is_being_replaced or settings.force_new_cluster:
-        from conclave.tools.etcd.procedures.start import run_procedures  # rare, and slow to load
+    with data_dir.naming_its_owner():
+        if data_dir.is_of_etcd or data_dir.is_being_replaced or settings.force_new_cluster:
+            from conclave.tools.etcd.procedures.start import run_procedures  # slow to load
 
-        run_procedures(data_dir, settings, journal)
+            run_procedures(data_dir, settings, journal)
     data_dir.lock()
     if settings.generated_certs is not None and not settings.generated_certs.exists():
         from conclave.cluster.settings.certificate import make_certificates
@@ -117,6 +118,7 @@ def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> 
         bootstrap=not record.served,
         seed_path=str(snapshot or ""),
         seed_digest=_digest_of(snapshot) if snapshot else "",
+        origin=identity.origin,
         join=record.join,
         campaign_first=first == identity.member_id and not record.served and not record.join,
         tls=settings.tls,
@@ -142,7 +144,7 @@ def _prepare_peer_certificates(settings: Settings) -> None:
     if not dials_tls and not any(url.secure for url in settings.peer_listen_urls):
         return
     from conclave.transport.tls.context import BadCertificate
-    from conclave.transport.tls.peer import PeerContexts
+    from conclave.transport.tls.peer import PeerContexts, check_key_usage
 
     generated = Path(files.server.cert_file).parent
     if files.self_signed and files.server.cert_file and not generated.exists():
@@ -153,6 +155,8 @@ def _prepare_peer_certificates(settings: Settings) -> None:
         make_certificates(generated, settings.name, hosts)
     try:
         PeerContexts(files)
+        if dials_tls:
+            check_key_usage(files)
     except BadCertificate as error:
         fix = (
             f"delete {generated}" if files.self_signed else "correct the --peer-* flag of the file"

@@ -45,6 +45,8 @@ class ClusterIdentity:
     cluster_id: int
     member_id: int
     members: tuple[InitialMember, ...]
+    origin: int = 0
+    """Tells apart the conversions and restores that have these IDs (`NodeConfig.origin`)."""
 
 
 def new_cluster(
@@ -98,7 +100,7 @@ def joined_cluster(
             f"member {own.id:x} has already been bootstrapped",
             "its data directory is missing: run etcdctl member remove, then add it again",
         )
-    return ClusterIdentity(introduction.cluster_id, own.id, initial)
+    return ClusterIdentity(introduction.cluster_id, own.id, initial, introduction.origin)
 
 
 def check_new(identity: ClusterIdentity, introduction: Introduction) -> None:

@@ -29,6 +29,11 @@ STDOUT = 1
 TARGETS = {"default": STDERR, "stderr": STDERR, "systemd/journal": STDERR, "stdout": STDOUT}
 ERRORS = {"refused", "quarantined", "storage_failed", "invariant"}
 SIGNALS = {"SIGTERM": "terminated", "SIGINT": "interrupt"}
+OTHER_DATA = "rejected a peer that began with other data, or is of another cluster"
+SAME_DATA = (
+    "stop all members, and keep their directories. Then start all on the directories of one run of "
+    "conclave-etcd convert, or restore all from one snapshot"
+)
 
 
 class Journal:
@@ -86,6 +91,8 @@ class Journal:
         """Write an event that is only of interest in the log."""
         if event == "client.refused":
             self.write("warn", "rejected connection on client endpoint", facts)
+        elif event == "transport.other_cluster":
+            self.write("error", OTHER_DATA, {**facts, "hint": SAME_DATA})
         else:
             self.write("info", event, facts)
 

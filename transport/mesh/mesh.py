@@ -116,6 +116,9 @@ class Mesh:
         self._ring_failed = ring_failed
         self.on_link_check: Callable[[int, bytes], None] = lambda sender, payload: None
         """Takes the payloads of `transport.mesh.link_check`, which `receive` does not return."""
+        self.on_other_cluster: Callable[[int], None] = lambda peer: None
+        """Called once for each incarnation that has a peer's ID, but is of another cluster."""
+        self._foreign: dict[int, int] = {}
         with ExitStack() as undo:
             self._claim = self._routes.claim()
             if self._claim is not None:
@@ -395,6 +398,10 @@ class Mesh:
     def _note_connection(self, identity: Identity) -> None:
         """Record the incarnation of a member that has just connected."""
         if identity.cluster != self._config.cluster_id:
+            peer = identity.member
+            if peer in self._connections and self._foreign.get(peer) != identity.incarnation:
+                self._foreign[peer] = identity.incarnation
+                self.on_other_cluster(peer)
             raise FrameRejected(Rejection.CLUSTER)
         if identity.address:
             self._routes.heard(identity.member, identity.address)

@@ -277,10 +277,14 @@ def test_connection_of_a_foreign_cluster_is_ignored(
     mesh: Mesh, tmp_path: Path, incarnation: int
 ) -> None:
     sockets = Sockets(message_bytes_max=1 << 20)
-    dial_and_send(sockets, mesh, tmp_path, Identity(8, PEER, incarnation, 1_000))
-    receive_until(mesh, lambda _: mesh.counters.rejected[Rejection.CLUSTER] == 1)
+    reported: list[int] = []
+    mesh.on_other_cluster = reported.append
+    for dial in (1, 2):
+        dial_and_send(sockets, mesh, tmp_path, Identity(8, PEER, incarnation, 1_000, dial))
+    receive_until(mesh, lambda _: mesh.counters.rejected[Rejection.CLUSTER] == 2)
     sockets.close()
 
+    assert reported == [PEER]
     assert not mesh.send(PEER, Channel.CONTROL, b"x")
     assert mesh.counters.unsent[Unsent.SILENT] == 1
 
