@@ -30,7 +30,7 @@ REMARKS = {
     "Maintenance/Status": "allowed for any user, as in etcd 3.6.12 and later; 3.6.11 requires root",
     "Maintenance/Defragment": "the member keeps serving requests",
     "Maintenance/Hash": "differs from etcd's hash; equal states have equal hashes",
-    "Maintenance/HashKV": "differs from etcd's hash; equal on all members",
+    "Maintenance/HashKV": "differs from etcd's hash; equal for the same compact revision",
     "Maintenance/Snapshot": "uses etcd's file format; up to eight concurrent snapshots per member",
     "Maintenance/Downgrade": "changes the cluster and storage version (see below), but there is no "
     "older release to downgrade to",
