@@ -205,6 +205,35 @@ def test_conversion_gives_a_lagging_member_the_writes_of_the_others(
     check_no_alarm(m1)
 
 
+@pytest.mark.long
+def test_only_members_of_one_conversion_form_a_cluster(
+    fixture: Fixture, etcd: Fixture, tmp_path: Path
+) -> None:
+    m1, m2, m3 = Seat("m1"), Seat("m2"), Seat("m3")
+    for run in ("old", "new"):
+        members = [etcd.start(*seat.flags(m1, m2)) for seat in (m1, m2)]
+        with m1.client() as client:
+            members[0].ready()
+            written(client, run, "written")
+        kill_all(members)
+        pairs = [f"--data-dir=m{n}.etcd --to={run}{n}" for n in (1, 2)]
+        assert fixture.run("convert", *" ".join(pairs).split()).returncode == 0
+    log = tmp_path / "mixed.log"
+
+    first = fixture.start(*m1.flags(), "--data-dir=new1", "--strict-reconfig-check=false")
+    stale = fixture.start(*m2.flags(), "--data-dir=old2", f"--log-outputs={log}")
+    until(lambda: log.exists() and "began with other data" in log.read_text(), "the refusal", 60)
+    stale.kill()
+    fixture.start(*m2.flags(), "--data-dir=new2").ready()
+    first.ready()
+    m1.etcdctl.done("member", "add", "m3", f"--peer-urls={m3.peer_url}")
+    fixture.start(*m3.flags(m1, m2, m3, existing=True), "--data-dir=added").ready()
+
+    assert "ready to serve" not in log.read_text()
+    with m3.client() as client:
+        assert get(client, "new") == "written"
+
+
 def kill_all(members: list[Started]) -> None:
     for started in members:
         started.kill()

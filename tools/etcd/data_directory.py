@@ -194,6 +194,7 @@ def _document(record: Record) -> dict[str, Any]:
         "founding": {
             "cluster_id": f"{identity.cluster_id:x}",
             "member_id": f"{identity.member_id:x}",
+            "origin": f"{identity.origin:x}",
             "members": [
                 {"id": f"{each.id:x}", "name": each.name, "peer_urls": list(each.peer_urls)}
                 for each in identity.members
@@ -213,6 +214,7 @@ def _read_identity(document: dict[str, Any]) -> ClusterIdentity:
             )
             for each in document["members"]
         ),
+        int(document.get("origin", "0"), 16),
     )
     if identity.member_id not in {member.id for member in identity.members}:
         raise ValueError("the local member is missing from the member list")

@@ -244,6 +244,20 @@ def test_replaced_certificate_is_used_once_it_is_complete(site: Site) -> None:
 
 
 @pytest.mark.long
+def test_peer_of_a_new_authority_gets_in_once_the_bundle_has_it(site: Site) -> None:
+    new = ServerCertificates(site.directory / "new")
+    bundle = site.authority.ca.read_bytes() + new.ca.read_bytes()
+    new.ca.write_bytes(bundle)
+    old_member, new_member = site.member(), site.member(new.peer("renewed"))
+    new_member.assert_refused(old_member)
+
+    site.authority.ca.write_bytes(bundle)
+
+    new_member.link(old_member)
+    old_member.link(new_member)
+
+
+@pytest.mark.long
 def test_silent_connections_do_not_lock_out_a_peer(site: Site) -> None:
     member = site.member()
     silent = [

@@ -2,13 +2,15 @@
 
 The originals are only read, so etcd can still use them. An acknowledged write may be in the logs of
 a majority only. So the command takes the directories of all members, applies the newest log, and
-gives each member the result. The IDs, the member list and the revisions stay.
+gives each member the result. The IDs, the member list and the revisions stay. Each run has its own
+origin, so its members do not form a cluster with those of another run.
 """
 
 from __future__ import annotations
 
 import argparse
 import os
+import secrets
 import shlex
 import sys
 from collections.abc import Sequence
@@ -22,7 +24,7 @@ from typing import Final, NamedTuple
 from conclave.cluster.engine.stores.etcd import open_data
 from conclave.cluster.engine.stores.etcd_log import Log
 from conclave.cluster.host.places import is_mount_point
-from conclave.cluster.operations.stores.aside import move
+from conclave.cluster.operations.stores.aside import move, sync_tree
 from conclave.node.errors import ConfigError
 from conclave.node.storage.restore import first_state
 from conclave.node.storage.salvage import Salvaged
@@ -32,7 +34,7 @@ from conclave.store.copy import clone_founder
 from conclave.store.leveldb import LevelDBEngine
 from conclave.tools.etcd.data_directory import UNFINISHED, DataDirectory
 from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.identity import ClusterIdentity
+from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
 from conclave.tools.etcd.procedures.etcd_data import EtcdData, Membership
 from conclave.tools.etcd.procedures.etcd_requests import requests_after
 from conclave.tools.etcd.procedures.replacement import (
@@ -55,6 +57,14 @@ class Source(NamedTuple):
     log: Log
 
 
+class Converted(NamedTuple):
+    """The result of a conversion."""
+
+    revision: int
+    keys: int
+    left_out: list[InitialMember]
+
+
 def refusal_of(etcd: EtcdData, *, is_running: bool, forced: bool) -> Refused:
     """Why a member does not start on a directory that etcd has used, and the command to run."""
     if not etcd.log_files():
@@ -63,8 +73,10 @@ def refusal_of(etcd: EtcdData, *, is_running: bool, forced: bool) -> Refused:
     reason = f"data directory {etcd.directory} was created by etcd, and etcd {state}"
     members: dict[int, EtcdData | None] = {etcd.ids()[1]: etcd}
     with suppress(ConfigError, ValueError, OSError):  # the command reports it
-        listed = {} if forced else Membership(SnapshotFile.at(etcd.database)).members
-        members |= {each: _neighbour(etcd, each) for each in listed if each not in members}
+        membership = Membership(None if forced else SnapshotFile.at(etcd.database))
+        others = (each for each in membership.members if each not in members)
+        members |= {each: found for each in others if (found := _neighbour(etcd, each))}
+        members |= dict.fromkeys(sorted(membership.needed_besides(members.keys())))
     words = [COMMAND, *["--force-new-cluster"] * forced]
     for number, each in enumerate(members.values(), 1):
         words.append(_flags(each) if each else _placeholders(number, etcd))
@@ -105,10 +117,15 @@ def _placeholders(number: int, etcd: EtcdData) -> str:
     return f"--data-dir DATA_OF_MEMBER_{number}{wal} --to NEW_DIRECTORY_{number}"
 
 
+def _has_no_room_beside(directory: Path) -> bool:
+    directory = Path(os.path.abspath(directory))
+    return is_mount_point(directory) or not os.access(directory.parent, os.W_OK)
+
+
 def _unused_target(directory: Path) -> Path:
     """A path beside a directory, or inside it if only that is on the same volume or writable."""
     directory = Path(os.path.abspath(directory))
-    inside = is_mount_point(directory) or not os.access(directory.parent, os.W_OK)
+    inside = _has_no_room_beside(directory)
     first = directory / "conclave" if inside else Path(f"{directory}.conclave")
     paths = chain([first], (Path(f"{first}{number}") for number in count(2)))
     return next(path for path in paths if not os.path.lexists(path))
@@ -126,7 +143,7 @@ def main(arguments: Sequence[str]) -> int:
     members = list(map(EtcdData, given.data_dir, given.wal_dir or [None] * len(given.to)))
     mask = os.umask(0o077)  # the data is for this user alone
     try:
-        revision, keys = convert(members, given.to, forced=given.force_new_cluster)
+        revision, keys, left_out = convert(members, given.to, forced=given.force_new_cluster)
     except (Refused, OSError) as error:
         hint = f"hint: {error.hint}\n" if isinstance(error, Refused) and error.hint else ""
         sys.stderr.write(f"error: {error}\n{hint}")
@@ -137,6 +154,11 @@ def main(arguments: Sequence[str]) -> int:
     for etcd, target in zip(members, given.to, strict=True):
         flag = shlex.join(["--data-dir", str(target)])
         sys.stdout.write(f"Start the member of {etcd.directory} with {flag}\n")
+    for member in () if given.force_new_cluster else left_out:
+        sys.stdout.write(
+            f"Member {member.id:x} at {','.join(member.peer_urls)} was left out, because it is a "
+            "learner or has not started. To use it, run etcdctl member add again.\n"
+        )
     return 0
 
 
@@ -161,23 +183,24 @@ def _parser() -> argparse.ArgumentParser:
 
 def convert(
     members: Sequence[EtcdData], targets: Sequence[Path], *, forced: bool = False
-) -> tuple[int, int]:
-    """Fill a new directory for each member. Returns the revision and the number of keys.
+) -> Converted:
+    """Fill a new directory for each member.
 
     Raises:
         Refused, OSError: the members cannot be converted.
     """
-    _check_targets(targets)
+    _check_targets(targets, members)
     with ExitStack() as stack:
         for etcd in members:
             _check_member(etcd, is_free=stack.enter_context(etcd.locked()))
         ids = _check_one_cluster(members)
+        created = [_missing_parents(each) for each in targets]
         new = [DataDirectory(stack.enter_context(_building(each))) for each in targets]
         scratch = new[0].directory
         sources = [_read(etcd, each.directory) for etcd, each in zip(members, new, strict=True)]
         newest = max(sources, key=lambda each: (each.log.term, each.log.index))
         try:
-            identity, learners = _identity(newest, ids, forced=forced)
+            identity, learners, left_out = _identity(newest, ids, forced=forced)
             snapshot = _with_log(newest, identity, scratch)
         except ValueError as error:
             raise Refused(f"etcd's data is damaged: {error}") from error
@@ -190,9 +213,11 @@ def convert(
             else:  # a copy has the same records, which members compare
                 clone_founder(new[0].database, each.database, identity.cluster_id, member_id)
             finish_directory(each, replace(identity, member_id=member_id), guarded=True)
+        for etcd, each, target, parents in zip(members, new, targets, created, strict=True):
+            _keep_owner(etcd, each, [target, *parents])
         for each, target in zip(new, targets, strict=True):
             move(each.member, target / "member")
-    return summary.revision, summary.keys
+    return Converted(summary.revision, summary.keys, left_out)
 
 
 def _building(target: Path) -> AbstractContextManager[Path]:
@@ -200,12 +225,43 @@ def _building(target: Path) -> AbstractContextManager[Path]:
     return temporary(target / UNFINISHED, WHAT)
 
 
-def _check_targets(targets: Sequence[Path]) -> None:
+def _missing_parents(target: Path) -> list[Path]:
+    return [each for each in target.resolve().parents if not each.exists()]
+
+
+def _keep_owner(etcd: EtcdData, new: DataDirectory, above: Sequence[Path]) -> None:
+    """Give root's copy, and the directories `above` it, to the account that has run etcd."""
+    original = DataDirectory(etcd.directory).member.stat()
+    if os.geteuid() != 0 or original.st_uid == 0:
+        return
+    for path in (*new.member.rglob("*"), new.member, *above):
+        os.chown(path, original.st_uid, original.st_gid)
+    sync_tree(new.directory)
+
+
+def _check_targets(targets: Sequence[Path], members: Sequence[EtcdData]) -> None:
     if len({each.resolve() for each in targets}) < len(targets):
         raise Refused("two members have the same --to", "give each member its own directory")
     for target in targets:
+        for etcd in members:
+            _check_outside(target, etcd)
         if target.exists() and any(each.name != "lost+found" for each in target.iterdir()):
             raise Refused(f"{target} is not empty", "name a new directory with --to")
+
+
+def _check_outside(target: Path, etcd: EtcdData) -> None:
+    """Refuse a target among etcd's files. A data directory that is a whole volume, or the only
+    place that its user can write to, may have the copy beside `member`."""
+    files = DataDirectory(etcd.directory).member
+    originals = [files, etcd.database.parent, etcd.directory / etcd.wal]
+    originals += [] if _has_no_room_beside(etcd.directory) else [etcd.directory]
+    for original in originals:
+        if target.resolve().is_relative_to(original.resolve()):
+            other = shlex.quote(str(_unused_target(etcd.directory)))
+            raise Refused(
+                f"{target} is inside {original}, which must stay unchanged",
+                f"use another directory, such as --to {other}",
+            )
 
 
 def _check_member(etcd: EtcdData, *, is_free: bool) -> None:
@@ -251,8 +307,8 @@ def _damaged(etcd: EtcdData, damage: str) -> Refused:
 
 def _identity(
     newest: Source, ids: Sequence[tuple[int, int]], *, forced: bool
-) -> tuple[ClusterIdentity, frozenset[int]]:
-    """The new cluster as its first member sees it, and its learners."""
+) -> tuple[ClusterIdentity, frozenset[int], list[InitialMember]]:
+    """The new cluster as its first member sees it, its learners, and the members it lacks."""
     membership = Membership(newest.database)
     membership.apply(newest.log.changes.values())
     listed, given = membership.members, {member_id for _, member_id in ids}
@@ -261,7 +317,7 @@ def _identity(
             f"member {min(removed):x} is not in the cluster's member list",
             "leave out its directory, and use those of the other members",
         )
-    if (missing := sorted(listed.keys() - given)) and not forced:
+    if (missing := sorted(membership.needed_besides(given))) and not forced:
         names = ", ".join(listed[each].name or f"{each:x}" for each in missing)
         raise Refused(
             f"the cluster has more members, which may have writes that these lack: {names}",
@@ -270,7 +326,9 @@ def _identity(
         )
     learners = frozenset() if given <= membership.learners else given & membership.learners
     members = tuple(listed[each] for each in sorted(given))
-    return ClusterIdentity(*ids[0], members), frozenset(learners)
+    # Not a digest: a copy of equal data lacks the votes and entries of an earlier run's members.
+    identity = ClusterIdentity(*ids[0], members, origin=secrets.randbits(64))
+    return identity, frozenset(learners), [listed[each] for each in sorted(listed.keys() - given)]
 
 
 def _with_log(source: Source, identity: ClusterIdentity, scratch: Path) -> SnapshotFile:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Set
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -103,6 +103,14 @@ class Membership:
                 stored = [_member(each) for _, each in database.items(b"members")]
                 self.members = {each.id: each for each in stored}
                 self.learners = set(members_of(database)[1])
+
+    def needed_besides(self, given: Set[int]) -> set[int]:
+        """The other members that a conversion needs. Learners acknowledge no write. Voters without
+        a name have not started, unless these records are old: so only a minority is left out."""
+        voters = self.members.keys() - self.learners
+        missing = voters - given
+        is_majority = 2 * len(missing) > len(voters)
+        return {each for each in missing if is_majority or self.members[each].name}
 
     def apply(self, changes: Iterable[bytes]) -> None:
         """Apply `ConfChange`s, except those that etcd rejects."""

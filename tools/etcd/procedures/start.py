@@ -13,10 +13,12 @@ from __future__ import annotations
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
+from hashlib import sha256
 from pathlib import Path
 
 from conclave.cluster.engine.stores.own import salvaged_copy
 from conclave.node.errors import ConfigError
+from conclave.node.machine.restore import compact_revision
 from conclave.node.raft.message import EntryKind
 from conclave.node.storage.disk import decode_conf
 from conclave.node.storage.restore import first_state
@@ -41,6 +43,8 @@ from conclave.tools.etcd.procedures.replacement import (
     finish_directory,
 )
 from conclave.tools.etcd.settings import Settings
+
+STATE_BUCKETS = (b"key", b"lease", b"auth", b"authUsers", b"authRoles")
 
 
 def run_procedures(data_dir: DataDirectory, settings: Settings, journal: Journal) -> None:
@@ -72,6 +76,7 @@ def _convert_restored(etcd: EtcdData, data_dir: DataDirectory, settings: Setting
     try:
         identity, snapshot = etcd.restored_identity(), SnapshotFile.at(etcd.database)
         state_bytes = snapshot.summary().state_bytes
+        identity = replace(identity, origin=_origin_of(snapshot))
     except (ConfigError, ValueError) as error:
         raise Refused(
             f"the restored data directory {etcd.directory} is damaged: {error}",
@@ -85,6 +90,18 @@ def _convert_restored(etcd: EtcdData, data_dir: DataDirectory, settings: Setting
         create_store(new.database, identity, partial(first_state, snapshot))
         finish_directory(new, identity, guarded=True)
     return replacement.install()
+
+
+def _origin_of(snapshot: SnapshotFile) -> int:
+    """A digest of the state, which is equal for all restores of one snapshot. Their files are not.
+    Members of different releases must compute the same value."""
+    with snapshot.decoding():
+        digest = sha256(b"%d;" % (compact_revision(snapshot.database.items) or 0))
+        for bucket in STATE_BUCKETS:
+            digest.update(bucket)
+            for key, value in snapshot.database.items(bucket):
+                digest.update(b"%d,%d;%b%b" % (len(key), len(value), key, value))
+    return int.from_bytes(digest.digest()[:8], "big")
 
 
 def _has_other_members(data_dir: DataDirectory, record: Record) -> bool:

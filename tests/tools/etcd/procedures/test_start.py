@@ -7,6 +7,7 @@ import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -37,10 +38,10 @@ THREE = ",".join(f"m{n}=http://127.0.0.1:{n}" for n in (1, 2, 3))
 FORCE = "--force-new-cluster"
 
 
-def restore(directory: Path, *flags: str) -> Path:
+def restore(directory: Path, *flags: str, last: bytes = b"b") -> Path:
     """The directory of member m2, with the keys a and b."""
     saved = directory.with_suffix(".db")
-    write_snapshot(saved, [(b"key", [version(2, b"a"), version(3, b"b")]), (b"meta", ())])
+    write_snapshot(saved, [(b"key", [version(2, b"a"), version(3, last)]), (b"meta", ())])
     member = ["--name=m2", "--initial-advertise-peer-urls=http://127.0.0.1:2"]
     member += [f"--initial-cluster={THREE}", f"--data-dir={directory}"]
     etcdutl("snapshot", "restore", str(saved), *member, *flags)
@@ -118,9 +119,25 @@ def test_identity_comes_from_the_directory(restored: DataDirectory) -> None:
 
     record = restored.load()
     assert record is not None
-    assert record.identity == new_cluster(members, "etcd-cluster", "m2", members["m2"])
+    expected = new_cluster(members, "etcd-cluster", "m2", members["m2"])
+    assert replace(record.identity, origin=0) == expected
     assert record.served
     assert stored(restored) == (3, [b"a", b"b"], 3)
+
+
+def test_origin_depends_on_the_snapshot_alone(restored: DataDirectory, tmp_path: Path) -> None:
+    m3 = "--name=m3", "--initial-advertise-peer-urls=http://127.0.0.1:3"
+    same = DataDirectory(restore(tmp_path / "same", *m3))
+    other = DataDirectory(restore(tmp_path / "other", *m3, last=b"c"))
+    origins = []
+
+    for data_dir in (restored, same, other):
+        start(data_dir)
+        record = data_dir.load()
+        assert record is not None
+        origins.append(record.identity.origin)
+
+    assert origins[0] == origins[1] != origins[2]
 
 
 def test_conversion_completes_after_each_step(restored: DataDirectory, original: Path) -> None:
