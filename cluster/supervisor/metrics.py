@@ -269,7 +269,8 @@ def _backups(backups: BackupsDocument | None) -> Iterable[Metric]:
     size = GaugeMetricFamily("conclave_backup_size_bytes", "Size of the newest backup's file.")
     failing = GaugeMetricFamily("conclave_backup_failing", "Whether the last attempt has failed.")
     overdue = GaugeMetricFamily(
-        "conclave_backup_overdue", "Whether the first backup failed, or none succeeded for two intervals."
+        "conclave_backup_overdue",
+        "Whether the first backup failed, or none succeeded for two intervals.",
     )
     failures = CounterMetricFamily("conclave_backup_failures", "Number of failed attempts.")
     if backups is not None:

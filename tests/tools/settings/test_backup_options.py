@@ -6,7 +6,14 @@ from dataclasses import replace
 import pytest
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, Identity, load, paths_of, save
+from conclave.cluster.settings.config import (
+    OF_BACKUPS,
+    ClusterConfig,
+    Identity,
+    load,
+    paths_of,
+    save,
+)
 from conclave.tools.settings.cluster_options.config import config_from
 
 
