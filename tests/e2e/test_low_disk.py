@@ -1,6 +1,7 @@
 """Maintenance on a disk with little room takes no node down. The disk is a small tmpfs."""
 
 import json
+import re
 import subprocess
 import sys
 
@@ -67,4 +68,6 @@ def test_work_that_does_not_fit_is_refused(tmp_path, engine):
         assert hint.startswith("free ")
     assert (starts, health, files) == (["n1", "n2"], "healthy", ["data"])
     if engine == "etcd":
-        assert "n2: skipped, because it has failed on n1" in errors["defrag"][0]
+        # The follower goes first, and either node can be the leader.
+        message = errors["defrag"][0]
+        assert re.match(r"(n\d): .*; n\d: skipped, because it has failed on \1$", message)

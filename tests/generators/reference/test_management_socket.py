@@ -65,8 +65,8 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("trace.close", {"name": "shell"}),
 ]
 """A tour of all methods, except those that need real members, and `down`, which is the last."""
-REAL_ONLY = {"add", "defrag", "save", "restore", "recover", "install", "compact"}
-REAL_ONLY |= {name for name in METHODS if name.startswith(("snapshot.", "alarm."))}
+REAL_ONLY = {"add", "defrag", "save", "restore", "recover", "install", "compact", "reconfigure"}
+REAL_ONLY |= {name for name in METHODS if name.startswith(("snapshot.", "alarm.", "kv."))}
 
 
 LISTED = {each for names in EVENTS for each in names.split(", ")}
