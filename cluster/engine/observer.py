@@ -35,7 +35,6 @@ import msgspec
 from conclave.cluster.engine import figures
 from conclave.cluster.engine.totals import Lateness, totals_of
 from conclave.cluster.model.errors import USER_NAME_EMPTY
-from conclave.node.api.handshake import file_stamp
 from conclave.node.client.async_connection import AsyncConnection, Endpoint
 from conclave.node.client.connection import Address, ClientError, tls_context
 from conclave.node.client.http import http_context
@@ -49,6 +48,7 @@ from conclave.transport.errors import ConnectionLost
 from conclave.transport.grpc import Status
 from conclave.transport.http1_client import Answer, fetch
 from conclave.transport.tls import ClientFiles
+from conclave.transport.tls.stamp import file_stamp
 
 LOOK_S: Final = 0.05
 """Time between two requests, and so the delay until a new leader is noticed."""

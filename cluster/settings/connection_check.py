@@ -23,9 +23,9 @@ from conclave.cluster.model.document import HealthReason
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.expiry import Expiries, renewal
 from conclave.cluster.settings.tls import Credentials
-from conclave.node.api.handshake import file_stamp
 from conclave.transport.tls.check import shake_hands
 from conclave.transport.tls.context import BadCertificate, client_context, server_context
+from conclave.transport.tls.stamp import file_stamp
 
 ACCEPTED_S = 10.0
 REFUSED_S = 1.0

@@ -21,10 +21,10 @@ from conclave.cluster.model.expiry import Expiry
 from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.tls import Credentials
-from conclave.node.api.handshake import file_stamp
 from conclave.transport.text_file import to_utf8
 from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.context import BadCertificate, client_context, server_context
+from conclave.transport.tls.stamp import file_stamp
 
 Stored = tuple[x509.Certificate, str]
 """A certificate and the path of its file."""

@@ -10,11 +10,11 @@ from typing import Final, Generic, NamedTuple, TypeVar
 from conclave.cluster.model.trace import KUBERNETES
 from conclave.cluster.traffic.call import Origin
 from conclave.cluster.traffic.plan import Member
-from conclave.node.api.handshake import file_stamp
 from conclave.node.client.connection import Address
 from conclave.transport.tls import ClientFiles, ServerFiles
 from conclave.transport.tls.check import check_handshake
 from conclave.transport.tls.context import BadCertificate, client_context, server_context
+from conclave.transport.tls.stamp import file_stamp
 
 ALPN: Final = {"grpc": "h2", "http": "http/1.1", KUBERNETES: "http/1.1"}
 KEPT_MAX: Final = 1_000

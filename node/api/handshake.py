@@ -23,7 +23,7 @@ from typing import Protocol
 from conclave.transport.tls.admission import Admission
 from conclave.transport.tls.context import BadCertificate, server_context
 from conclave.transport.tls.files import ServerFiles
-from conclave.transport.tls.files import file_stamp as file_stamp
+from conclave.transport.tls.stamp import file_stamp
 
 HANDSHAKE_SECONDS = 0.005
 LOG_SECONDS = 1.0

@@ -18,7 +18,7 @@ from conclave.cluster.settings.certificate import (
     write_private,
 )
 from conclave.transport.tls import ClientFiles, ServerFiles
-from conclave.transport.tls.files import PeerFiles
+from conclave.transport.tls.peer_files import PeerFiles
 
 
 class ServerCertificates:

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import ParsedFlags
-from conclave.transport.tls.files import PeerFiles, ServerFiles
+from conclave.transport.tls.files import ServerFiles
+from conclave.transport.tls.peer_files import PeerFiles
 
 RESTRICTIONS = ("peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-crl-file")
 """Flags that judge the certificate of a peer."""

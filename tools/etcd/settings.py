@@ -20,7 +20,8 @@ from conclave.tools.etcd.flag import ParsedFlags
 from conclave.tools.etcd.peer_settings import peer_files
 from conclave.tools.etcd.url import Url, read_members, texts
 from conclave.transport.tls.ciphers import CIPHERS
-from conclave.transport.tls.files import VERSIONS, PeerFiles, ServerFiles, Version
+from conclave.transport.tls.files import VERSIONS, ServerFiles, Version
+from conclave.transport.tls.peer_files import PeerFiles
 
 TICK_MS_MAX = 10
 """Longest Raft tick: short enough for any timeout, and cheap."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from typing import Final, Literal
 
 import msgspec
@@ -44,35 +43,3 @@ class ClientFiles(msgspec.Struct, frozen=True, kw_only=True):
     cert: str = ""
     """The client's certificate; "" = none."""
     key: str = ""
-
-
-class PeerFiles(msgspec.Struct, frozen=True, kw_only=True):
-    """The TLS files with which a member accepts and dials its peers: etcd's --peer-* flags."""
-
-    server: ServerFiles = ServerFiles(cert_file="", key_file="")
-    """Its authorities, allowed names, versions and suites apply to dialed peers too."""
-    client_cert_file: str = ""
-    """The certificate for dialing; "" = that of `server`."""
-    client_key_file: str = ""
-    allowed_common_names: tuple[str, ...] = ()
-    """A peer's certificate must have one of them; () = any."""
-    skip_client_san_verification: bool = False
-    """The certificate of a dialer need not name its address."""
-    self_signed: bool = False
-    """Certificates are generated, and not verified (etcd --peer-auto-tls)."""
-
-    @property
-    def paths(self) -> list[str]:
-        """The files that are set."""
-        server = self.server
-        served = (server.cert_file, server.key_file, server.trusted_ca_file, server.crl_file)
-        return [path for path in (*served, self.client_cert_file, self.client_key_file) if path]
-
-
-def file_stamp(path: str) -> tuple[int, int, int]:
-    """Return a value that changes when a file changes; zeros if the file is missing."""
-    try:
-        found = os.stat(path)
-    except OSError:
-        return (0, 0, 0)
-    return (found.st_mtime_ns, found.st_ino, found.st_size)

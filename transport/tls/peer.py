@@ -16,7 +16,8 @@ from conclave.transport.tls.context import (
     server_context,
     set_versions_and_ciphers,
 )
-from conclave.transport.tls.files import ClientFiles, PeerFiles, ServerFiles
+from conclave.transport.tls.files import ClientFiles, ServerFiles
+from conclave.transport.tls.peer_files import PeerFiles
 
 
 class PeerContexts:

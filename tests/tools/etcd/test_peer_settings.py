@@ -10,7 +10,8 @@ from conclave.tools.etcd.flag import read
 from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.peer_settings import peer_warnings
 from conclave.tools.etcd.settings import build_settings
-from conclave.transport.tls.files import PeerFiles, ServerFiles
+from conclave.transport.tls.files import ServerFiles
+from conclave.transport.tls.peer_files import PeerFiles
 
 HTTPS = "--listen-peer-urls=https://127.0.0.1:2380"
 PAIR = ("--peer-cert-file=c", "--peer-key-file=k")

@@ -18,8 +18,9 @@ from msgspec.structs import replace
 from conclave.cluster.settings.certificate import certificate_pem
 from conclave.transport.tls.check import shake_hands
 from conclave.transport.tls.context import BadCertificate
-from conclave.transport.tls.files import ClientFiles, PeerFiles, ServerFiles
+from conclave.transport.tls.files import ClientFiles, ServerFiles
 from conclave.transport.tls.peer import PeerContexts, check_key_usage
+from conclave.transport.tls.peer_files import PeerFiles
 from tests.support.certificates import ServerCertificates, expire
 
 ONLY_ENCIPHERS = x509.KeyUsage(False, False, True, True, False, False, False, False, False)

@@ -29,7 +29,7 @@ from conclave.transport.mesh.tunnel.handshake import Certificates, Handshake, Re
 from conclave.transport.mesh.tunnel.hidden_socket import path_of
 from conclave.transport.mesh.tunnel.process import MESSAGE_BYTES_MAX, STARTED, Dial, Line, Serve
 from conclave.transport.mesh.tunnel.pump import Pump
-from conclave.transport.tls.files import PeerFiles
+from conclave.transport.tls.peer_files import PeerFiles
 
 HANDSHAKE_SECONDS: Final = 10.0
 """Time limit of a handshake, as in etcd."""

@@ -19,8 +19,9 @@ from typing import Any, Final, TypeVar
 from conclave.transport.mesh.tunnel.pump import Session
 from conclave.transport.tls.admission import names_address, names_host
 from conclave.transport.tls.context import BadCertificate, reason_of
-from conclave.transport.tls.files import PeerFiles, file_stamp
 from conclave.transport.tls.peer import PeerContexts
+from conclave.transport.tls.peer_files import PeerFiles
+from conclave.transport.tls.stamp import file_stamp
 
 ADMITTED: Final = b"\x01"
 REFUSED: Final = b"\x00"

@@ -19,7 +19,7 @@ import msgspec
 from conclave.start import python_command
 from conclave.transport.errors import TransportError
 from conclave.transport.mesh.tunnel.hidden_socket import hidden_socket, path_of
-from conclave.transport.tls.files import PeerFiles
+from conclave.transport.tls.peer_files import PeerFiles
 
 MESSAGE_BYTES_MAX: Final = 64 * 1024
 DESTINATIONS_MAX: Final = 128
