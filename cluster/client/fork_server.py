@@ -42,6 +42,8 @@ INHERITED = frozenset(
 LIMITS = sorted({value for name, value in vars(resource).items() if name.startswith("RLIMIT_")})
 PIDFD_S = 2.0
 """Limit of the wait for the fork server's pidfd, which it sends before it loads modules."""
+END_S = 5.0
+"""Limit of the wait for a killed fork server, which still needs a CPU to exit."""
 
 
 class ForkServer:
@@ -109,11 +111,13 @@ class ForkServer:
                     syscalls.pidfd_send_signal(self._pidfd, number)
 
     def close(self) -> None:
-        """Kill the fork server, which notices a closed channel only after it has loaded.
-        Idempotent."""
+        """Kill the fork server, and wait for its exit. It would notice a closed channel only after
+        it has loaded. Idempotent."""
         if self._channel.fileno() >= 0:
             self._signal(signal.SIGKILL, PIDFD_S)
         if self._pidfd is not None:
+            if self._starter == os.getpid():
+                readable(self._pidfd, timeout_s=END_S)
             os.close(self._pidfd)
             self._pidfd = None
         self._channel.close()

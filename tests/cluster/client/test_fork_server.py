@@ -15,11 +15,14 @@ from tempfile import TemporaryDirectory
 import psutil
 import pytest
 
-from conclave.cluster.client.fork_server import ForkServer, release
+from conclave import syscalls
+from conclave.cluster.client.fork_server import ForkServer, preload, release
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.api.cluster import Cluster
+from conclave.transport.readable import readable
 from tests.support.descriptors import descriptors_reused
+from tests.support.polling import until
 from tests.support.process_end import wait_ended
 
 pytestmark = pytest.mark.e2e
@@ -149,6 +152,20 @@ def test_paused_fork_server_is_resumed(home: Path, monkeypatch: pytest.MonkeyPat
             server.suspend()
         with Cluster.up(1, ephemeral=True, ready_timeout=START_S) as second:
             assert second.status()["state"] == "READY"
+
+
+def test_fork_server_has_ended_when_it_is_released() -> None:
+    """Otherwise it would outlive a command that has refused to start a cluster."""
+    for _ in range(3):
+        preload()
+        (server,) = until(lambda: fork_servers(os.getpid()))
+        pidfd = syscalls.pidfd_open(server.pid)
+
+        release()
+
+        ended = readable(pidfd, timeout_s=0)
+        os.close(pidfd)
+        assert ended
 
 
 def test_second_close_has_no_effect() -> None:
