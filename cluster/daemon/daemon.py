@@ -227,7 +227,9 @@ class Daemon:
             self._connect_engine()
         self._seeding = Seeding(config, replacement, worker)
         self.supervisor.await_stores = self._seeding.complete
-        reconfiguration = Reconfiguration(self._commands, self._registry, paths, self._turns)
+        reconfiguration = Reconfiguration(
+            self._commands, self._registry, paths, requests, self._turns
+        )
         self._turns.reconcilers += [replacement, controller, reconfiguration]
         self.supervisor.health.unfinished = lambda: [each.text for each in self._turns.unfinished()]
         self.supervisor.health.backups = self._backups.document

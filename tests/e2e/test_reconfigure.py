@@ -13,6 +13,7 @@ from urllib.request import urlopen
 import pytest
 
 from conclave.cluster.engine.binary import find_etcd
+from conclave.cluster.model.errors import Conflict
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.api.cluster import Cluster
@@ -100,6 +101,16 @@ def test_output_leads_out_of_the_nospace_alarm(fresh: Fresh, engine: str) -> Non
 
     assert (small.returncode, "would fail with NOSPACE" in small.stderr) == (Exit.CONFLICT, True)
     cluster.home.done("kv", "put", "key", "value", "-c", cluster.name)
+
+
+@pytest.mark.long
+def test_quota_is_compared_with_the_size_after_the_last_write(tmp_path: Path) -> None:
+    with at_home(tmp_path), Cluster.up(1, ephemeral=True) as cluster:
+        for number in range(4):
+            cluster.kv.put(f"k{number}", os.urandom(1 << 20))
+
+        with pytest.raises(Conflict, match="would fail with NOSPACE"):
+            cluster.reconfigure(quota_backend_bytes=2 << 20)
 
 
 @pytest.mark.long

@@ -12,7 +12,6 @@ until that node is back: a return to the old settings would need restarts too.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -22,6 +21,7 @@ from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import refusal as disk_refusal
 from conclave.cluster.management.caller import without_caller
 from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.members.requests import CALL_S, Requests
 from conclave.cluster.management.params import Reconfigure, RestartNodes
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.rolling import Rolling
@@ -46,8 +46,6 @@ from conclave.node.config import QUOTA_BYTES
 from conclave.progress import report
 
 ALL_NODES: Final = RestartNodes(nodes=("all",), rolling=True)
-SIZE_MS: Final = 8_000
-"""The longest wait for the present size of a database. A real etcd is asked every 5 s."""
 LOG_LINES: Final = 50
 UNCHANGED: Final = "the settings have not changed"
 
@@ -56,13 +54,19 @@ class Reconfiguration:
     """The changes of one cluster. Implements `Reconciler`."""
 
     def __init__(
-        self, commands: Commands, registry: NodeRegistry, paths: ClusterPaths, turns: Turns
+        self,
+        commands: Commands,
+        registry: NodeRegistry,
+        paths: ClusterPaths,
+        requests: Requests,
+        turns: Turns,
     ) -> None:
         """Register the command."""
         self._commands = commands
         self._supervisor = commands.supervisor
         self._registry = registry
         self._paths = paths
+        self._requests = requests
         self._turns = turns
         self._intent = SettingsChange(paths, registry.config)
         self._is_spreading = False
@@ -136,7 +140,7 @@ class Reconfiguration:
             return
         await asyncio.to_thread(self._commands.engine.check_settings, new)
         if new.quota_backend_bytes != old.quota_backend_bytes:
-            await self._check_quota(_quota_bytes(old), _quota_bytes(new))
+            await self._check_quota(_quota_bytes(new))
         supervisor = self._supervisor
         for node in supervisor.nodes.serving:  # on a full disk, it would not start again
             folder = self._paths.folder(node.name)
@@ -153,23 +157,23 @@ class Reconfiguration:
                 hint="conclave health",
             )
 
-    async def _check_quota(self, old_bytes: float, new_bytes: float) -> None:
-        nodes, asked_ns = self._supervisor.nodes.serving, time.monotonic_ns()
-
-        def are_current() -> bool:
-            found = [node.page.totals() for node in nodes]
-            return all(e and e.database_bytes and not 0 < e.read_at_ns < asked_ns for e in found)
-
-        if new_bytes < old_bytes:
-            with suppress(WaitTimeout):
-                await self._supervisor.until(are_current, SIZE_MS, "sizes")
-        for node in nodes:
-            if (totals := node.page.totals()) and totals.database_bytes >= new_bytes:
+    async def _check_quota(self, quota_bytes: float) -> None:
+        for node in self._supervisor.nodes.serving:
+            if (size := await self._database_bytes(node)) >= quota_bytes:
                 raise Conflict(
-                    f"the database of {node.name} has {totals.database_bytes} bytes, so puts would "
-                    f"fail with NOSPACE under a quota of {new_bytes}",
+                    f"the database of {node.name} has {size} bytes, so puts would fail with "
+                    f"NOSPACE under a quota of {quota_bytes}",
                     hint=f"use a larger quota, or discard old revisions first: {FREE_SPACE}",
                 )
+
+    async def _database_bytes(self, node: Node) -> int:
+        """A node's page is up to 5 s old. It counts only if the node does not tell its size, such
+        as a real etcd that requires a login."""
+        request = (await self._requests.client()).database_bytes
+        with suppress(ClusterError):
+            size, _ = await asyncio.to_thread(request, node.direct_endpoint, CALL_S, node.member_id)
+            return size
+        return totals.database_bytes if (totals := node.page.totals()) else 0
 
     # Steps.
 
