@@ -370,8 +370,11 @@ def test_kubectl_works_while_the_guides_script_maintains_kubeadms_etcd(tmp_path)
 
         assert script.returncode == 0, script.communicate()
         assert pids.isdisjoint(map(staging.pid, staging.names))
-        assert [each.stderr for each in writes if each.returncode] == []
-        assert kubectl("get", "configmaps", "-o", "name").stdout.count("/map-") == len(writes) > 3
+        # etcd's leader refuses writes while it hands over the leadership, which happens once.
+        failed = [each.stderr.rpartition(" = ")[2] for each in writes if each.returncode]
+        assert failed in ([], ["raft proposal dropped\n"])
+        created = kubectl("get", "configmaps", "-o", "name").stdout.count("/map-")
+        assert created == len(writes) - len(failed) > 3
 
 
 def start_api_server(staging, directory, stack):
