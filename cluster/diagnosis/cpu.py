@@ -31,7 +31,6 @@ SILENCE_MS: Final = 400.0
 SLOW_PINGS_MIN: Final = 3
 OUTLIER: Final = 3.0
 QUEUED: Final = 0.2
-MACHINE_BUSY: Final = 0.85
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
@@ -130,9 +129,7 @@ def _reason(seen: Signals, member: Member) -> tuple[str, str, dict[str, Any]]:
     if member.was_stopped:
         step = "end the program or the CPU limit that sends it SIGSTOP"
         return "A signal has stopped it.", step, {"kind": "stopped"}
-    busy = [each.machine_busy for each in seen.samples if each.machine_busy is not None]
-    is_machine_busy = member.processes and busy and sum(busy) / len(busy) >= MACHINE_BUSY
-    if member.queued >= QUEUED or is_machine_busy:
+    if member.queued >= QUEUED or (member.processes and seen.is_machine_busy):
         processes = seen.measured.busy_processes
         names = [f"{e.name} (pid {e.pid}, {e.cpu_percent:.0f} % of a core)" for e in processes]
         text = f"It waits for a CPU {percent(member.queued)} of the time."

@@ -94,7 +94,7 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
 
 
 def _is_slow(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
-    if member.may_have_paused:
+    if member.may_have_paused or member.has_untimed_pauses:
         return False
     pauses = member.is_held or not member.last.lateness_includes_disk
     has_load = any(each.cause == "load" for each in earlier)

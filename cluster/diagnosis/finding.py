@@ -56,7 +56,9 @@ def moving_leader(measured: Measurements, node: str | None) -> str:
     last = measured.samples[-1]
     if node is None or node != last.leader or len(last.members) == 1:
         return ""
-    how = "etcdctl move-leader" if measured.is_external else command(measured, "transfer")
+    how = command(measured, "transfer")
+    if measured.is_external:
+        how = "etcdctl move-leader ID, with its ID from etcdctl member list"
     return f". Until then, let another member lead: {how}"
 
 

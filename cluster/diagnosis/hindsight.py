@@ -64,12 +64,12 @@ class Hindsight:
         whole = diagnose(measured).causes if period.is_intended else sharpest(measured)
         # The calm seconds at both ends weaken the numbers.
         core = [e for e in stretch if period.began <= e.at - e.seconds and e.at <= until]
-        exact = diagnose(replace(recent, samples=core)).causes if len(core) >= CORE_MIN else []
+        exact = diagnose(replace(measured, samples=core)).causes if len(core) >= CORE_MIN else []
         best = {identity(e): e for e in (*whole, *(e for e in exact if e["cause"] != "down"))}
         self._present = [best.get(identity(each), each) for each in (*found, *whole)]
         if period.ended is None and now - self._from > STRETCH_S:
-            past = _absences(diagnose(replace(measured, is_past=True)).causes)
-            over = (past.get(identity(each), each) for each in decided(self._present))
+            past = _with_tense(diagnose(replace(measured, is_past=True)).causes)
+            over = (past.get(identity(each), each) for each in _specific(self._present))
             self._earlier = distinct([*self._earlier, *over])
             self._from = now - SETTLE_S
 
@@ -90,12 +90,16 @@ class Hindsight:
         of_losses = [loss.cause for loss in period.losses if loss.cause and not loss.is_intended]
         present = {identity(each): each for each in self._present}
         first = [present.get(identity(each), each) for each in of_losses]
-        absences = _absences(self._present)  # they tell whether the member is back
+        lasting = _with_tense(self._present) if period.ended is None else {}
+        found = distinct([*self._earlier, *first, *_specific(self._present)])
         causes = [
-            absences.get(identity(each), each)
-            for each in distinct([*self._earlier, *first, *decided(self._present)])
+            lasting.get(identity(each), each)
+            for each in decided(found)
             if each["cause"] != "down" or each["node"] not in period.changed_members
         ]
+        if not period.is_intended:
+            explained = {each["node"] for each in decided(found)} | period.changed_members
+            causes += [each for each in found if each["node"] not in explained]
         if causes or period.is_intended:
             return causes[:CAUSES_MAX]
         doubts = [each for each in self._present if each["cause"] == "undecided"]
@@ -128,8 +132,14 @@ def identity(cause: Cause) -> tuple[str, str | None]:
     return cause["cause"], cause["node"]
 
 
-def _absences(causes: Iterable[Cause]) -> dict[tuple[str, str | None], Cause]:
-    return {identity(each): each for each in causes if each["cause"] == "down"}
+def _specific(causes: Iterable[Cause]) -> list[Cause]:
+    """The decided causes, and the symptoms of single members, which no other cause explains."""
+    return [each for each in causes if each["cause"] != "undecided" or each["node"]]
+
+
+def _with_tense(causes: Iterable[Cause]) -> dict[tuple[str, str | None], Cause]:
+    """The causes whose text and next step depend on whether they last."""
+    return {identity(each): each for each in causes if each["cause"] in ("down", "space")}
 
 
 def distinct(causes: Iterable[Cause]) -> list[Cause]:

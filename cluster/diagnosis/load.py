@@ -20,6 +20,8 @@ BUSY_CPU: Final = 0.15
 """With a unit of traffic, a member must use this much of a core."""
 EXPENSIVE_CPU: Final = 0.5
 """Without it, for example for ranges that only count."""
+LOGIN_CPU_S: Final = 0.05
+"""About the time that a member needs to check a password, with bcrypt's default cost."""
 DELAY_MS: Final = 5.0
 STALLS_MAX: Final = 25.0
 """A load delays a read at most about so many times as long as a ping. More has another cause."""
@@ -89,6 +91,7 @@ def _overload(seen: Signals, members: list[Member], busiest: Member, delay_ms: f
         )
         step = f"slow down {caller.client}"
     advice = {
+        "Authenticate": ". Each login checks a password, so a client should keep its token",
         "Range": ". A range costs less with fewer keys and no sorting, and a watch may replace it",
         "Watch": ". Watchers can share one watch, or watch fewer keys",
     }
@@ -115,6 +118,8 @@ def _overload(seen: Signals, members: list[Member], busiest: Member, delay_ms: f
 def _main_request(member: Member) -> str:
     """The metrics count the bytes of all methods together. Only ranges have large responses."""
     requests = member.requests
+    if 0 < member.cpu / 3 <= LOGIN_CPU_S * requests["Authenticate"] / member.seconds:
+        return "Authenticate"
     events = member.count(lambda each: each.watch_events)
     if events / HEAVY_EVENTS > requests.total() / HEAVY_REQUESTS:
         return "Watch"

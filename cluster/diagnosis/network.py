@@ -124,7 +124,8 @@ def _is_stopped(member: Member, earlier: Sequence[Finding]) -> bool:
     """Whether a member may fail to respond for seconds on any link."""
     disks = found_at(earlier, member.name, "disk")
     has_stalled = any(each.details["kind"] != "slow" for each in disks)
-    return member.is_stuck or has_stalled or bool(found_at(earlier, member.name, "down"))
+    is_down = bool(found_at(earlier, member.name, "down"))
+    return member.is_stuck or member.has_untimed_pauses or has_stalled or is_down
 
 
 def _judge(

@@ -22,6 +22,7 @@ STATUS_SYNCS: Final = 4.0
 """etcd's status waits for at most so many syncs."""
 ECHO_RATIO: Final = 0.4
 THROTTLED: Final = 0.05
+MACHINE_BUSY: Final = 0.85
 
 
 class Member:
@@ -136,6 +137,12 @@ class Member:
         """Whether the kernel shows that a signal or a CPU limit keeps it from running."""
         return self.was_stopped or self.throttled >= THROTTLED
 
+    @property
+    def has_untimed_pauses(self) -> bool:
+        """Whether it is held, and no pings show for how long. Then its pauses can explain any wait
+        for its disk or its messages."""
+        return self.is_held and not self.pings_ms
+
     @cached_property
     def requests(self) -> Counter[str]:
         return sum((Counter(each.requests) for each in self.samples), Counter())
@@ -151,6 +158,12 @@ class Signals:
         self.members = {name: Member(name, samples) for name in names}
         self.leader = samples[-1].leader if samples else None
         self.own_lateness_ms = total(each.own_lateness for each in samples).mean_ms
+
+    @property
+    def is_machine_busy(self) -> bool:
+        """Whether the observer's machine has members, and almost no idle CPU."""
+        busy = [each.machine_busy for each in self.samples if each.machine_busy is not None]
+        return bool(busy) and fmean(busy) >= MACHINE_BUSY
 
     @property
     def running(self) -> list[Member]:

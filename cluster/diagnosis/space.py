@@ -5,7 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, duration, listed, percent, size
+from conclave.cluster.diagnosis.finding import (
+    OUTAGE_MS,
+    Finding,
+    command,
+    duration,
+    listed,
+    percent,
+    size,
+)
 from conclave.cluster.diagnosis.sample import Measurements, MemberSample
 from conclave.cluster.diagnosis.signals import Member, Signals
 from conclave.cluster.model.hints import FREE_SPACE_HINT, LARGER_QUOTA, for_cluster
@@ -55,7 +63,13 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     else:
         evidence["quota_reached_in_s"] = left_s
         text += f" It grows by {size(growth)} a second, and is full in {duration(1e3 * left_s)}."
-    contents, details = _contents(seen.measured, last, evidence)
+    if has_alarm and _fullness(last) < NEARLY_FULL:
+        contents, details = (
+            "It stays until it is disarmed, although there is room.",
+            {"kind": "alarm"},
+        )
+    else:
+        contents, details = _contents(seen.measured, last, evidence)
     yield _finding(seen, f"{text} {contents}", evidence, details, has_alarm=has_alarm)
 
 
@@ -79,7 +93,8 @@ def _contents(
         return "Its keys were not read.", {}
     history = max(0.0, used - STORED_PER_BYTE * keyspace.bytes - STORED_PER_KEY * keyspace.keys)
     evidence.update(keys_count=keyspace.keys, keys_bytes=keyspace.bytes, history_bytes=history)
-    keys = f"{keyspace.keys} keys hold {'about ' * keyspace.is_estimate}{size(keyspace.bytes)}"
+    holders = "1 key holds" if keyspace.keys == 1 else f"{keyspace.keys} keys hold"
+    keys = f"{holders} {'about ' * keyspace.is_estimate}{size(keyspace.bytes)}"
     details: dict[str, Any] = {"prefixes": keyspace.prefixes}
     if history > used / 3:
         if keyspace.revisions is not None and keyspace.revisions <= 1:
@@ -100,22 +115,38 @@ def _finding(
     *,
     has_alarm: bool,
 ) -> Finding:
-    measured = seen.measured
-    if measured.is_external:
-        step = "compact and defragment, as in 'Maintenance' in etcd's operations guide"
-        larger = "raise --quota-backend-bytes"
-    else:
-        larger = for_cluster(measured.cluster, LARGER_QUOTA, others_run=True)
-        step = for_cluster(measured.cluster, FREE_SPACE_HINT, others_run=True)
-    if details.get("kind") == "keys":
-        step = f"{larger}, or delete keys that are not needed. Then: {step}"
+    measured, kind = seen.measured, details.get("kind")
+    verb = "was" if measured.is_past else "is"
+    summary = f"the database {verb} {'full' if has_alarm else 'nearly full'}"
+    step = _step(measured, kind, has_alarm=has_alarm)
+    if measured.is_past:  # the problem may be solved, and a compaction discards history
+        step = f"{command(measured, 'health')} shows whether space is still short"
     return Finding(
         cause="space",
         node=None,
-        summary="the database is full" if has_alarm else "the database is nearly full",
+        summary=f"the NOSPACE alarm {verb} still active" if kind == "alarm" else summary,
         text=text,
         evidence=evidence,
         details=details,
         next=step,
         weight_ms=OUTAGE_MS if has_alarm else WARNING_MS,
     )
+
+
+def _step(measured: Measurements, kind: str | None, *, has_alarm: bool) -> str:
+    """It names a compaction or a deletion only if less is not enough."""
+    if measured.is_external:
+        guide = ", as in 'Maintenance' in etcd's operations guide"
+        larger, disarm = "raise --quota-backend-bytes", "etcdctl alarm disarm"
+        then = f", then {disarm}" * has_alarm
+        defrag, compact = f"defragment{guide}{then}", f"compact and defragment{guide}{then}"
+    else:
+        larger, disarm = LARGER_QUOTA, "conclave alarm disarm"
+        then = f" && {disarm}" * has_alarm
+        defrag, compact = f"conclave defrag followers leader{then}", FREE_SPACE_HINT
+    steps: dict[str | None, str] = {
+        "alarm": disarm,
+        "fragmentation": defrag,
+        "keys": f"{larger}{then}; or delete keys that are not needed, then {compact}",
+    }
+    return for_cluster(measured.cluster, steps.get(kind, compact), others_run=True)

@@ -55,6 +55,8 @@ def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
         yield f"short delays at {listed(uneven)}: the link from the observer is too uneven"
     if seen.own_lateness_ms >= OWN_LATENESS_MS:
         yield f"short delays: the observer itself was {duration(seen.own_lateness_ms)} late"
+    if not findings and seen.is_machine_busy:
+        yield "delays inside the clients: the CPUs of this machine were busy"
     if not findings and len({each.leader for each in seen.samples} - {None}) > 1:
         yield f"why {seen.leader} became the leader. It may have been a transfer"
 

@@ -22,6 +22,9 @@ from conclave.cluster.supervisor.status import settings_of
 INCIDENTS_MAX: Final = 500
 GAPS_MAX: Final = 5
 GAP_S_MIN: Final = 1.0
+REMOTE_CPU: Final = (
+    "most members that lack CPU time: in the records, they look like a slow link to the observer"
+)
 
 
 @dataclass(slots=True)
@@ -67,8 +70,11 @@ def recorded_diagnosis(
         "samples": [],
     }
     with suppress(ClusterError):
-        if (stored := load(paths.config)) is not None and not stored[0].target:
-            document["settings"] = settings_of(stored[0])
+        if (stored := load(paths.config)) is not None:
+            if stored[0].target:
+                not_seen.append(REMOTE_CPU)
+            else:
+                document["settings"] = settings_of(stored[0])
     return document
 
 

@@ -210,3 +210,25 @@ def test_member_is_absent_only_while_its_incident_lasts(presence, back, until, t
     (cause,) = hindsight.causes("c")
     assert cause["summary"] == f"n1: it {tense} {presence}"
     assert cause["next"].startswith(("conclave start", "conclave resume")) is (tense == "is")
+
+
+@pytest.mark.parametrize(("until", "tense"), [(45, "is"), (60, "was")])
+def test_database_is_full_only_while_its_incident_lasts(until, tense):
+    rows = [HEALTHY, (10, "health.degraded"), (50, "health.healthy")]
+    full = {"n1": {"alarms": ["NOSPACE"], "database_bytes": 99, "quota_bytes": 100}}
+
+    (cause,) = judged(rows, until, lambda at: full if 10 <= at < 50 else {}).causes("c")
+
+    assert cause["summary"] == f"the database {tense} full"
+    assert ("compact" in cause["next"]) is (tense == "is")
+
+
+@pytest.mark.parametrize("until", [40, 100])
+def test_cause_elsewhere_does_not_hide_a_silent_member(until):
+    def changes_at(at):
+        silent = {"n3": {"presence": "silent", "process": None}} if 25 < at < 38 else {}
+        return {"n1": {"alarms": ["NOSPACE"]}, **silent}
+
+    hindsight = judged([HEALTHY, (10, "health.degraded")], until, changes_at)
+
+    assert causes_of(hindsight) == [("space", None), ("undecided", "n3")]

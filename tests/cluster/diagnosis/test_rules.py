@@ -1,6 +1,9 @@
 """Each row changes some signals of a calm cluster with 20 puts a second, in which n1 leads."""
 
+import re
+
 import pytest
+from msgspec.structs import replace
 
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import (
@@ -40,6 +43,7 @@ RANGES = {"requests": {"Range": 50, "Put": 70}, "sent_bytes": 52 * MIB, "cpu_ms"
 TRIPS = {"round_trips": dict.fromkeys(("n2", "n3", "n4", "n5"), Durations(5, 5))}
 BUSY = {"requests": {"Put": 400}, "cpu_ms": 300}
 FULL = {"database_bytes": 90 * MIB, "in_use_bytes": 90 * MIB}
+ALARM = {"alarms": ["NOSPACE"]}
 
 
 def reads(ms):
@@ -123,6 +127,17 @@ UNWELL = {
             n2={"lateness": Durations(9, 400), "process": Process(is_stopped=True)},
         )
     ],
+    "cpu n1 stopped": [
+        samples(
+            3,
+            everyone={**RECORDED, "has_contact": False, "has_leader": False},
+            n1={
+                "lateness": Durations(9, 400),
+                "disk_wait_ms": 660,
+                "process": Process(is_stopped=True),
+            },
+        )
+    ],
     "cpu None busy": [samples(everyone={**STARVED, "process": Process(queued_ms=700)})],
     "network n1 delay, load None None": [samples(everyone={**BUSY, **reads(400)})],
     "disk n1 slow, load None None": [samples(everyone={**BUSY, **reads(600)}, n1=syncs(183))],
@@ -173,7 +188,8 @@ UNWELL = {
         samples(everyone=reads(17), n3={**RANGES, **reads(30), "pings_ms": [1, 20] * 3})
     ],
     "load None None": [samples(everyone={**RANGES, **reads(30), **syncs(25)})],
-    "space None None": [samples(everyone=FULL), samples(everyone={"alarms": ["NOSPACE"]})],
+    "space None None": [samples(everyone=FULL), samples(everyone=FULL | ALARM)],
+    "space None alarm": [samples(everyone=ALARM)],
     "space None fragmentation": [samples(everyone={"database_bytes": 90 * MIB})],
     "down n1 exited": [
         samples(2, leader=None, everyone=NO_LEADER, n1={**GONE, "presence": "down"})
@@ -220,6 +236,12 @@ def test_idle_disks_are_not_judged():
     assert not_seen == ["the disks of n1, n2 and n3: nothing was synced meanwhile"]
 
 
+def test_busy_machine_with_fast_members_may_still_delay_its_clients():
+    found = diagnose(Measurements(samples=[replace(e, machine_busy=1.0) for e in samples()]))
+
+    assert found == ([], ["delays inside the clients: the CPUs of this machine were busy"])
+
+
 def test_slow_leader_is_told_to_hand_over_in_its_own_cluster():
     (cause,) = causes(UNWELL["disk n1 slow"][0])
 
@@ -239,6 +261,14 @@ def test_load_names_the_request_and_its_client():
     }
 
 
+def test_logins_are_the_load_if_each_request_has_one():
+    requests = {"requests": {"Authenticate": 20, "Range": 21}, "cpu_ms": 1500}
+
+    (cause,) = causes(samples(n1={**requests, **reads(30), "pings_ms": [1, 20] * 3}))
+
+    assert cause["details"] == {"request": "Authenticate"}
+
+
 def test_busy_machine_names_the_other_processes():
     busy = [BusyProcess(pid=7, name="make", cpu_percent=180)]
 
@@ -250,6 +280,28 @@ def test_space_names_what_holds_the_bytes(live_mib, kind):
     keyspace = Keyspace(keys=1000, bytes=live_mib * MIB, prefixes={"/logs/": live_mib * MIB})
 
     assert causes(samples(everyone=FULL), keyspace=keyspace)[0]["details"]["kind"] == kind
+
+
+@pytest.mark.parametrize("is_external", [False, True])
+@pytest.mark.parametrize(
+    ("member", "is_past", "steps"),
+    [
+        (ALARM, False, "disarm"),
+        (ALARM | {"database_bytes": 90 * MIB}, False, "defrag disarm"),
+        (ALARM | FULL, False, "quota disarm delete compact defrag"),
+        (ALARM | FULL, True, ""),
+    ],
+)
+def test_step_for_space_discards_nothing_in_vain(member, is_past, steps, is_external):
+    live = member.get("in_use_bytes", MIB)
+    keyspace = Keyspace(keys=1, bytes=live, prefixes={"/only": live})
+
+    (cause,) = causes(
+        samples(everyone=member), keyspace=keyspace, is_external=is_external, is_past=is_past
+    )
+
+    named = re.findall("quota|disarm|delete|compact|defrag", cause["next"])
+    assert " ".join(dict.fromkeys(named)) == steps
 
 
 def test_growth_predicts_when_the_quota_is_reached():
