@@ -9,7 +9,8 @@ from tests.operations.sequence import ROOT, SANDBOX, run_sequence
 
 pytestmark = pytest.mark.e2e
 SEEDS = (105, 1503, 2011, 2952)
-CARE_SEEDS = (5, 26, 47, 110)
+LONG_SEEDS = (5, 26, 47, 110, 7002)
+"""The routine care, and a quiet restore of a guessed cluster."""
 TIMEOUT_S = 180
 """Only ends a hang."""
 
@@ -23,7 +24,7 @@ def namespaces():
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
-    "seed", [*SEEDS, *(pytest.param(e, marks=pytest.mark.long) for e in CARE_SEEDS)]
+    "seed", [*SEEDS, *(pytest.param(e, marks=pytest.mark.long) for e in LONG_SEEDS)]
 )
 def test_sequence_keeps_the_invariants(seed):
     outcome = run_sequence(seed, TIMEOUT_S)
@@ -35,7 +36,7 @@ def test_seeds_lack_only_the_simplest_steps():
     def steps_of(seeds):
         return {step.name for seed in seeds for step in plan_of(seed).steps}
 
-    lacking = steps_of(range(200)) - steps_of(SEEDS + CARE_SEEDS)
+    lacking = steps_of(range(200)) - steps_of(SEEDS + LONG_SEEDS)
 
     assert lacking == {"operate", "boot without data"}
 

@@ -17,10 +17,16 @@ from conclave.cluster.model.recovery import BUMP, command_for
 from conclave.tools.cli.backup.latest import chosen_file
 from conclave.tools.cli.backup.output import contents_text, list_lines, result_lines, working
 from conclave.tools.cli.deletion import confirm
-from conclave.tools.cli.framework.chosen_cluster import DEFAULT, checked_name, chosen_name, connect
+from conclave.tools.cli.framework.chosen_cluster import (
+    DEFAULT,
+    checked_name,
+    chosen_name,
+    connect,
+    is_guess,
+)
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
+from conclave.tools.cli.framework.session import QUIET, Session, pass_session, write_bytes
 from conclave.tools.cli.member_changes import root_login, root_option
 from conclave.tools.cli.options.connection import connection_options
 from conclave.tools.own_program import conclave_command
@@ -245,6 +251,11 @@ def restore_command(
             result = driver.restore(source, bump)
     ms = round((time.monotonic() - began) * 1e3, 3)
     session.done({**document, "ms": ms, **result}, result_lines(client.name, result))
+    if is_guess(session) and session.verbosity <= QUIET and result["undo"]:
+        session.name_guess(
+            f"cluster {client.name} was not named with -c, and its data was replaced\n"
+            f"  to bring it back: {result['undo']}"
+        )
     session.warn(text for text in result["warnings"] if text not in source.warnings)
 
 
