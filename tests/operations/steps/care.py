@@ -15,7 +15,8 @@ LIMIT, USUAL_LIMIT = "max-txn-ops", 128
 """A client can see which value each node has."""
 TXN = "{ echo; yes 'get k1' | head -%d; echo; echo; } | %s txn"
 KEEP = 2
-WASTE = "head -c 1M /dev/urandom | {0} put waste && {0} del waste"
+WASTE = "head -c 1M /dev/urandom | {0} put waste && {0} put waste small"
+"""Not a deletion: after its compaction, etcdutl reads an older revision in a real etcd's file."""
 
 
 def roll_setting(cluster: Cluster, trouble: Interruption | Operation | int | None) -> None:

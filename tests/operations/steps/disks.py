@@ -22,6 +22,8 @@ def maintain_on_low_disk(cluster: Cluster, operation: Operation, percent: int) -
     cluster.shell.require("await_quiet_disk")
     (command,) = prepare(cluster, operation)
     free_kib = cluster.setup.ballast_mib * 1024 * percent // 100
+    if cluster.setup.engine == "etcd":  # a small put makes it copy the large values beside it
+        free_kib += 3 * 1024 * len(cluster.seen.state.voters)
     result = run_with_free_space(cluster, f"with_writer {command}", free_kib)
     if result.code and not hint_in(result.output).startswith("free "):
         cluster.shell.report(f"a command fails on a low disk, and asks for no space: {command}")
