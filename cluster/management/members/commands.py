@@ -252,10 +252,7 @@ class MemberCommands:
     async def _check_room_for_rewrite(self, node: Node) -> None:
         """A real etcd writes a second database. Unlike a node, it does not check the space."""
         if self._supervisor.config.engine == "etcd" and node.database is not None:
-            request = (await self._requests.client()).database_bytes
-            _, needed = await asyncio.to_thread(
-                request, node.direct_endpoint, CALL_S, node.member_id
-            )
+            _, needed = await self._requests.database_bytes(node)
             check_room("the defragmentation", node.database, needed)
 
     def _check_room_for_store(self, name: str) -> None:

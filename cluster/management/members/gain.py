@@ -23,7 +23,7 @@ from typing import Final
 from conclave.cluster.diagnosis.finding import size
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.commands import Result
-from conclave.cluster.management.members.requests import CALL_S, Requests
+from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
@@ -58,7 +58,7 @@ class Gain:
         if not self._free_min:
             return False
         end_s = time.monotonic() + min(CURRENT_S_MAX, deadline.left_s / 2)
-        (total, in_use), is_current = await self._sizes(node), False
+        (total, in_use), is_current = await self._requests.database_bytes(node), False
         while (free := max(0, total - in_use)) < self._free_min * total and in_use:
             if is_current:
                 self._skipped[node.name] = (
@@ -69,7 +69,7 @@ class Gain:
             report(f"measuring {node.name}", 0)
             if not await self._await_measurement(node, end_s - time.monotonic()):
                 break
-            before, (total, in_use) = in_use, await self._sizes(node)
+            before, (total, in_use) = in_use, await self._requests.database_bytes(node)
             is_current = in_use >= before or self._supervisor.config.engine != "etcd"
         return False
 
@@ -78,7 +78,9 @@ class Gain:
         self._supervisor.events.append("node.defragmented", node.name)
         self._supervisor.health.note_sizes(node.name, 0, 0)
         with suppress(ClusterError):  # the defragmentation has succeeded anyway
-            self._supervisor.health.note_sizes(node.name, *await self._sizes(node))
+            self._supervisor.health.note_sizes(
+                node.name, *await self._requests.database_bytes(node)
+            )
 
     async def reported(self, command: Awaitable[Result]) -> Result:
         """Add the skipped nodes to the command's result, or to its error."""
@@ -90,10 +92,6 @@ class Gain:
             if "failed" in error.data:
                 error.data = {**error.data, "skipped": self._skipped}
             raise
-
-    async def _sizes(self, node: Node) -> tuple[int, int]:
-        request = (await self._requests.client()).database_bytes
-        return await asyncio.to_thread(request, node.direct_endpoint, CALL_S, node.member_id)
 
     async def _await_measurement(self, node: Node, timeout_s: float) -> bool:
         """Wait until the node may have other sizes. False = the time is up."""

@@ -21,7 +21,7 @@ from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import refusal as disk_refusal
 from conclave.cluster.management.caller import without_caller
 from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.members.requests import CALL_S, Requests
+from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.management.params import Reconfigure, RestartNodes
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.rolling import Rolling
@@ -169,9 +169,8 @@ class Reconfiguration:
     async def _database_bytes(self, node: Node) -> int:
         """A node's page is up to 5 s old. It counts only if the node does not tell its size, such
         as a real etcd that requires a login."""
-        request = (await self._requests.client()).database_bytes
         with suppress(ClusterError):
-            size, _ = await asyncio.to_thread(request, node.direct_endpoint, CALL_S, node.member_id)
+            size, _ = await self._requests.database_bytes(node)
             return size
         return totals.database_bytes if (totals := node.page.totals()) else 0
 

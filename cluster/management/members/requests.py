@@ -52,6 +52,15 @@ class Requests:
         members = await asyncio.to_thread(self._load_members)
         return members.as_user(self.login) if self.login else members
 
+    async def database_bytes(self, node: Node) -> tuple[int, int]:
+        """Ask one node for the size of its database, and its size after a defragmentation.
+
+        Raises:
+            ClusterError: it refused or did not answer.
+        """
+        request = (await self.client()).database_bytes
+        return await asyncio.to_thread(request, node.direct_endpoint, CALL_S, node.member_id)
+
     async def ask(
         self,
         request: Callable[[Members, list[str]], T],
