@@ -1,7 +1,7 @@
 """Observes a cluster for some seconds, and applies the rules to the samples.
 
 Each member gets about 16 small requests a second: the probes, and one for its metrics. Keys are
-read only if space is short.
+read only if space is short, and the sizes do not show why.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ async def diagnose_live(
     if any(sample.machine_busy is not None for sample in samples):
         measured.busy_processes = await asyncio.to_thread(neighbours.busiest, members.pids())
     causes, not_seen = diagnose(measured)
-    if any(each["cause"] == "space" for each in causes):
+    if any(each["cause"] == "space" and "kind" not in each["details"] for each in causes):
         measured.keyspace = await members.keyspace()
         causes, not_seen = diagnose(measured)
     return {
