@@ -16,7 +16,7 @@ from conclave.cluster.diagnosis.finding import (
 )
 from conclave.cluster.diagnosis.sample import Measurements, MemberSample
 from conclave.cluster.diagnosis.signals import Member, Signals
-from conclave.cluster.model.hints import FREE_SPACE_HINT, LARGER_QUOTA, for_cluster
+from conclave.cluster.model.hints import DEFRAG, FREE_SPACE_HINT, LARGER_QUOTA, for_cluster
 
 NEARLY_FULL: Final = 0.8
 HALF_FULL: Final = 0.5
@@ -143,7 +143,7 @@ def _step(measured: Measurements, kind: str | None, *, has_alarm: bool) -> str:
     else:
         larger, disarm = LARGER_QUOTA, "conclave alarm disarm"
         then = f" && {disarm}" * has_alarm
-        defrag, compact = f"conclave defrag followers leader{then}", FREE_SPACE_HINT
+        defrag, compact = f"{DEFRAG}{then}", FREE_SPACE_HINT
     steps: dict[str | None, str] = {
         "alarm": disarm,
         "fragmentation": defrag,

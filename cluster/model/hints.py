@@ -11,8 +11,9 @@ import re
 AS_ROOT = "run the command again with --user root"
 """The hint if a real etcd refuses a request of the supervisor."""
 NOSPACE = "the NOSPACE alarm is active: puts fail because a database has reached its quota"
-FREE_SPACE = "conclave compact && conclave defrag followers leader && conclave alarm disarm"
+DEFRAG = "conclave defrag followers leader"
 """Not `defrag all`, which fails for a learner and for a node that is down."""
+FREE_SPACE = f"conclave compact && {DEFRAG} && conclave alarm disarm"
 FREE_SPACE_HINT = f"{FREE_SPACE}  # discards old revisions, keeps current values"
 LARGER_QUOTA = "conclave up --rolling --quota-backend-bytes SIZE"
 VERBS = (

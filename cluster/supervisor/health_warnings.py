@@ -26,13 +26,12 @@ from conclave.cluster.model.document import (
     WarningCode,
 )
 from conclave.cluster.model.expiry import Expiry
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.hints import DEFRAG, for_cluster
 
 LOW_FRACTION: Final = 0.1
 LOW_BYTES_MAX: Final = 10 << 30
 LOW_INODES_MAX: Final = 10_000
 """A disk is low in its last tenth, unless that tenth is still this large."""
-DEFRAG: Final = "conclave defrag followers leader"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
