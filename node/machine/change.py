@@ -27,15 +27,14 @@ from conclave.node.machine.long_effects import LongEffects
 from conclave.node.machine.record import (
     CURRENT,
     DEAD,
-    INLINE_BYTES_MAX,
     REVISION,
     TOMBSTONE,
     TOMBSTONE_REVISION,
-    as_reference,
     bounds,
     build,
     create_of,
     first_header_framing,
+    for_key,
     lease_moved,
     lease_of,
     main_of,
@@ -203,8 +202,7 @@ class Change:
         place = position(revision, self.event_count)
         record = build(0, place, parent, create, version, lease, key_value)
         effects[REVISION + place] = record
-        inline = len(value) <= INLINE_BYTES_MAX
-        effects[name] = record if inline else as_reference(record)
+        effects[name] = for_key(record, len(value))
         if lease != old_lease:
             effects.update(lease_moved(key, old_lease, lease))
         self.events.append(
@@ -216,8 +214,7 @@ class Change:
         """Put keys and values without a lease, in order."""
         names = [CURRENT + key for key in puts]
         found = {name: self._of_key(name, name) for name in self._key_filter.add_all(names)}
-        large = max(map(len, puts.values())) > INLINE_BYTES_MAX
-        if large or any(found.values()) or self._has_tombstones():
+        if any(found.values()) or self._has_tombstones():
             for name, (key, value) in zip(names, puts.items(), strict=True):
                 self.put(key, value, 0, found.get(name))
         else:
@@ -225,7 +222,7 @@ class Change:
         self.end_full_segment()
 
     def _put_first_versions(self, names: list[bytes], puts: dict[bytes, bytes]) -> None:
-        """Like `put` for small values under keys without a history, but several times faster."""
+        """Like `put` for keys without a history, but several times faster."""
         effects, events, revision, mod = self.effects, self.events, self.revision, self._mod
         before_place, after_place = first_header_framing(revision)
         subs = range(self.event_count, self.event_count + len(puts))
@@ -234,7 +231,8 @@ class Change:
             before_key, before_value = new_key_framing(len(key), len(value), mod)
             key_value = b"".join((before_key, key, before_value, value))
             record = b"".join((before_place, place, after_place, key_value))
-            effects[REVISION + place] = effects[name] = record
+            effects[REVISION + place] = record
+            effects[name] = for_key(record, len(value))
             events.append(Event(revision, sub, key, False, key_value, record, b""))
         self.event_count += len(puts)
         self.put_bytes += sum(map(len, puts)) + sum(map(len, puts.values()))
@@ -267,7 +265,7 @@ class Change:
             record = build(0, place, tombstone, revision, 1, 0, key_value)
             effects[DEAD + key] = None
             effects[REVISION + place] = record
-            effects[name] = record if len(value) <= INLINE_BYTES_MAX else as_reference(record)
+            effects[name] = for_key(record, len(value))
             events.append(Event(revision, sub, key, False, key_value, record, tombstone))
         self.event_count = len(puts)
         self.put_bytes += sum(map(len, puts)) + sum(map(len, puts.values()))

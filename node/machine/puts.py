@@ -26,6 +26,7 @@ from conclave.node.machine.record import (
     REVISION,
     build,
     create_of,
+    for_key,
     lease_of,
     position,
     version_of,
@@ -58,7 +59,7 @@ class Puts(Struct, frozen=True, gc=False):
     revision: int
     """The revision of the first put."""
     effects: list[Operation]
-    """Two records per put with the same value: first the revision's, then the key's."""
+    """Two records per put: first the revision's, then the key's."""
     replaced: list[bytes]
     """The version record that each put replaced, or empty for a new key."""
     callers: list[tuple[int, int]]
@@ -129,7 +130,7 @@ def apply_puts(keyspace: Keyspace, entries: Iterable[Logged], term: int) -> Puts
         key_value = key_value_field(key, create, varint(revision), version, value, 0)
         record = build(0, place, old, create, version, 0, key_value)  # flags first, then lease
         latest[name] = record
-        effects += (REVISION + place, record), (name, record)
+        effects += (REVISION + place, record), (name, for_key(record, len(value)))
         replaced.append(old or b"")
         callers.append((origin, sequence))
         bytes_total += len(key) + len(value)

@@ -220,13 +220,16 @@ def _encode(
         )
     if not any(record[1] & REFERENCE for _, record in versions):
         return body.add([record[record[0] :] for _, record in versions])
-    size = done = 0
+    fields: list[bytes] = []
+    size, room = 0, STEP_BYTES
     for _, record in versions:
-        size += body.add([history.key_value(view, record)])
-        if size - done >= STEP_BYTES:
-            done = size
+        fields.append(field := history.key_value(view, record))
+        room -= len(field)
+        if room <= 0:
+            size += body.add(fields)
+            fields, room = [], STEP_BYTES
             yield
-    return size
+    return size + body.add(fields)
 
 
 def _end(body: Body, *, more: bool, total: int) -> list[Part]:

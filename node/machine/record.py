@@ -29,7 +29,15 @@ read at an old revision follows this chain. Records deeper than 64 have shortcut
 versions take about 370 steps.
 
 The records in `c` and `r` are identical, except that values above INLINE_BYTES_MAX are stored only
-in `r`. Records have no checksum, because the database and the log have their own. See
+in `r`. Then `c` has a *reference*: the record without its KeyValue.
+
+Versions before 0.10 keep values of up to FORMER_INLINE_BYTES_MAX in `c`. Both forms are valid, and
+members with different forms have equal states. So a reference to such a value ends with a
+*summary*, from which a member computes the checksum of the former form:
+
+    … │ KeyValue's length u32 │ its CRC-32 u32
+
+Otherwise records have no checksum, because the database and the log have their own. See
 docs/adr/0005-record-layout.md for the measurements.
 """
 
@@ -39,8 +47,11 @@ from collections.abc import Iterator
 from itertools import repeat
 from struct import Struct
 
-INLINE_BYTES_MAX = 4096
+from fastcrc.crc32 import iso_hdlc as crc32  # zlib's checksum, but faster
+
+INLINE_BYTES_MAX = 768
 """Larger values are stored only in the revision's record, smaller ones also in the key's record."""
+FORMER_INLINE_BYTES_MAX = 4096
 
 ALARM, CURRENT, DEAD, LEASE_KEY, LEASE = b"a", b"c", b"d", b"k", b"l"
 MEMBER, REMOVED, REVISION = b"n", b"o", b"r"
@@ -57,6 +68,7 @@ REFERENCE = 2
 
 HEADER = Struct(">BBI12s12sqqq")
 ANCHORS = Struct(">12s12s")
+SUMMARY = Struct(">II")
 PLAIN_LENGTH = HEADER.size
 ANCHORED_LENGTH = HEADER.size + ANCHORS.size
 NOWHERE = bytes(12)
@@ -67,6 +79,7 @@ FAR_STEP = 4096
 _POSITION = Struct(">QI")
 _NUMBER = Struct(">q")
 _SUB_MAX = 0xFFFF_FFFF
+_ONLY_REFERENCE = bytes((REFERENCE,))
 
 
 def position(main: int, sub: int) -> bytes:
@@ -201,6 +214,21 @@ def first_header_framing(revision: int) -> tuple[bytes, bytes]:
 def as_reference(record: bytes) -> bytes:
     """Return the record without its KeyValue, which readers find in the revision's record."""
     return record[:1] + bytes((record[1] | REFERENCE,)) + record[2 : record[0]]
+
+
+def for_key(record: bytes, value_bytes: int) -> bytes:
+    """Return the form of a version record for the table of current keys."""
+    if value_bytes <= INLINE_BYTES_MAX:
+        return record
+    if value_bytes > FORMER_INLINE_BYTES_MAX:
+        return as_reference(record)
+    key_value = record[record[0] :]
+    return as_reference(record) + SUMMARY.pack(len(key_value), crc32(key_value))
+
+
+def has_summary(record: bytes) -> bool:
+    """Whether a version record is a reference that versions before 0.10 would not have written."""
+    return record[1:2] == _ONLY_REFERENCE and len(record) == record[0] + SUMMARY.size
 
 
 def step_down(record: bytes, limit: bytes) -> bytes:

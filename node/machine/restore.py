@@ -26,15 +26,14 @@ from conclave.node.machine.record import (
     COMPACT_REVISION,
     CURRENT,
     DEAD,
-    INLINE_BYTES_MAX,
     LEASE,
     REVISION,
     ROLE,
     TOMBSTONE,
     TOMBSTONE_REVISION,
     USER,
-    as_reference,
     build,
+    for_key,
     is_tombstone,
     lease_moved,
     lease_of,
@@ -174,8 +173,7 @@ def _versions(
         batch.append((REVISION + place, record))
         if (former := lease_of(parent) if parent else 0) != lease:
             batch += lease_moved(key, former, lease)
-        inline = dead or len(key_value.value) <= INLINE_BYTES_MAX
-        newest.held[key] = record if inline else as_reference(record)
+        newest.held[key] = record if dead else for_key(record, len(key_value.value))
         batch_bytes += len(key) + len(record) + _OVERHEAD_BYTES
         if batch_bytes >= BATCH_BYTES:
             yield batch

@@ -4,6 +4,8 @@
 that a read may use, with two exceptions: tombstones below the compact revision in the table of dead
 keys, and the progress of this member's compaction.
 
+Members of different versions may store a key in different forms. The checksum is the same.
+
 Members remove compacted versions at their own pace. So a member can be compared only when its
 compaction is finished.
 
@@ -24,6 +26,8 @@ from conclave.node.machine.record import (
     CURRENT,
     DEAD,
     REVISION,
+    SUMMARY,
+    has_summary,
     main_of,
     table_end,
 )
@@ -32,6 +36,7 @@ from conclave.node.machine.view import View
 SLICE_RECORDS = 128
 SLICE_BYTES = 64 * 1024
 """Limits of one step, which takes about 0.1 ms unless the disk is slow."""
+_ONES = 0xFFFF_FFFF
 
 
 class StateHash:
@@ -70,9 +75,11 @@ class StateHash:
         """Read the next records. Returns True if the checksum is complete."""
         crc, seen, room, key_filter = self._crc, 0, bytes_max, self._key_filter
         for key, record in islice(self._records, records_max):
-            crc = crc32(record, crc32(key, crc))
+            is_current = key[:1] == CURRENT
+            checksum = _crc_if_inline if is_current and has_summary(record) else crc32
+            crc = checksum(record, crc32(key, crc))
             seen += 1
-            if key_filter is not None and key[:1] == CURRENT:
+            if is_current and key_filter is not None:
                 key_filter.add(key)
             room -= len(key) + len(record)
             if room <= 0:
@@ -85,3 +92,15 @@ class StateHash:
         self.records += seen
         self.bytes += bytes_max - room
         return self.finished
+
+
+def _crc_if_inline(reference: bytes, crc: int, /) -> int:
+    """Continue `crc` as if a reference with a summary had its KeyValue, without reading that.
+
+    A CRC is linear: the checksum of A and B is that of B, xor that of A shifted by B's length. The
+    shift is the checksum of as many zeros, without zlib's inversions before and after.
+    """
+    end = reference[0]
+    length, key_value_crc = SUMMARY.unpack_from(reference, end)
+    crc = crc32(reference[:1] + b"\0" + reference[2:end], crc)
+    return int(crc32(bytes(length), crc ^ _ONES) ^ _ONES ^ key_value_crc)

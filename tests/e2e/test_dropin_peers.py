@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -173,6 +174,44 @@ def test_members_of_0_8_are_upgraded_one_at_a_time(fixture: Fixture, tmp_path: P
             fixture.start(*seat.flags(*trio.seats), data).ready()
 
             assert_replicates(trio.seats, seat.name)
+
+
+@pytest.mark.long
+def test_members_of_0_8_agree_on_values_that_they_store_twice(
+    fixture: Fixture, tmp_path: Path
+) -> None:
+    """One of them gets a Raft snapshot from the only upgraded member."""
+    (tmp_path / "old").mkdir()
+    old = Installation(tmp_path / "venv", package_at(RELEASE_0_8, tmp_path / "old"))
+    flags = "--snapshot-count=20", "--corrupt-check-time=1s"
+    values = {f"k{number}": "v" * (700 + 10 * number) for number in range(800)}
+    program = (str(old.python), "-I", "-m", "conclave.tools.etcd")
+    with closing(Fixture(tmp_path / "old", program)) as former:
+        trio = Trio(former, *flags)
+        upgraded, _, late = trio.seats
+        with trio.client() as client:
+            written(client, "before", "v" * 1_000)
+        trio.started[0].terminate()
+        data = f"--data-dir=old/{upgraded.name}.etcd"
+        trio.started[0] = fixture.start(*upgraded.flags(*trio.seats), *flags, data).ready()
+        with upgraded.client() as client:
+            leader = trio.seats[trio.leader()]
+            new_id = client.status().header.member_id
+            assert leader.etcdctl.run(["move-leader", f"{new_id:x}"]).code == 0
+            trio.started[2].terminate()
+            time.sleep(3)  # the leader keeps its log for a follower that it has just heard from
+            for key, value in values.items():
+                written(client, key, value)
+
+        trio.start(late).ready()
+
+        with late.client() as client:
+            assert {key: get(client, key) for key in values} == values
+            assert get(client, "before") == "v" * 1_000
+            index = client.status().raftAppliedIndex
+            until(lambda: client.status().raftAppliedIndex > index + 4)  # only checks are written
+            assert not client.status().errors
+            assert client.status().leader == new_id
 
 
 @pytest.mark.long

@@ -20,7 +20,7 @@ from typing import Any
 
 from conclave.node.config import Limits, Ticks
 from conclave.node.lease import expiry
-from conclave.node.machine import history, kv, long_effects
+from conclave.node.machine import history, kv, long_effects, record
 from conclave.node.member import applier, loop
 from conclave.node.storage import disk, purge, snapshots
 from conclave.node.watch import batch, hub
@@ -45,6 +45,7 @@ CONSTANTS: dict[str, tuple[Any, float]] = {
     "STEP_KEYS": (kv, kv.STEP_KEYS),
     "SEGMENT_RECORDS": (long_effects, long_effects.SEGMENT_RECORDS),
     "LOOKED_RECORDS": (history, history.LOOKED_RECORDS),
+    "INLINE_BYTES_MAX": (record, record.INLINE_BYTES_MAX),
     "LOADED_LEASES": (expiry, expiry.LOADED_LEASES),
     "STAGED_RECORDS_MAX": (disk, disk.STAGED_RECORDS_MAX),
     "PURGE_RECORDS": (purge, purge.PURGE_RECORDS),
@@ -269,6 +270,7 @@ def _long_requests(seed: int) -> dict[str, float]:
     return {
         "SEGMENT_RECORDS": rng.choice([1, 5]),
         "LOOKED_RECORDS": 1,
+        "INLINE_BYTES_MAX": 10,
         "LOADED_LEASES": 1,
         "SHARED_EVENTS_MAX": 1,
         "PURGE_RECORDS": rng.choice([3, 1_000]),

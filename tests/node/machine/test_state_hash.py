@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from conclave.node.machine import record as layout
 from conclave.node.machine.answer import Operation
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.machine import Machine
@@ -38,6 +39,8 @@ def busy(seed: int, entries: int = 120) -> Replica:
             replica.delete(key)
         elif act < 0.3:
             replica.put(key, b"x" * 5000)
+        elif act < 0.6:
+            replica.put(key, rng.randbytes(rng.choice([768, 769, 2000, 4096, 4097])))
         else:
             replica.put(key, b"%d" % number, rng.choice([0, 7]))
     return replica
@@ -143,3 +146,16 @@ def test_check_changes_nothing() -> None:
 
     assert effects == []
     assert (state_hash(replica.machine), replica.machine.revision) == (before, revision)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_references_have_the_checksum_of_the_records_of_earlier_versions(seed, monkeypatch) -> None:
+    new = busy(seed)
+    monkeypatch.setattr(layout, "INLINE_BYTES_MAX", layout.FORMER_INLINE_BYTES_MAX)
+    old = busy(seed)
+
+    def summaries(replica: Replica) -> int:
+        return sum(layout.has_summary(record) for _, record in replica.view.scan(b"c", b"d"))
+
+    assert summaries(new) > summaries(old) == 0
+    assert state_hash(new.machine) == state_hash(old.machine)
