@@ -90,8 +90,8 @@ class Engine(Reader, Protocol):
             NoRoom: the disk is too low to begin or to continue.
         """
 
-    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = ()) -> None:
-        """Free the space of all deleted or overwritten records in `[lo, hi)`, whatever it costs.
+    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = (), *, thorough: bool = True) -> None:
+        """Free the space of all deleted or overwritten records in `[lo, hi)`.
 
         Blocks the caller, but not other threads. Any thread may call it, one at a time. `lo` and
         `hi` are not empty. No record has a key up to and including `lo`, or the key just below
@@ -99,6 +99,7 @@ class Engine(Reader, Protocol):
 
         Args:
             clean: ascending ranges without such records, which the engine may skip.
+            thorough: False = unless the disk is low, it may also skip parts with few of them.
 
         Raises:
             NoRoom: as `compact`.

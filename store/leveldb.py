@@ -44,7 +44,8 @@ from weakref import WeakSet
 from conclave.failpoint import armed, failpoint
 from conclave.store.background import Background, final_time
 from conclave.store.config import StoreConfig
-from conclave.store.engine import Operation, Reader
+from conclave.store.engine import Operation, Ranges, Reader
+from conclave.store.garbage import worth_rewriting
 from conclave.store.room import NoRoom, Room
 from conclave.store.space import reserve_for
 from conclave.store.tables import Table, parse_tables, parts_of, step_bytes
@@ -212,7 +213,7 @@ class LevelDBEngine:
     def compact(self, lo: bytes, hi: bytes) -> None:
         self._compact(lo, hi, _KeptRecords(self))
 
-    def rewrite(self, lo: bytes, hi: bytes, clean: Iterable[tuple[bytes, bytes]] = ()) -> None:
+    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = (), *, thorough: bool = True) -> None:
         """Merge all tables of the range, including the lowest level.
 
         LevelDB merges tables only downwards, where one overlaps another. It never cleans up
@@ -225,14 +226,20 @@ class LevelDBEngine:
         if armed:
             failpoint("defragmentation.before-rewrite")
         bounds = [lo, *chain.from_iterable(clean), hi]
+        ranges: Ranges = list(zip(bounds[::2], bounds[1::2], strict=True))
+        if not thorough and not self._room_is_low():
+            self._compact_range(hi, hi)  # only writes the records in memory to a table
+            tables = self._tables()
+            parts = [part for each in ranges for part in parts_of(tables, *each)]
+            ranges = worth_rewriting(self, parts, self._config.block_bytes)
         kept = _KeptRecords(self)
-        for _ in range(2):
+        for _ in range(2 if ranges else 0):
             if self._room_is_low():  # even the two deletions need some
                 with self._background.holding_nothing():
                     self._check_room(kept)
             ends, _ = self._batch_of([(lo, None), (_before(hi), None)])
             ends.write()
-            for start, stop in zip(bounds[::2], bounds[1::2], strict=True):
+            for start, stop in ranges:
                 self._compact(start, stop, kept)
         if armed:
             failpoint("defragmentation.after-rewrite")

@@ -146,7 +146,7 @@ class MemoryEngine(_Records):
     def compact(self, lo: bytes, hi: bytes) -> None:
         """No effect: deleted records use no space."""
 
-    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = ()) -> None:
+    def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = (), *, thorough: bool = True) -> None:
         """No effect, see `compact`."""
 
 

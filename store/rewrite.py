@@ -11,6 +11,7 @@ interrupted one as from any crash.
 
 import threading
 from collections.abc import Callable
+from functools import partial
 from typing import Protocol
 
 from conclave.store.engine import Engine, Ranges
@@ -30,9 +31,9 @@ class Rewriter(Protocol):
     def busy(self) -> bool:
         """Whether a rewrite is running."""
 
-    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> Shortage:
+    def begin(self, ranges: Ranges = (), clean: Ranges = (), *, thorough: bool = True) -> Shortage:
         """Start a rewrite of `ranges`; () = of everything but `clean`. None may be running. The
-        result is valid when the rewrite has ended."""
+        result is valid when the rewrite has ended. `thorough` is that of `Engine.rewrite`."""
 
 
 class ThreadRewriter:
@@ -48,18 +49,19 @@ class ThreadRewriter:
     def busy(self) -> bool:
         return self._thread is not None and self._thread.is_alive()
 
-    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> Shortage:
+    def begin(self, ranges: Ranges = (), clean: Ranges = (), *, thorough: bool = True) -> Shortage:
         check(not self.busy, "a rewrite is already running")
         shortage: Shortage = []
+        work = partial(_rewrite, self._engine, ranges, clean, thorough=thorough)
         self._thread = threading.Thread(
-            target=self._run, args=(ranges, clean, shortage), name="store-rewriter", daemon=True
+            target=self._run, args=(work, shortage), name="store-rewriter", daemon=True
         )
         self._thread.start()
         return shortage
 
-    def _run(self, ranges: Ranges, clean: Ranges, shortage: Shortage) -> None:
+    def _run(self, work: Callable[[], Shortage], shortage: Shortage) -> None:
         try:
-            shortage += _rewrite(self._engine, ranges, clean)
+            shortage += work()
         except BaseException as error:
             self._die(error)
 
@@ -72,16 +74,16 @@ class ImmediateRewriter:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
-    def begin(self, ranges: Ranges = (), clean: Ranges = ()) -> Shortage:
-        return _rewrite(self._engine, ranges, clean)
+    def begin(self, ranges: Ranges = (), clean: Ranges = (), *, thorough: bool = True) -> Shortage:
+        return _rewrite(self._engine, ranges, clean, thorough=thorough)
 
 
-def _rewrite(engine: Engine, ranges: Ranges, clean: Ranges) -> Shortage:
+def _rewrite(engine: Engine, ranges: Ranges, clean: Ranges, *, thorough: bool) -> Shortage:
     try:
         for lo, hi in ranges:
             engine.compact(lo, hi)
         if not ranges:
-            engine.rewrite(*EVERYTHING, clean)
+            engine.rewrite(*EVERYTHING, clean, thorough=thorough)
     except NoRoom as shortage:
         return [shortage.with_traceback(None)]
     return []

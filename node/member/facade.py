@@ -187,6 +187,7 @@ class MemberFacade(Member):
 
     def defragment(self, done: OnFresh) -> None:
         self._parts.defragmentation.ask(done)
+        self._loop.wake()
 
     def change_members(self, kind: RequestKind, member: rpc_pb2.Member, done: OnOutcome) -> None:
         self._parts.member_changes.ask(kind, member, done, self.now())

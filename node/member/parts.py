@@ -220,7 +220,7 @@ class Parts:
             purge=self.purge,
         )
         self.defragmentation = Defragmentation(
-            disk, store.view, store.rewriter, lambda: self.machine
+            disk, store.view, store.rewriter, lambda: self.machine, limits.quota_bytes
         )
         self.quota = Quota(
             member_id, limits.quota_bytes, disk.state_size, lambda: self.machine, self._propose

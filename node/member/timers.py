@@ -141,6 +141,7 @@ class Timers:
             or parts.lease_requests.pending
             or parts.leases.running
             or parts.purge.busy
+            or parts.defragmentation.pending
         ):
             return 1
         return parts.hub.ticks_left(IDLE_ROUNDS)

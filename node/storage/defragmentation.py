@@ -7,6 +7,9 @@ during a rewrite gets another one, because the first may have passed records tha
 since. Unlike etcd, the member serves clients meanwhile. If the disk has too little space, the
 request is refused, and the member continues.
 
+Parts with little to free are skipped (`store.garbage`), unless every byte counts or is cheap: near
+the quota, on a low disk, and in a small state.
+
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go, server/storage/backend (Defrag).
 """
 
@@ -27,15 +30,22 @@ OnDone = Callable[[Refusal | None], None]
 
 WAITING_MAX = 256
 """Waiting requests; more are refused."""
+SMALL_STATE_BYTES = 32 << 20
 
 
 class Defragmentation:
     """Queues requests and runs the rewrite for them."""
 
     def __init__(
-        self, disk: Disk, view: StateView, rewriter: Rewriter, machine: Callable[[], Machine]
+        self,
+        disk: Disk,
+        view: StateView,
+        rewriter: Rewriter,
+        machine: Callable[[], Machine],
+        quota_bytes: int,
     ) -> None:
-        """`machine` returns the current state machine."""
+        """`machine` returns the current state machine. `quota_bytes` negative = no limit."""
+        self._quota_bytes = quota_bytes
         self._disk = disk
         self._view = view
         self._rewriter = rewriter
@@ -52,12 +62,18 @@ class Defragmentation:
         """Whether the database is being rewritten."""
         return bool(self._served) and self._rewriter.busy
 
+    @property
+    def pending(self) -> bool:
+        """Whether a request waits for `tick`."""
+        return bool(self._waiting or self._served)
+
     def ask(self, done: OnDone) -> None:
         """Rewrite the database after the rewrite in progress, if any."""
         if len(self._waiting) >= WAITING_MAX:
             done(TooManyRequests())
         else:
             self._waiting.append(done)
+            self.tick()
 
     def tick(self) -> None:
         """Continue with the next step if possible. Called ten times a second."""
@@ -69,7 +85,13 @@ class Defragmentation:
         if self._waiting and self._deletions_durable():
             self._served, self._waiting = self._waiting, []
             self._write = None
-            self._shortage = self._rewriter.begin(clean=self._clean_ranges())
+            self._shortage = self._rewriter.begin(
+                clean=self._clean_ranges(), thorough=self._must_free_all()
+            )
+
+    def _must_free_all(self) -> bool:
+        size = self._disk.state_size()
+        return size < SMALL_STATE_BYTES or 0 <= self._quota_bytes < 2 * size
 
     def _clean_ranges(self) -> Ranges:
         """The log and the history that are not compacted. Records are appended there, so a rewrite

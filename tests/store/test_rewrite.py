@@ -34,7 +34,7 @@ class Held(MemoryEngine):
         self.go_on = threading.Event()
         self.failure: Exception | None = None
 
-    def rewrite(self, lo: bytes, hi: bytes, clean=()) -> None:
+    def rewrite(self, lo: bytes, hi: bytes, clean=(), *, thorough=True) -> None:
         self.begun.set()
         assert self.go_on.wait(DEADLINE_S)
         if self.failure is not None:

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from conclave.node.api.errors import error_of
+from conclave.node.config import Limits
 from conclave.node.machine.errors import Refusal, TooManyRequests
+from conclave.node.storage import defragmentation
 from conclave.node.storage.defragmentation import WAITING_MAX
 from conclave.store.rewrite import Shortage
 from conclave.store.room import NoRoom
@@ -24,8 +28,8 @@ class Rewrites:
         self._node = node
         node.parts.defragmentation._rewriter = self
 
-    def begin(self, clean) -> Shortage:
-        self.clean = clean
+    def begin(self, clean, thorough) -> Shortage:
+        self.clean, self.thorough = clean, thorough
         self.busy = self.lasting
         prefix = b"s" + bytes((self._node.parts.disk._state.generation,)) + b"r"
         found = self._node.engine.scan(prefix, prefix[:-1] + b"s")
@@ -147,3 +151,22 @@ def test_defragment_is_each_members_own() -> None:
     cluster.until(lambda: asked.done)
 
     assert [len(rewrites[member].revisions) for member in (1, 2, 3)] == [0, 1, 0]
+
+
+@pytest.mark.parametrize(
+    ("small_bytes", "quota_bytes", "thorough"),
+    [(1 << 20, 0, True), (0, 0, False), (0, -1, False), (0, 150_000, True)],
+    ids=["small", "large", "no quota", "near the quota"],
+)
+def test_defragment_frees_every_byte_where_that_counts(
+    small_bytes, quota_bytes, thorough, monkeypatch
+) -> None:
+    monkeypatch.setattr(defragmentation, "SMALL_STATE_BYTES", small_bytes)
+    cluster = MemberCluster(1, limits=Limits(quota_backend_bytes=quota_bytes))
+    cluster.put(10, 10_000)
+    rewrites = Rewrites(leader := cluster.elect())
+
+    asked = ask(leader)
+    cluster.until(lambda: asked.done)
+
+    assert rewrites.thorough is thorough
