@@ -25,6 +25,7 @@ import sys
 import time
 import traceback
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -54,6 +55,7 @@ from conclave.node.peers.ports import PeerPorts
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
 from conclave.node.storage.disk import decode_conf, encode_conf
+from conclave.node.storage.first_copy import donor_for
 from conclave.node.storage.restore import seed
 from conclave.node.storage.spool import Spool
 from conclave.node.unsynced import skip_syncs
@@ -65,8 +67,10 @@ from conclave.store.directory import DataDirectory
 from conclave.store.engine import Engine
 from conclave.store.errors import DirectoryHeld, DiskFailed, FormatTooNew, Quarantined
 from conclave.store.fatal import EXIT_INVARIANT, EXIT_QUARANTINE, EXIT_STORAGE, FOUND_DAMAGE
-from conclave.store.leveldb import REFUSED, describe_failure
+from conclave.store.leveldb import REFUSED, LevelDBEngine, describe_failure
+from conclave.store.live_copy import copied
 from conclave.store.record import Position
+from conclave.store.room import Room
 from conclave.transport import errors as transport_errors
 from conclave.transport.claim import Claimed
 from conclave.transport.errors import TransportError
@@ -379,6 +383,10 @@ def open_store_when_free(config: NodeConfig, reporter: Reporter) -> Store:
         queue_bytes_max=limits.writer_bytes_max,
     )
     directory = DataDirectory(Path(config.data_directory))
+    donor = None
+    if config.donor_id:
+        copy = partial(copy_of_donor, config, store_config, reporter)
+        donor = donor_for(config.member_id, config.donor_id, copy, reporter)
     on_exit = partial(report_failure, reporter)
     end_on_bus_error(directory, on_exit)
     until = time.monotonic() + HELD_SECONDS_MAX
@@ -392,12 +400,27 @@ def open_store_when_free(config: NodeConfig, reporter: Reporter) -> Store:
                 first_conf=first_conf,
                 first_position=BEGINNING if config.join else founding,
                 first_state=first_state,
+                donor=donor,
                 on_exit=on_exit,
             )
         except DirectoryHeld:
             if time.monotonic() > until:
                 raise
             time.sleep(0.01)
+
+
+@contextmanager
+def copy_of_donor(
+    config: NodeConfig, store_config: StoreConfig, reporter: Reporter
+) -> Iterator[LevelDBEngine]:
+    """Copy the donor's database. Only a supervisor names a donor, so there may be faults."""
+    from conclave.node.member.fault_wiring import copy_failpoints
+
+    source, target = Path(config.donor_directory), Path(config.data_directory)
+    room = Room(target)
+    room.members = lambda: len(config.members)
+    with copy_failpoints(config, reporter), copied(source, target, store_config, room) as engine:
+        yield engine
 
 
 def report_failure(reporter: Reporter, code: int, reason: str) -> None:

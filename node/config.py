@@ -203,6 +203,9 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     join: bool = False
     """At the first start: join a running cluster, whose configuration comes with a snapshot. Until
     then, `members` are the peers. No effect at later starts."""
+    donor_id: int = 0
+    donor_directory: str = ""
+    """A running member and its LevelDB directory, which a joining member copies; 0 = none."""
     seed_path: str = ""
     """An etcd snapshot with the first state of a new cluster; "" = an empty state."""
     seed_digest: str = ""

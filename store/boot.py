@@ -27,10 +27,11 @@ from conclave.store import record
 from conclave.store.commit import BatchValidator, Committer, figures_of
 from conclave.store.config import StoreConfig
 from conclave.store.directory import DataDirectory
+from conclave.store.donor import Donor, take_over
 from conclave.store.engine import Engine, Operation, Reader
 from conclave.store.errors import Damaged, DiskFailed, Quarantined
 from conclave.store.fatal import OnExit, die, to_stderr
-from conclave.store.leveldb import describe_failure
+from conclave.store.leveldb import LevelDBEngine, describe_failure
 from conclave.store.log import DurableLog, LogImage
 from conclave.store.mark import Mark, MarkFigures
 from conclave.store.medium import FileMedium, Medium
@@ -87,13 +88,15 @@ def open_store(
     first_conf: bytes | None = None,
     first_position: Position = BEGINNING,
     first_state: FirstState | None = None,
+    donor: Donor[LevelDBEngine] | None = None,
     on_exit: OnExit = to_stderr,
 ) -> Store:
     """Lock the directory, verify its data and start the writer.
 
     `first_conf` is the membership for a first start. It is ignored if the directory already has
     data; without it, an empty directory is refused. The new member starts as if it had installed a
-    snapshot at `first_position`: an empty state, or `first_state`.
+    snapshot at `first_position`: an empty state, or `first_state`. A usable copy of the `donor`
+    takes the place of all three.
 
     If a later write fails, the process ends and passes the reason to `on_exit`.
 
@@ -105,10 +108,10 @@ def open_store(
     """
     directory.acquire()
     try:
-        medium = FileMedium(directory)
-        trusted = _open_verified(
-            medium, cluster_id, member_id, config, first_conf, first_position, first_state
+        first = (
+            None if first_conf is None else _First(first_conf, first_position, first_state, donor)
         )
+        trusted = _open_verified(FileMedium(directory), cluster_id, member_id, config, first)
     except BaseException:
         directory.release()
         raise
@@ -143,18 +146,30 @@ def open_memory_store(
     *,
     first_conf: bytes = b"",
     first_position: Position = BEGINNING,
+    donor: Donor[MemoryEngine] | None = None,
 ) -> MemoryStore:
     """Open the content of `engine`, or create it. Opening it again simulates a restart.
 
     Raises:
         Quarantined: the data cannot be trusted, by the rules for a data directory.
     """
-    trusted = _open_verified(engine, cluster_id, member_id, config, first_conf, first_position)
+    first = _First(first_conf, first_position, None, donor)
+    trusted = _open_verified(engine, cluster_id, member_id, config, first)
     image = trusted.image
     writer = SteppedWriter(trusted.committer(), BatchValidator(image, config))
     view = StateView(engine, image.generation)
     rewriter = ImmediateRewriter(engine)
     return MemoryStore(engine, trusted.mark, trusted.log, image, view, writer, rewriter)
+
+
+@dataclass(frozen=True, slots=True)
+class _First(Generic[EngineT]):
+    """The content of a store at its first start. See `open_store`."""
+
+    conf: bytes
+    position: Position
+    state: FirstState | None
+    donor: Donor[EngineT] | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,15 +192,11 @@ def _open_verified(
     cluster_id: int,
     member_id: int,
     config: StoreConfig,
-    first_conf: bytes | None,
-    first_position: Position,
-    first_state: FirstState | None = None,
+    first: _First[EngineT] | None,
 ) -> _Verified[EngineT]:
     """Open or create the database on the medium, and verify it. See `open_store` for the errors."""
-    mark = _open_mark(medium, member_id, first_conf)
-    engine = _open_engine(
-        medium, mark, cluster_id, member_id, config, first_conf, first_position, first_state
-    )
+    mark = _open_mark(medium, member_id, may_create=first is not None)
+    engine = _open_engine(medium, mark, cluster_id, member_id, config, first)
     try:
         with _quarantined_if_damaged(engine):
             log = DurableLog(engine)
@@ -216,7 +227,7 @@ def first_records(meta: Meta, conf: bytes, position: Position = BEGINNING) -> li
     ]
 
 
-def _open_mark(medium: Medium[Engine], member_id: int, first_conf: bytes | None) -> Mark:
+def _open_mark(medium: Medium[Engine], member_id: int, *, may_create: bool) -> Mark:
     """Open the mark. Create it only if there is no database either."""
     with _failed_if_refused(medium.mark_name):
         try:
@@ -224,7 +235,7 @@ def _open_mark(medium: Medium[Engine], member_id: int, first_conf: bytes | None)
         except FileNotFoundError:
             if medium.holds_database():
                 raise Quarantined(f"{medium.mark_name} is missing") from None
-            if first_conf is None:
+            if not may_create:
                 raise Quarantined(f"there is no data in {medium.name}") from None
         except Damaged as damage:
             raise Quarantined(damage.what) from damage
@@ -237,18 +248,18 @@ def _open_engine(
     cluster_id: int,
     member_id: int,
     config: StoreConfig,
-    first_conf: bytes | None,
-    first_position: Position,
-    first_state: FirstState | None,
+    first: _First[EngineT] | None,
 ) -> EngineT:
     """Open the database, or create it while the mark is at 0: nothing was acknowledged by then, so
     the remains of an interrupted start may be replaced."""
     figures = mark.figures
-    if figures.write_seq == 0 and first_conf is not None:
+    if figures.write_seq == 0 and first is not None:
         meta = Meta(figures.uuid, cluster_id, member_id)
-        engine = medium.create_engine(config, first_records(meta, first_conf, first_position))
-        if first_state is not None:
-            _write_initial_state(engine, first_state)
+        if first.donor is not None and (copy := take_over(first.donor, meta)) is not None:
+            return copy
+        engine = medium.create_engine(config, first_records(meta, first.conf, first.position))
+        if first.state is not None:
+            _write_initial_state(engine, first.state)
         return engine
     if not medium.holds_database():
         raise Quarantined(

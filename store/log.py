@@ -163,11 +163,11 @@ class DurableLog:
             Damaged: a record is missing, has a wrong checksum, or contradicts another one.
             FormatTooNew: a newer release wrote the data.
         """
-        meta = record.decode_meta(self._require_record(record.META))
-        head = record.decode_head(self._require_record(record.HEAD))
-        floor = record.decode_floor(self._require_record(record.FLOOR))
-        applied, digest = record.decode_applied(self._require_record(record.APPLIED))
-        conf_index, conf = record.decode_conf(self._require_record(record.CONF))
+        meta = record.decode_meta(self.require_record(record.META))
+        head = record.decode_head(self.require_record(record.HEAD))
+        floor = record.decode_floor(self.require_record(record.FLOOR))
+        applied, digest = record.decode_applied(self.require_record(record.APPLIED))
+        conf_index, conf = record.decode_conf(self.require_record(record.CONF))
         tail = self._verified_tail(floor.boundary, head.last, tail_bytes_max)
         image = LogImage(
             meta=meta,
@@ -180,20 +180,21 @@ class DurableLog:
             digest=digest,
             conf_index=conf_index,
             conf=conf,
-            generation=record.decode_generation(self._require_record(record.GENERATION)),
+            generation=record.decode_generation(self.require_record(record.GENERATION)),
             tail=tail,
         )
         _verify_relations(image)
-        self._verify_marker(head.write_seq)
+        self.verify_marker(head.write_seq)
         return image
 
-    def _require_record(self, key: bytes) -> bytes:
+    def require_record(self, key: bytes) -> bytes:
+        """The value of one of the store's own records. Raises `Damaged`."""
         value = self._engine.get(key)
         if value is None:
             raise Damaged(f"record {key!r} is missing")
         return value
 
-    def _verify_marker(self, write_seq: int) -> None:
+    def verify_marker(self, write_seq: int) -> None:
         """Check that only the newest group has a marker; see `store.commit`.
 
         Databases written before markers existed have none.

@@ -3,32 +3,21 @@
 Each repair leaves a state that the database once had, or one that `store.log` rejects. LevelDB's
 own repair does not: it drops records from the middle. So a corrupt table stays unreadable.
 
-Write-ahead logs and manifests have blocks of 32 KiB. A record is one fragment, or continues in the
-next blocks. A record of a write-ahead log is a batch.
+A record of a write-ahead log (`store.log_format`) is a batch:
 
-    fragment   masked CRC-32C u32 │ length u16 │ type u8 │ data
-    batch      sequence number u64 │ operations u32 │ …
+    sequence number u64 │ operations u32 │ …
 
-Source: LevelDB doc/log_format.md, db/log_reader.cc, db/write_batch.cc, util/crc32c.h.
+Source: LevelDB db/write_batch.cc.
 """
 
 import os
-from collections.abc import Iterator
 from pathlib import Path
 from struct import Struct
-from typing import BinaryIO, Final
+from typing import Final
 
-from fastcrc.crc32 import iscsi as crc32c
+from conclave.store.log_format import CorruptRecord, read_records
 
-_BLOCK_BYTES: Final = 32 << 10
-_HEADER: Final = Struct("<IHB")
 _BATCH: Final = Struct("<QI")
-_MASK_DELTA: Final = 0xA282EAD8
-_FULL, _FIRST, _MIDDLE, _LAST = range(1, 5)
-
-
-class _Corrupt(Exception):
-    """The bytes after the last complete record are not the beginning of another one."""
 
 
 def repair_copy(copy: Path) -> str:
@@ -81,7 +70,7 @@ def _first_corrupt(path: Path, *, has_batches: bool) -> int | None:
     intact, expected = 0, None
     with open(path, "rb") as file:
         try:
-            for start, end in _records(file):
+            for start, end in read_records(file, _BATCH.size):
                 if has_batches:
                     if len(start) < _BATCH.size:
                         return intact
@@ -90,44 +79,9 @@ def _first_corrupt(path: Path, *, has_batches: bool) -> int | None:
                         return intact
                     expected = sequence + operations
                 intact = end
-        except _Corrupt:
+        except CorruptRecord:
             return intact
     return None
-
-
-def _records(file: BinaryIO) -> Iterator[tuple[bytes, int]]:
-    """Yield the first bytes of each complete record, and the offset of its end.
-
-    LevelDB accepts two endings after a crash: an incomplete record, and zeros between records.
-
-    Raises:
-        _Corrupt: the file has another ending.
-    """
-    start, is_inside = b"", False
-    while block := file.read(_BLOCK_BYTES):
-        at = 0
-        while at + _HEADER.size <= len(block):
-            stored, length, kind = _HEADER.unpack_from(block, at)
-            data_at = at + _HEADER.size
-            end = data_at + length
-            if len(block) < end <= _BLOCK_BYTES:
-                return
-            if stored != _masked_crc(block[data_at - 1 : end]):
-                if is_inside or any(block[at:]) or any(file.read()):
-                    raise _Corrupt
-                return
-            if kind not in ((_MIDDLE, _LAST) if is_inside else (_FULL, _FIRST)):
-                raise _Corrupt
-            start += block[data_at : min(end, data_at + _BATCH.size - len(start))]
-            at, is_inside = end, kind in (_FIRST, _MIDDLE)
-            if not is_inside:
-                yield start, file.tell() - len(block) + end
-                start = b""
-
-
-def _masked_crc(data: bytes) -> int:
-    crc = crc32c(data)
-    return ((crc >> 15 | crc << 17) + _MASK_DELTA) & 0xFFFF_FFFF
 
 
 def _by_number(copy: Path, pattern: str) -> list[Path]:

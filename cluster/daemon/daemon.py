@@ -101,6 +101,7 @@ from conclave.cluster.settings.config import (
 from conclave.cluster.settings.reach import Reach
 from conclave.cluster.settings.tls import Credentials, prepare
 from conclave.cluster.settings.variables import kube_variables
+from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.frame_totals import FrameTotals
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.status import status_document
@@ -680,8 +681,9 @@ class Daemon:
 
     async def _fork(self, name: str) -> ForkedChild:
         nodes = self.supervisor.nodes
+        donor = choose_donor(self.supervisor, nodes[name])
         try:
-            payload = self._registry.payload(name, any_node_serves=bool(nodes.serving))
+            payload = self._registry.payload(name, any_node_serves=bool(nodes.serving), donor=donor)
         except OSError as error:
             reason = f"cannot use {error.filename}: {error.strerror}"
             raise StartFailed(f"cannot start {name}: {reason}", hint="conclave doctor") from error

@@ -184,8 +184,9 @@ class NodeRegistry:
         finally:
             self._stores_are_equal = False
 
-    def payload(self, name: str, *, any_node_serves: bool) -> bytes:
-        """The encoded `NodeConfig` for a node's process. Creates the node's directory."""
+    def payload(self, name: str, *, any_node_serves: bool, donor: Node | None = None) -> bytes:
+        """The encoded `NodeConfig` for a node's process. Creates the node's directory. At its first
+        start, the node copies the files of the `donor`."""
         inner_folder(self._paths.database(name).parent)
         config = self.started_with[name] = self._on_trial.get(name, self.config)
         process_config = self._engine.process_config(
@@ -204,6 +205,10 @@ class NodeRegistry:
             process_config = msgspec.structs.replace(
                 process_config,
                 state_compared=self._stores_are_equal,
+                donor_id=donor.member_id if donor else 0,
+                donor_directory=str(self._paths.for_members().database(donor.name))
+                if donor
+                else "",
                 store_uuid=restored_stores.expected_uuid(self._paths, process_config.member_id),
             )
         return msgspec.msgpack.encode(process_config)

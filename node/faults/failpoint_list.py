@@ -60,6 +60,9 @@ _ALL: Final = (
     Failpoint("snapshot.before-save", "a snapshot chunk has arrived"),
     Failpoint("snapshot.before-install", "a snapshot is received but not yet installed"),
     Failpoint("snapshot.after-install", "a snapshot has been installed"),
+    Failpoint("copy.before-table", "a new node is about to copy one of this node's tables"),
+    Failpoint("copy.before-verify", "a new node has copied this node's files"),
+    Failpoint("copy.before-sync", "a new node has verified its copy, but not synced all of it"),
     Failpoint("backup.before-slice", "a client is saving a snapshot"),
     Failpoint("defragmentation.before-rewrite", "about to defragment the database"),
     Failpoint("defragmentation.after-rewrite", "the database has been defragmented"),
@@ -71,3 +74,6 @@ _ALL: Final = (
 
 POINTS: Final = {point.name: point for point in _ALL}
 """By name."""
+COPY_POINTS: Final = frozenset(name for name in POINTS if name.startswith("copy."))
+"""They are set on the node that is copied, because the new node does not exist yet. Their action
+hits the new node."""

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import random
 from asyncio import AbstractEventLoop, Protocol, TimerHandle
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from functools import partial
 from math import inf
 from time import monotonic_ns
@@ -20,8 +22,9 @@ from conclave.node.api.wrong_answers import WrongAnswers
 from conclave.node.config import NodeConfig
 from conclave.node.faults.active import CHECK_SECONDS, ActiveFaults
 from conclave.node.faults.effects import ClientFaults, ClockFaults, DiskFaults, LinkFaults
+from conclave.node.faults.failpoint_list import COPY_POINTS
 from conclave.node.faults.failpoints import Failpoints
-from conclave.node.faults.schema import FaultSet
+from conclave.node.faults.schema import FaultSet, PointFault
 from conclave.node.faults.skewed_clock import SkewedClock
 from conclave.node.member.loop import Loop
 from conclave.node.metrics.event_log import Reporter
@@ -65,6 +68,24 @@ class ImpairedClientPort(ClientPort):
         if self._connections.impaired:
             self._impaired_at = now
         return now - self._impaired_at > CATCH_UP_SECONDS
+
+
+@contextmanager
+def copy_failpoints(config: NodeConfig, reporter: Reporter) -> Iterator[None]:
+    """Arm the donor's `COPY_POINTS` in this process during a block."""
+    with closing(StatusPage(config.page_path)) as page:
+        document = DocumentReader(config.faults_path)
+        faults = ActiveFaults(document, page.hits, page.publish_hits, reporter.report)
+        faults.check()
+        failpoints = Failpoints(config.donor_id, faults)
+        failpoints.update(
+            tuple(f for f in faults.active if isinstance(f, PointFault) and f.point in COPY_POINTS)
+        )
+        try:
+            yield
+        finally:
+            failpoints.update(())
+            faults.publish_hits()
 
 
 class FaultWiring:

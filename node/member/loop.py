@@ -85,7 +85,7 @@ class Loop:
         self._schedule = schedule
         self.timers = Timers(parts, ticks, clock, self.wake)
         self.on_change: Callable[[], object] = lambda: None
-        """Called after housekeeping, and when the leader has changed; set by the owner."""
+        """Called after housekeeping, a change of the leader, and a promotion; set by the owner."""
         self._awake = False
         self._outputs = outputs
         self._may_compact = True
@@ -376,7 +376,10 @@ class Loop:
         """Apply some slices of committed entries. Then do one step of a running compaction, and one
         of loading the leases on a new leader."""
         if self._may_apply():
+            was_learner = self._parts.is_learner
             self._apply_entries()
+            if was_learner and not self._parts.is_learner:
+                self.on_change()
             self.timers.note_activity(now)
             self._propose()  # applying the first entry of a term may repeat requests
             self._drain_core(now)

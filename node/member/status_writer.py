@@ -74,8 +74,8 @@ class StatusWriter:
         self._publishing = False
         self._reported = False
         self._written_at = 0.0
-        self._written_state: tuple[object, ...] = (0, 0)
-        """(term, leader, role, applied, durable applied, disk wait) at the last write."""
+        self._written_state: tuple[object, ...] = (0, 0, False)
+        """The `state` of `tick` at the last write."""
         self._lateness = Samples()
         self._lateness_p99_ns = 0
         self._percentiles_at = 0.0
@@ -92,10 +92,11 @@ class StatusWriter:
         loop, disk = self._loop, self._parts.disk
         self._check_links(loop.leader)
         disk_wait = self._disk_wait_seconds(now)
-        state = loop.term, loop.leader, loop.role, disk.applied, disk.durable_applied, disk_wait
+        urgent = loop.term, loop.leader, self._parts.is_learner
+        state = *urgent, loop.role, disk.applied, disk.durable_applied, disk_wait
         unchanged = state == self._written_state
         interval = UNCHANGED_INTERVAL_SECONDS if unchanged else PAGE_INTERVAL_SECONDS
-        if now - self._written_at >= interval or state[:2] != self._written_state[:2]:
+        if now - self._written_at >= interval or urgent != self._written_state[:3]:
             self._written_at, self._written_state = now, state
             self._write_page(disk_wait)
             self._publish_name()

@@ -9,12 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.raft.message import Entry
+from conclave.node.storage.first_copy import donor_for
 from conclave.store.boot import MemoryStore
+from conclave.store.donor import Donor
 from conclave.store.errors import DiskFailed, Quarantined
 from conclave.store.writer import SteppedWriter
 from tests.simulator.churn import add, ask
@@ -130,6 +133,22 @@ def disk_of(node: Node) -> SimulatedDisk:
     return node.engine
 
 
+def choose_donor(world: World, node: Node) -> Donor | None:
+    """Every second start of an added member may copy any running member, however far behind. The
+    supervisor would take only the leader."""
+    disk = disk_of(node)
+    donors = [each for each in world.nodes if each.up and not disk_of(each).must_refuse]
+    if node.id <= world.plan.members or disk.known or not donors or disk.rng.random() < 0.5:
+        return None
+    chosen = disk.rng.choice(donors)
+    copy = partial(disk.copy_of, disk_of(chosen), world.plan.store_config)
+    return replace(
+        donor_for(node.id, chosen.id, copy, node.journal),
+        on_used=lambda _: world.hit("copy_used"),
+        on_discarded=lambda _: world.hit("copy_discarded"),
+    )
+
+
 def open_store(world: World, node: Node) -> MemoryStore:
     """Open a member's disk as the product does at start.
 
@@ -141,7 +160,7 @@ def open_store(world: World, node: Node) -> MemoryStore:
     try:
         if disk.found:  # the supervisor does not restart such a member
             raise Quarantined("found while serving")
-        store = node.open_store()
+        store = node.open_store(choose_donor(world, node))
     except MachineDied:
         world.hit("crash_at_boot")
         raise

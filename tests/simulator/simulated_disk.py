@@ -21,6 +21,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from random import Random
@@ -29,7 +30,7 @@ from typing import NoReturn, Self
 from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation
-from conclave.store.errors import DiskFailed
+from conclave.store.errors import Damaged, DiskFailed
 from conclave.store.mark import Mark, MarkFigures, MemoryMark
 from conclave.store.memory import MemoryEngine, MemoryEngineFailed, MemorySnapshot
 from tests.simulator.disk_fault import (
@@ -138,6 +139,26 @@ class SimulatedDisk(MemoryEngine):
         self._unreadable.clear()
         self.must_refuse = self.damaged = ""
         return super().create_engine(config, records)
+
+    @contextmanager
+    def copy_of(self, donor: SimulatedDisk, config: StoreConfig) -> Iterator[Self]:
+        """Like `store.live_copy.copied`. The copy has the donor's writes that are not synced and
+        its damage, and only a part of its log."""
+        records = [
+            (key, value)
+            for key, value in sorted(donor._values.items())
+            if key[:1] != record.ENTRY or self.rng.random() < 0.5
+        ]
+        cut = self.rng.randrange(len(records))
+        self.create_engine(config, records[:cut])
+        self.write(records[cut:])
+        self._unreadable.update(donor._unreadable)
+        try:
+            yield self
+        except ReadFailed as error:
+            self.found = False
+            raise Damaged(str(error)) from error
+        self._writes.clear()  # `lose` must not split the copy
 
     # The engine.
 

@@ -21,6 +21,7 @@ from tests.simulator.world import World
 
 COMMON = {*(f"crash_{stage}" for stage in STAGES), "disk_error", "quarantine_entered"}
 """Marks that few runs reach. Summaries of many seeds count the others."""
+COPIES = {"copy_used", "copy_discarded"}
 
 
 def harsh(seed: int) -> Plan:
@@ -142,3 +143,17 @@ def test_process_whose_write_fails_is_replaced_by_one_that_catches_up() -> None:
     assert put.lost or put.done
     assert leader.up
     world.calm()
+
+
+@pytest.mark.slow
+def test_added_members_use_and_discard_copies() -> None:
+    hits: set[str] = set()
+    for seed in range(100):
+        world = World(plan_of(seed, family="churn"))
+        world.run()
+        world.calm()
+        hits.update(world.marks)
+        if hits >= COPIES:
+            break
+
+    assert hits >= COPIES

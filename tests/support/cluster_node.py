@@ -149,7 +149,7 @@ class Node:
             self.alarm_at = inf
             self.life.due.append(self.loop.timers.ring)
 
-    def open_store(self) -> MemoryStore:
+    def open_store(self, donor=None) -> MemoryStore:
         return open_memory_store(
             self.engine,
             CLUSTER_ID,
@@ -157,6 +157,7 @@ class Node:
             self._cluster.store_config,
             first_conf=encode_conf(self._founders),
             first_position=FOUNDING if self._founders.voters else BEGINNING,
+            donor=donor,
         )
 
     def kill(self) -> None:

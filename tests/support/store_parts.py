@@ -3,6 +3,7 @@
 import select
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Protocol
 
@@ -10,12 +11,16 @@ from conclave.store.boot import Store, open_store
 from conclave.store.commit import encode_entries
 from conclave.store.config import KIB, StoreConfig
 from conclave.store.directory import DataDirectory
+from conclave.store.donor import Donor
 from conclave.store.engine import Operation
+from conclave.store.live_copy import copied
 from conclave.store.log import Batch, HardState, LogEntry, Position
+from conclave.store.room import Room
 from conclave.store.writer import Writer
 
 CLUSTER = 0xC1
 MEMBER = 0xA1
+JOINER = 0xA2
 CONF = b"first membership"
 DEADLINE_SECONDS = 30.0
 
@@ -51,6 +56,16 @@ def appended(lo: int, hi: int, term: int = 1, effects: Sequence[Operation] = ())
 def open_at(path: Path, *, first: bool = True, config: StoreConfig = SMALL) -> Store:
     conf = CONF if first else None
     return open_store(DataDirectory(path), CLUSTER, MEMBER, config, first_conf=conf)
+
+
+def open_copy(path: Path, source: Path, check=lambda state: None) -> tuple[Store, list[str]]:
+    """Open the store of JOINER, whose donor is MEMBER. The list gets "used", or why the copy was
+    discarded."""
+    outcome: list[str] = []
+    copy = partial(copied, source, path, SMALL, Room(path))
+    donor = Donor(MEMBER, copy, check, lambda _: outcome.append("used"), outcome.append)
+    store = open_store(DataDirectory(path), CLUSTER, JOINER, SMALL, first_conf=CONF, donor=donor)
+    return store, outcome
 
 
 def close_whole(store: Store) -> None:

@@ -40,6 +40,7 @@ from conclave.cluster.operations.turns import Unfinished
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.catching_up import reporting
+from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
@@ -220,7 +221,7 @@ class Controller:
                 case Step.JOIN:
                     members[await self._join(name, deadline)] = True
                 case Step.START if node is not None:
-                    await self._supervisor.start(node)
+                    await self._start(node, deadline)
                 case Step.CATCH_UP if node is not None:
                     await self._catch_up(node, deadline)
                 case Step.PROMOTE if node is not None:
@@ -263,6 +264,17 @@ class Controller:
         )
         self._supervisor.admit(self._registry.add(name, member_id))
         return member_id
+
+    async def _start(self, node: Node, deadline: Deadline) -> None:
+        """A copy is usable only if the donor's files have the new member. The donor writes that
+        change with its next entry."""
+        if donor := choose_donor(self._supervisor, node):
+            with suppress(ClusterError):  # the node then gets records
+                await self._requests.ask(
+                    lambda members, _: members.commit_write(donor.direct_endpoint, CHECK_S),
+                    deadline,
+                )
+        await self._supervisor.start(node)
 
     async def _catch_up(self, node: Node, deadline: Deadline) -> None:
         await self._supervisor.await_work(

@@ -14,7 +14,7 @@ import pytest
 from conclave.failpoint import armed, failpoint
 from conclave.node.config import Limits
 from conclave.node.faults.active import ActiveFaults
-from conclave.node.faults.failpoint_list import POINTS
+from conclave.node.faults.failpoint_list import COPY_POINTS, POINTS
 from conclave.node.faults.failpoints import Failpoints
 from conclave.node.faults.schema import PointFault
 from conclave.node.proto import rpc
@@ -114,7 +114,8 @@ def test_plain_puts_reach_the_failpoints_of_applying(faults):
 
 @pytest.mark.slow
 def test_running_members_reach_every_failpoint(tmp_path):
-    names = dict(enumerate(POINTS, start=1))
+    """Those of a copy need a supervisor: see `tests/e2e/test_copied_member.py`."""
+    names = dict(enumerate(sorted(POINTS.keys() - COPY_POINTS), start=1))
     with RealMembers(tmp_path, limits=SMALL) as members:
         members.post(
             *(

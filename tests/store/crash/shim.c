@@ -171,6 +171,13 @@ ssize_t write(int fd, const void *bytes, size_t size) { return do_write(fd, byte
 ssize_t pwrite(int fd, const void *b, size_t size, off_t at) { return do_write(fd, b, size, at); }
 ssize_t pwrite64(int fd, const void *b, size_t size, off_t at) { return do_write(fd, b, size, at); }
 
+/* A copy inside the kernel would not be recorded. Only the file's own offset is supported. */
+ssize_t sendfile64(int to, int from, off_t *offset, size_t size) {
+    char bytes[16384];
+    ssize_t got = read(from, bytes, size < sizeof bytes ? size : sizeof bytes);
+    return got <= 0 ? got : do_write(to, bytes, got, -1);
+}
+
 static int do_sync(int call, int fd) {
     pthread_mutex_lock(&lock);
     char *name = name_of(fd) ? strdup(name_of(fd)) : NULL;
