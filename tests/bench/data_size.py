@@ -134,6 +134,11 @@ def count_keys(side):
         return client.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)).count
 
 
+def compact(side):
+    with EtcdClient(side.endpoints, timeout_s=COMMAND_S) as client:
+        client.compact(client.status().header.revision, physical=True)
+
+
 @contextmanager
 def peak_memory(side, peaks, title):
     """Sample the anonymous memory of the cluster's processes and of the commands, in MB."""
@@ -185,6 +190,9 @@ def measure(side, keys, benchmark):
         side.lose_majority()
         timed("recover", side.recover, file)
         assert count_keys(side) == loaded
+        load(side, keys, benchmark)  # the same keys, so half of the versions are obsolete
+        compact(side)
+        timed("defrag half", side.defrag)
     results["anonymous memory, largest process", "MB"] = max(peaks.values(), default=0)
     return results
 

@@ -178,14 +178,17 @@ def compare_for_tests(sides: tuple[Side, Side], rounds: int, keys: int = SAVED_K
 
 def compare_scattered(sides: tuple[Side, Side], keys: int = scattered.KEYS) -> list[Row]:
     """Load each of two new clusters once, one after the other: a load takes up to minutes."""
-    rates, written_kib = [], []
+    rates, written_kib, listed = [], [], []
     for side in sides:
         with side:
             rates.append(scattered.load_scattered(side, keys))
             written_kib.append(side.cost().written_bytes / _KIB / keys)
+            time.sleep(SETTLE_S)
+            listed.append(scattered.list_scattered(side))
     return [
         paired_row(scattered.TITLE, "1/s", [(rates[0], rates[1])]),
         paired_row(f"{scattered.TITLE}, to disk", "KiB/put", [(written_kib[0], written_kib[1])]),
+        paired_row(f"{scattered.TITLE}, list", "1/s", [(listed[0], listed[1])]),
     ]
 
 
