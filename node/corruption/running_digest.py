@@ -23,7 +23,7 @@ is the same under every seed.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 from struct import Struct
 from typing import NamedTuple
 from zlib import crc32
@@ -35,6 +35,7 @@ from conclave.node.machine.body import flat
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.long_effects import LongEffects
 from conclave.node.machine.puts import Logged, Puts
+from conclave.node.machine.record import CURRENT, REVISION, has_summary, position_of
 from conclave.node.machine.steps import Steps
 
 CHECKPOINT_ENTRIES = 256
@@ -183,11 +184,19 @@ class RunningDigest:
 
 
 def _with_effects(
-    crc: int, effects: Iterable[Operation], before: bytes | None
+    crc: int, effects: Collection[Operation], before: bytes | None
 ) -> tuple[int, bytes | None]:
-    """Continue a checksum. `before`, and the second result, is the last value that was written."""
+    """Continue a checksum. `before`, and the second result, is the last value that was written.
+
+    A reference with a summary counts as its whole record, which earlier versions write instead.
+    """
     small: list[bytes] = []
-    for key, value in effects:
+    by_key: dict[bytes, bytes | None] = {}
+    for key, written in effects:
+        value = written
+        if written and written is not before and key[:1] == CURRENT and has_summary(written):
+            by_key = by_key or dict(effects)
+            value = by_key[REVISION + position_of(written)]
         if value is None:
             part = _GONE
         elif value == before:

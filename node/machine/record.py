@@ -220,8 +220,11 @@ def for_key(record: bytes, value_bytes: int) -> bytes:
     """Return the form of a version record for the table of current keys."""
     if value_bytes <= INLINE_BYTES_MAX:
         return record
-    if value_bytes > FORMER_INLINE_BYTES_MAX:
-        return as_reference(record)
+    return as_reference(record) if value_bytes > FORMER_INLINE_BYTES_MAX else summarized(record)
+
+
+def summarized(record: bytes) -> bytes:
+    """Return a whole version record as a reference with a summary."""
     key_value = record[record[0] :]
     return as_reference(record) + SUMMARY.pack(len(key_value), crc32(key_value))
 

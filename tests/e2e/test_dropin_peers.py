@@ -12,6 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from conclave.node.proto import rpc
 from conclave.tools.bench.etcd import free_ports
 from conclave.transport.mesh.mesh import MEMBER_LIST_QUERY
 from conclave.transport.mesh.zeromq import ask
@@ -180,10 +181,11 @@ def test_members_of_0_8_are_upgraded_one_at_a_time(fixture: Fixture, tmp_path: P
 def test_members_of_0_8_agree_on_values_that_they_store_twice(
     fixture: Fixture, tmp_path: Path
 ) -> None:
-    """One of them gets a Raft snapshot from the only upgraded member."""
+    """One of them gets a Raft snapshot from the only upgraded member. A state check begins a new
+    running digest, so the checks leave time to compare digests."""
     (tmp_path / "old").mkdir()
     old = Installation(tmp_path / "venv", package_at(RELEASE_0_8, tmp_path / "old"))
-    flags = "--snapshot-count=20", "--corrupt-check-time=1s"
+    flags = "--snapshot-count=20", "--corrupt-check-time=3s"
     values = {f"k{number}": "v" * (700 + 10 * number) for number in range(800)}
     program = (str(old.python), "-I", "-m", "conclave.tools.etcd")
     with closing(Fixture(tmp_path / "old", program)) as former:
@@ -208,8 +210,13 @@ def test_members_of_0_8_agree_on_values_that_they_store_twice(
         with late.client() as client:
             assert {key: get(client, key) for key in values} == values
             assert get(client, "before") == "v" * 1_000
+            for key, value in values.items():
+                put = rpc.RequestOp(
+                    request_put=rpc.PutRequest(key=key.encode(), value=value.encode())
+                )
+                client.txn(rpc.TxnRequest(success=[put]))
             index = client.status().raftAppliedIndex
-            until(lambda: client.status().raftAppliedIndex > index + 4)  # only checks are written
+            until(lambda: client.status().raftAppliedIndex > index + 2)  # only checks are written
             assert not client.status().errors
             assert client.status().leader == new_id
 

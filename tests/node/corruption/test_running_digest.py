@@ -9,8 +9,12 @@ from conclave.node.corruption.running_digest import (
     Digest,
     RunningDigest,
 )
+from conclave.node.machine import long_effects, record
 from conclave.node.machine.answer import Answer, Operation
+from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import KeyNotFound, Refusal
+from conclave.node.proto import rpc
+from tests.support.member_cluster import Call, MemberCluster
 
 EFFECTS: list[Operation] = [(b"ra", b"1"), (b"ca", b"1")]
 
@@ -141,3 +145,37 @@ def test_installed_snapshot_brings_its_digest_and_no_checkpoints() -> None:
 
     assert running_digest.current == sender.current
     assert running_digest.newest == 0
+
+
+def digest_after_writes() -> tuple[Digest, int]:
+    """The digest of a member after each kind of write, and its number of summaries."""
+    cluster = MemberCluster(1)
+    node = cluster.elect()
+
+    def put(key: bytes, size: int) -> rpc.RequestOp:
+        return rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=key[:1] * size))
+
+    delete = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"a"))
+    nested = rpc.RequestOp(request_txn=rpc.TxnRequest(success=[put(b"n", 900)]))
+    for size in (768, 769, 3_000, 4_096, 4_097):
+        cluster.put(2, size)
+        many = [put(b"%d/%d" % (size, number), size) for number in range(100)]
+        for operations in ([put(b"a", size)], [delete], [put(b"a", size), nested], many, many):
+            done = Call()
+            request = rpc.TxnRequest(success=operations).SerializeToString()
+            node.member.propose(RequestKind.TXN, request, done)
+            cluster.until(lambda done=done: done.done)
+            assert isinstance(done.answer, Answer)
+    current = node.process.store.view.scan(b"c", b"d")
+    return node.parts.running_digest.current, sum(record.has_summary(each) for _, each in current)
+
+
+@pytest.mark.parametrize("segment_records", [4_096, 5], ids=["short changes", "long changes"])
+def test_members_of_earlier_versions_have_the_same_digest(segment_records, monkeypatch) -> None:
+    monkeypatch.setattr(long_effects, "SEGMENT_RECORDS", segment_records)
+    digest, summaries = digest_after_writes()
+
+    monkeypatch.setattr(record, "INLINE_BYTES_MAX", record.FORMER_INLINE_BYTES_MAX)
+
+    assert summaries > 300
+    assert digest_after_writes() == (digest, 0)
