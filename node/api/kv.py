@@ -14,7 +14,7 @@ from conclave.node.api.member import Member, Outcome
 from conclave.node.api.reading import answer_in_steps
 from conclave.node.api.request_checks import RequestChecks
 from conclave.node.api.steps import WAIT_SECONDS
-from conclave.node.machine import bulk
+from conclave.node.machine import bulk, simple_write
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.cost import cost_of_txn
 from conclave.node.machine.decoding import decode
@@ -27,6 +27,7 @@ from conclave.node.machine.validate import (
     check_range,
     check_txn_in_steps,
     classify,
+    is_valid_simple_write,
 )
 from conclave.node.proto import rpc
 
@@ -74,7 +75,12 @@ class Kv:
 
     def txn(self, call: Call, message: bytes) -> None:
         """Evaluate comparisons and execute one of two lists of operations, all at one revision."""
-        self._checks.start(call, len(message), self._check_txn(call, message))
+        if len(message) < simple_write.BYTES_MAX and is_valid_simple_write(
+            rpc.TxnRequest.FromString(message), self._member.limits.max_txn_ops
+        ):
+            self._member.propose(RequestKind.TXN, message, call.done, call)
+        else:
+            self._checks.start(call, len(message), self._check_txn(call, message))
 
     def _check_txn(self, call: Call, message: bytes) -> Steps[None]:
         """Validate a txn, then propose it or begin to read."""

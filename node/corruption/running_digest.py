@@ -34,8 +34,8 @@ from conclave.node.machine.answer import Answer, Operation
 from conclave.node.machine.body import flat
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.long_effects import LongEffects
-from conclave.node.machine.puts import Logged, Puts
 from conclave.node.machine.record import CURRENT, REVISION, has_summary, position_of
+from conclave.node.machine.run import Logged
 from conclave.node.machine.steps import Steps
 
 CHECKPOINT_ENTRIES = 256
@@ -149,23 +149,6 @@ class RunningDigest:
         _, self._crc = _DIGEST.unpack(digest)
         if not index % CHECKPOINT_ENTRIES:
             self._store_checkpoint(index)
-
-    def absorb_puts(self, entries: Sequence[Logged], puts: Puts) -> None:
-        """Add a run of puts, with which `entries` begin. Equals `absorb` for each of them."""
-        parts: list[bytes] = []
-        revision, effects = puts.revision, iter(puts.effects)
-        for entry in entries[: len(puts)]:
-            (place, record), (name, _) = next(effects), next(effects)
-            index, data = entry.index, entry.data
-            assert record is not None
-            head = _HEAD(index, entry.term, revision, len(data), 2)
-            parts += head, data, place, record, name, _AGAIN
-            revision += 1
-            if not index % CHECKPOINT_ENTRIES:
-                self._crc = crc32(b"".join(parts), self._crc)
-                parts.clear()
-                self._store_checkpoint(index)
-        self._crc = crc32(b"".join(parts), self._crc)
 
     def begin(self, index: int) -> None:
         """Store a checkpoint at `index`, then start a new checksum there."""

@@ -67,12 +67,6 @@ class KeyCountCache:
             if change:
                 self._change(CURRENT + event.key, change)
 
-    def add_keys(self, names: Sequence[bytes]) -> None:
-        """Update the counts after puts of new keys."""
-        if len(self._starts) > 1 or self._current is not None:
-            for name in names:
-                self._change(name, 1)
-
     def start_count(self, view: View, lo: bytes, hi: bytes) -> KeyCount:
         """Start to count the keys that exist now. The cache learns from one count at a time, until
         it is complete or was dropped."""

@@ -58,10 +58,10 @@ from conclave.node.machine.lease import Lease
 from conclave.node.machine.long_effects import LONG_BYTES, LongEffects
 from conclave.node.machine.moment import Moment, Reading, answer_of
 from conclave.node.machine.paging import Page, Paging
-from conclave.node.machine.puts import Logged, Puts, apply_puts
 from conclave.node.machine.range import range_body, read
 from conclave.node.machine.record import COMPACT_REVISION, CURRENT, bounds, number
 from conclave.node.machine.roster import Roster
+from conclave.node.machine.run import KINDS, Logged, Run
 from conclave.node.machine.state_hash import StateHash
 from conclave.node.machine.steps import Pace, Steps, finish
 from conclave.node.machine.view import LiveView
@@ -218,25 +218,23 @@ class Machine:
         self._steps = self._prepared = None
         self.compaction_hashes.abandon()
 
-    def put_each(self, entries: Sequence[Logged]) -> Puts | None:
-        """Apply the leading entries that are plain puts (`node.machine.puts`); None = none are.
+    def apply_run(self, entries: Sequence[Logged]) -> Run | None:
+        """Apply the leading entries that are simple writes (`node.machine.run`); None = none are.
 
         The result is the same as with `apply`, but faster.
         """
         if self._alarms.no_space or self._alarms.cluster_corrupt or self.auth.enabled:
             return None
         first = entries[0]
-        if not first.data or first.data[0] != RequestKind.PUT:
+        if not first.data or first.data[0] not in KINDS:
             return None
-        puts = apply_puts(self._keyspace, entries, first.term)
-        count = len(puts)
-        if not count:
+        run = Run(self._keyspace, self.tally)
+        run.apply(entries, first.term)
+        if not run.results:
             return None
         self._set_applied_index(first.index)
-        self.applied_index += count - 1
-        self.tally.puts += count
-        self.tally.put_bytes += puts.bytes_total
-        return puts
+        self.applied_index += len(run.results) - 1
+        return run
 
     def change_members(
         self, index: int, kind: int, request: bytes, voters: Ids, learners: Ids

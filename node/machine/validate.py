@@ -11,6 +11,7 @@ from itertools import chain
 from operator import methodcaller
 from typing import Any
 
+from conclave.node.machine import simple_write
 from conclave.node.machine.errors import (
     DuplicateKey,
     EmptyKey,
@@ -72,6 +73,19 @@ def check_txn_in_steps(request: rpc.TxnRequest, operations_max: int) -> Steps[Re
             if _may_conflict(branch) and (yield from _Changes(pace).add_branch(branch)):
                 return DuplicateKey()
     return refusal
+
+
+def is_valid_simple_write(request: rpc.TxnRequest, operations_max: int) -> bool:
+    """A shortcut for the txns of Kubernetes (`node.machine.simple_write`).
+
+    True means that the txn passes `check_txn` and is not read-only. False decides nothing.
+    """
+    write = simple_write.of_txn(request)
+    if write is None or not write[0] or operations_max < 1:
+        return False
+    failure = request.failure
+    # An operation of another type has an empty range, which fails the check.
+    return not failure or (len(failure) == 1 and check_range(failure[0].request_range) is None)
 
 
 def is_read_only(request: rpc.TxnRequest) -> bool:

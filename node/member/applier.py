@@ -10,7 +10,7 @@
 visible to reads before they are on disk. Each entry also enters the *running digest*, a checksum
 that members compare. A *slice* is the entries of one call of `apply`. There are three other paths:
 
-- Consecutive puts without options are applied together (`node.machine.puts`).
+- Consecutive simple writes are applied together, as a *run* (`node.machine.run`).
 - A deletion, txn or lease revocation is first prepared, a few steps per turn (`Machine.prepare`).
   If it has thousands of effects (*long effects*), they are written before the entry is applied.
 - A membership change also changes Raft's configuration, unless the state machine refuses it.
@@ -175,25 +175,28 @@ class Applier:
         del self._spent[-FREED_SEGMENTS:]
 
     def _apply_next(self, entries: Sequence[Entry]) -> int:
-        """Apply the first entry or the first run of plain puts. Return the number of entries, 0 =
-        the first one needs more steps."""
+        """Apply the first entry or the first run. Return the number of entries, 0 = the first one
+        needs more steps."""
         entry = entries[0]
         if entry.term != self._term:
             self._term = entry.term
             self._term_applied(entry.term)
-        return self._apply_puts(entries) or self._apply_one(entry)
+        return self._apply_run(entries) or self._apply_one(entry)
 
-    def _apply_puts(self, entries: Sequence[Entry]) -> int:
-        """Apply the plain puts at the beginning of `entries` and return their number."""
-        puts = self._machine.put_each(entries)
-        if puts is None:
+    def _apply_run(self, entries: Sequence[Entry]) -> int:
+        """Apply the simple writes at the beginning of `entries` and return their number."""
+        run = self._machine.apply_run(entries)
+        if run is None:
             return 0
-        self._state.stage(puts.effects)
-        self._watchers.publish_puts(puts)
-        self._chain.absorb_puts(entries, puts)
-        for revision, (origin, sequence) in enumerate(puts.callers, puts.revision):
-            self._complete(origin, sequence, Answer(revision, b""))
-        return len(puts)
+        self._state.stage(run.effects)
+        if len(run.effects) > 2 * len(run.results):  # two records for each write delete nothing
+            self._purge.after_short_change(run.effects)
+        self._watchers.publish_each(run.events)
+        absorb, complete = self._chain.absorb, self._complete
+        for entry, (origin, sequence, answer, effects) in zip(entries, run.results, strict=False):
+            absorb(entry.index, entry.term, entry.data, answer, effects)
+            complete(origin, sequence, answer)
+        return len(run.results)
 
     def _apply_one(self, entry: Entry) -> int:
         if entry.kind != EntryKind.NORMAL:

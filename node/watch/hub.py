@@ -34,7 +34,6 @@ from itertools import chain, islice
 from conclave.failpoint import armed, failpoint
 from conclave.node.machine.answer import Event
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.puts import Puts
 from conclave.node.proto import rpc
 from conclave.node.watch import response
 from conclave.node.watch.batch import Batch, Found
@@ -278,13 +277,13 @@ class WatchHub:
             self._unsent, self._batch = revision, self._send_history(revision)
             self._jobs.append(self._batch)
 
-    def publish_puts(self, puts: Puts) -> None:
-        """Publish the events of a run of puts."""
+    def publish_each(self, events: Sequence[Event]) -> None:
+        """Publish consecutive revisions that have one event each."""
         if self._synced.audiences and self._unsent is None:
-            for event in puts.events():
+            for event in events:
                 self.revision = event.revision
                 self._send_live((event,))
-        self.revision = puts.revision + len(puts) - 1
+        self.revision = events[-1].revision
 
     def replace_history(self, history: Machine) -> None:
         """Continue with the state of an installed snapshot. All watchers read the events that they

@@ -118,7 +118,7 @@ def _every(count: int, request: bytes) -> bool:
 
 
 def _not_together(machine: Machine, entries: object) -> None:
-    """Disable the fast path for plain puts."""
+    """Disable the fast path for simple writes."""
 
 
 @pytest.mark.slow
@@ -130,7 +130,7 @@ def test_acknowledged_put_that_is_lost_is_found_out(monkeypatch: pytest.MonkeyPa
             return Applied(Answer(self.revision + 1, b""))
         return put(self, request, by)
 
-    monkeypatch.setattr(Machine, "put_each", _not_together)
+    monkeypatch.setattr(Machine, "apply_run", _not_together)
     monkeypatch.setattr(Machine, "_put", lose)
 
     assert _find(lambda judged: judged.log and judged.judges)
@@ -149,7 +149,7 @@ def test_run_that_cannot_be_ended_is_judged_as_far_as_it_went(
             return Applied(told, applied.effects, applied.events, applied.leases)
         return applied
 
-    monkeypatch.setattr(Machine, "put_each", _not_together)
+    monkeypatch.setattr(Machine, "apply_run", _not_together)
     monkeypatch.setattr(Machine, "_put", lie)
     world = World(_plan(0), observed=False)
     world.clients = Clients(world)
@@ -168,7 +168,7 @@ def test_put_that_is_applied_twice_is_found_out(monkeypatch: pytest.MonkeyPatch)
         put(change, request)  # type: ignore[arg-type]
         return put(change, request)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(Machine, "put_each", _not_together)
+    monkeypatch.setattr(Machine, "apply_run", _not_together)
     monkeypatch.setattr(kv, "put", twice)
 
     assert _find(lambda judged: judged.log and judged.judges)
@@ -273,6 +273,7 @@ def test_wrong_answer_to_a_compare_is_found_out(monkeypatch: pytest.MonkeyPatch)
             )
         return applied
 
+    monkeypatch.setattr(Machine, "apply_run", _not_together)
     monkeypatch.setattr(Machine, "_txn", wrong)
 
     assert _find(lambda judged: judged.log and "state at revision" in judged.judges)
@@ -293,7 +294,7 @@ def test_keyspace_that_differs_is_found_out(monkeypatch: pytest.MonkeyPatch) -> 
                 request = message.SerializeToString()
         return put(self, request, by)
 
-    monkeypatch.setattr(Machine, "put_each", _not_together)
+    monkeypatch.setattr(Machine, "apply_run", _not_together)
     monkeypatch.setattr(Machine, "_put", keep_less)
     monkeypatch.setattr(Calm, "_equal", lambda self, among: self._leader(among) is not None)
 

@@ -325,7 +325,7 @@ def test_effect_that_depends_on_the_member_is_found(unguarded: pytest.MonkeyPatc
         effects = [*applied.effects, (b"\xff", b"%d" % seen.index(machine))]
         return Applied(applied.outcome, effects, applied.events, applied.leases)
 
-    unguarded.setattr(Machine, "put_each", lambda machine, entries: None)
+    unguarded.setattr(Machine, "apply_run", lambda machine, entries: None)
     unguarded.setattr(Machine, "apply", own)
     watched = Watched()
 

@@ -73,7 +73,7 @@ def misapply(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
         return put(encoded, by)
 
     monkeypatch.setitem(machine._apply, RequestKind.PUT, odd)
-    monkeypatch.setattr(Machine, "put_each", lambda *_: None)  # which would pass it by
+    monkeypatch.setattr(Machine, "apply_run", lambda *_: None)  # which would pass it by
 
 
 def disarm(cluster: MemberCluster, member: int) -> None:

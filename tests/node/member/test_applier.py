@@ -2,82 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 import msgspec
 import pytest
-from google.protobuf.message import Message
-from hypothesis import given
-from hypothesis import strategies as st
 
 from conclave.node.corruption.running_digest import RunningDigest
 from conclave.node.errors import InvariantViolated
 from conclave.node.machine import kv
-from conclave.node.machine.answer import Answer, Event, LeaseChange, LeaseChangeKind, Operation
-from conclave.node.machine.envelope import MEMBER, Credential, RequestKind, pack
+from conclave.node.machine.answer import Answer, LeaseChange, LeaseChangeKind
+from conclave.node.machine.envelope import RequestKind, pack
 from conclave.node.machine.errors import LeaseNotFound, Refusal
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.puts import Puts
-from conclave.node.machine.view import MemoryView
 from conclave.node.member import applier
-from conclave.node.member.applier import Applier
 from conclave.node.proto import rpc
-from conclave.node.raft.message import ConfChange, ConfChangeKind, ConfState, Entry, EntryKind
-from tests.support.member_cluster import MemberCluster
-
-
-class Bench:
-    """An applier with a real state machine, and a log of its calls."""
-
-    replaying = False
-
-    def __init__(self) -> None:
-        self.log: list[object] = []
-        self.conf = ConfState(voters=(1,))
-        self.view = MemoryView()
-        self.machine = Machine(self.view)
-        self.index = 0
-        self.running_digest = RunningDigest(b"", 0)
-        self.applier = Applier(
-            self.machine,
-            self,
-            self,
-            self.running_digest,
-            complete=lambda *done: self.log.append(("done", *done)),
-            leases=lambda changes: self.log.append(("leases", *changes)),
-            tokens=lambda changes: self.log.append(("tokens", *changes)),
-            conf=lambda: self.conf,
-            change_conf=self._change_conf,
-            changed=lambda *done: self.log.append(("changed", *done)),
-            checked=lambda index: self.log.append(("checked", index)),
-            term_applied=lambda term: self.log.append(("term", term)),
-            begun=lambda *request: None,
-            write_long=lambda *long: self.log.append(("long", *long)),
-            purge=MemberCluster(1)[1].parts.purge,
-        )
-
-    def stage(self, operations: Sequence[Operation]) -> None:
-        self.view.stage(operations)
-        self.log.append(("stage", len(operations)))
-
-    def publish(self, events: Sequence[Event]) -> None:
-        self.log.append(("events", [(event.revision, event.key) for event in events]))
-
-    def publish_puts(self, puts: Puts) -> None:
-        for event in puts.events():
-            self.publish((event,))
-
-    def _change_conf(self, change: ConfChange | None, index: int) -> ConfState:
-        self.log.append(("conf", change))
-        return self.conf
-
-    def entry(self, data: bytes, term: int = 1, kind: EntryKind = EntryKind.NORMAL) -> Entry:
-        self.index += 1
-        return Entry(term, self.index, kind, data)
-
-    def put(self, key: bytes, sequence: int, term: int = 1) -> Entry:
-        request = rpc.PutRequest(key=key, value=b"v").SerializeToString()
-        return self.entry(pack(RequestKind.PUT, 9, sequence, request), term)
+from conclave.node.raft.message import ConfChange, ConfChangeKind, EntryKind
+from tests.support.applier import Bench
 
 
 def kinds(log: list[object]) -> list[str]:
@@ -270,61 +208,3 @@ def test_digest_differs_after_a_different_result() -> None:
         bench.applier.apply(10)
 
     assert one.running_digest.current != other.running_digest.current
-
-
-KEYS = st.sampled_from([b"a", b"b", b"c", b"dd", b"e" * 300])
-PLAIN = st.builds(rpc.PutRequest, key=KEYS, value=st.sampled_from([b"", b"v", b"w" * 3000]))
-REQUESTS: st.SearchStrategy[tuple[RequestKind, Message]] = st.one_of(
-    st.tuples(st.just(RequestKind.PUT), PLAIN),
-    st.tuples(st.just(RequestKind.PUT), PLAIN),
-    st.tuples(
-        st.just(RequestKind.PUT),
-        st.builds(
-            rpc.PutRequest,
-            key=KEYS,
-            lease=st.sampled_from([0, 1]),
-            prev_kv=st.booleans(),
-            ignore_value=st.booleans(),
-        ),
-    ),
-    st.tuples(st.just(RequestKind.DELETE_RANGE), st.builds(rpc.DeleteRangeRequest, key=KEYS)),
-    st.tuples(
-        st.just(RequestKind.COMPACT),
-        st.builds(rpc.CompactionRequest, revision=st.integers(1, 20)),
-    ),
-    st.tuples(st.just(RequestKind.LEASE_GRANT), st.just(rpc.LeaseGrantRequest(ID=1, TTL=9))),
-    st.tuples(
-        st.just(RequestKind.ALARM),
-        st.builds(rpc.AlarmRequest, action=st.integers(1, 2), alarm=st.just(1)),
-    ),
-)
-
-
-@given(
-    requests=st.lists(st.tuples(REQUESTS, st.sampled_from([None, None, MEMBER])), max_size=40),
-    terms=st.lists(st.integers(0, 39), max_size=2),
-    slices=st.lists(st.integers(1, 12), min_size=40, max_size=40),
-)
-def test_run_of_puts_has_the_same_result_as_single_puts(
-    requests: list[tuple[tuple[RequestKind, Message], Credential | None]],
-    terms: list[int],
-    slices: list[int],
-) -> None:
-    """Members apply the log in runs of different lengths, with the same results."""
-    together, alone = Bench(), Bench()
-    vars(alone.applier).update(_apply_puts=lambda entries: 0)
-    for bench in (together, alone):
-        for number, ((kind, request), by) in enumerate(requests):
-            data = pack(kind, 9, number, request.SerializeToString(), by)
-            bench.applier.add([bench.entry(data, 1 + sum(number >= term for term in terms))])
-    for count in slices:
-        together.applier.apply(count)
-    for _ in requests:
-        alone.applier.apply(1)
-
-    for what in ("done", "events", "leases"):
-        assert calls_of(together, what) == calls_of(alone, what)
-    assert together.view._records == alone.view._records
-    assert together.running_digest.current == alone.running_digest.current
-    assert together.machine.applied_index == alone.machine.applied_index
-    assert together.machine.tally == alone.machine.tally

@@ -21,8 +21,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, cast
 from conclave.node.machine.answer import Event, Operation
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.long_effects import LongEffects
-from conclave.node.machine.puts import Puts
-from conclave.node.machine.record import REVISION
+from conclave.node.machine.record import DEAD, REVISION
 from conclave.node.proto import rpc
 from conclave.node.raft.core import Core
 from conclave.node.raft.message import ConfChange, ConfState, Entry, InstallSnapshot, Message
@@ -308,14 +307,16 @@ def _tap_state(subject: Subject, checks: Sequence[Check]) -> None:
 
 
 def _by_revision(operations: Sequence[Operation]) -> list[list[Operation]]:
-    """Split operations by entry: a run of puts is staged at once, with one revision per put."""
+    """Split operations by entry: a run is staged at once, with one revision per entry."""
     changes: list[list[Operation]] = [[]]
     made = b""
     for operation in operations:
         name, _ = operation
         if name.startswith(REVISION):
             if made not in (b"", name[:9]):
-                changes.append([])
+                last, value = changes[-1][-1]
+                revives = last.startswith(DEAD) and value is None  # a put removes a tombstone first
+                changes.append([changes[-1].pop()] if revives else [])
             made = name[:9]
         changes[-1].append(operation)
     return changes
@@ -360,7 +361,7 @@ def _tap_hub(subject: Subject, checks: Sequence[Check]) -> None:
     on_watched = listeners(checks, "watched")
     on_events_sent = listeners(checks, "events_sent")
     hub = subject.parts.hub
-    publish, publish_puts, publish_long = hub.publish, hub.publish_puts, hub.publish_long
+    publish, publish_each, publish_long = hub.publish, hub.publish_each, hub.publish_long
     send, create = hub._send, hub._create
 
     def publishing(events: Sequence[Event]) -> None:
@@ -368,11 +369,11 @@ def _tap_hub(subject: Subject, checks: Sequence[Check]) -> None:
             listener(subject, events)
         publish(events)
 
-    def publishing_puts(puts: Puts) -> None:
-        for event in puts.events():
+    def publishing_each(events: Sequence[Event]) -> None:
+        for event in events:
             for listener in on_published:
                 listener(subject, (event,))
-        publish_puts(puts)
+        publish_each(events)
 
     def publishing_long(revision: int) -> None:
         for listener in on_published:
@@ -393,7 +394,7 @@ def _tap_hub(subject: Subject, checks: Sequence[Check]) -> None:
                     listener(subject, watcher)
 
     _replace(hub, "publish", publishing)
-    _replace(hub, "publish_puts", publishing_puts)
+    _replace(hub, "publish_each", publishing_each)
     _replace(hub, "publish_long", publishing_long)
     _replace(hub, "_send", sending)
     _replace(hub, "_create", creating)

@@ -166,7 +166,7 @@ def error_swallowed(patch: pytest.MonkeyPatch) -> None:
             return apply_request(self, entry)
         return 1
 
-    patch.setattr(Applier, "_apply_puts", lambda self, entries: 0)
+    patch.setattr(Applier, "_apply_run", lambda self, entries: 0)
     patch.setattr(Applier, "_apply_request", apply_if_possible)
 
 
