@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
+from collections.abc import Iterator
+
 import pytest
 from google.protobuf.message import DecodeError, Message
 from hypothesis import given, settings
@@ -84,6 +87,7 @@ ODD_ENDS = (
     txn(success=[{"request_put": {"key": b"b"}}]),
     txn(failure=[{"request_put": {"key": b"b"}}]),
     txn(failure=[{"request_range": {}}]),
+    txn(failure=[{"request_range": {"key": b"a"}}, {}]),
     txn(failure=[{"request_range": {"key": b"a", "sort_order": 9}}]),
 )
 OTHER_REQUESTS = (
@@ -191,9 +195,41 @@ def test_run_has_the_results_of_the_general_path(
     assert results_of(fast) == results_of(general)
 
 
-@settings(max_examples=500)
+def near_misses() -> Iterator[bytes]:
+    """Txns that differ in one respect from those that Kubernetes sends for "a" at revision 3."""
+    guard = {"key": b"a", "target": "MOD", "mod_revision": 3}
+    put = {"request_put": {"key": b"a"}}
+    for compares in ([], [guard]):
+        for kind, odd_fields in (("request_put", ODD_PUTS), ("request_delete_range", ODD_DELETES)):
+            for odd in odd_fields:
+                yield txn(compare=compares, success=[{kind: {"key": b"a"} | odd}])
+    for odd in ODD_COMPARES:
+        yield txn(compare=[guard | odd], success=[put])
+    for end in ODD_ENDS:
+        yield txn(compare=[guard], success=[put]) + end
+
+
+@pytest.mark.parametrize("message", list(near_misses()), ids=itertools.count())
+def test_near_miss_has_the_results_of_the_general_path(message: bytes) -> None:
+    fast, general = Bench(), Bench()
+    vars(general.applier).update(_apply_run=lambda entries: 0)
+
+    for bench in (fast, general):
+        bench.applier.add([bench.put(b"b", 1), bench.put(b"a", 2)])
+        bench.applier.add([bench.entry(pack(RequestKind.TXN, 9, 3, message))])
+        bench.applier.apply(64)
+
+    assert results_of(fast) == results_of(general)
+    check_shortcut(message, 128)
+
+
+@settings(max_examples=300)
 @given(message=txns(b"a", 5), operations_max=rarely(128, 0, 1))
 def test_shortcut_accepts_only_valid_writes(message: bytes, operations_max: int) -> None:
+    check_shortcut(message, operations_max)
+
+
+def check_shortcut(message: bytes, operations_max: int) -> None:
     try:
         request = rpc.TxnRequest.FromString(message)
     except DecodeError:
