@@ -75,7 +75,7 @@ LOADS: Final = (
     *(Load(workload="range", clients=clients) for clients in (1, 100, 1000)),
     *(Load(workload="range-serializable", clients=clients) for clients in (1, 100)),
     Load(workload="txn-put", clients=100),
-    *(Load(workload="kubernetes", clients=clients, value_bytes=_KIB) for clients in (1, 10)),
+    *(Load(workload="kubernetes", clients=clients, value_bytes=_KIB) for clients in (1, 10, 100)),
     Load(workload="mixed", clients=100),
     Load(workload="keep-alive", clients=100),
     Load(workload="watch", clients=1),
