@@ -69,6 +69,9 @@ PART_BYTES = 512 * 1024
 """Bytes of large answers that one flush sends, and that may wait for a client's flow control."""
 DEFERRED_PER_FLUSH = 256
 """Deferred reads that one flush resumes, so that one client cannot block a turn."""
+POSTPONED_PING_SECONDS = 0.1
+"""Longest wait of a ping that follows a response. A Go client sends no other such ping meanwhile,
+which saves both sides a read and a write for most calls."""
 
 
 class LongAnswer:
@@ -122,6 +125,7 @@ class GrpcConnection(asyncio.Protocol):
                 slice_bytes=SLICE_BYTES,
             ),
             ping_seconds_min=limits.grpc_keepalive_min_time_ms / 1000,
+            postpones_pings=True,
         )
         self._port = port
         self.transport = transport
@@ -148,6 +152,8 @@ class GrpcConnection(asyncio.Protocol):
         self._received_at = self._now()
         self._pinged_at = 0.0
         """When the last keep-alive ping was sent; 0.0 = never."""
+        self._acknowledgement_due = False
+        """A timer will acknowledge the client's postponed ping."""
         transport.set_write_buffer_limits(high=self._backlog_max)
 
     # Bytes in.
@@ -331,6 +337,9 @@ class GrpcConnection(asyncio.Protocol):
             self._send_long_answers()
         data = self.grpc.data_to_send()
         self.unwritten = 0
+        if self.grpc.postponed_ping is not None and not self._acknowledgement_due:
+            self._acknowledgement_due = True
+            self._port.later(POSTPONED_PING_SECONDS, self._acknowledge_ping)
         if data:
             self._port.writes += 1
             self.transport.write(data)
@@ -340,6 +349,11 @@ class GrpcConnection(asyncio.Protocol):
             self.transport.close()
         if armed:
             failpoint("client.after-flush")
+
+    def _acknowledge_ping(self) -> None:
+        self._acknowledgement_due = False
+        self.grpc.acknowledge_postponed()
+        self.request_flush()
 
     def _send_long_answers(self) -> None:
         """Send the next parts of large answers, round robin."""

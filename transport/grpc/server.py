@@ -63,6 +63,12 @@ from conclave.transport.http2.event import (
 )
 from conclave.transport.http2.limits import Limits
 
+POSTPONED_BYTES_MAX: Final = 32 << 10
+"""Bytes that are sent before a postponed ping is acknowledged. grpc-go enlarges its windows after
+an acknowledgement, if two thirds of their initial 64 KiB have arrived since the ping."""
+PROMPT_PINGS: Final = 4
+"""Pings that are acknowledged at once after these bytes, so that the client measures the true round
+trip of large responses."""
 _HEADS_MAX: Final = 64
 _COPIED_BYTES_MAX: Final = 1 << 20
 """A larger message of a stream is not joined with its prefix. It can have hundreds of MiB."""
@@ -92,6 +98,9 @@ class GrpcServer:
         ping_seconds_min: minimum time between pings of a client with open calls.
         acknowledges_pings: False = each ping is an event, for a caller that passes it on. The
             caller then calls `acknowledge`, and `ping_seconds_min` does not apply.
+        postpones_pings: the acknowledgement of a ping that follows a response waits until much
+            data was sent, or until the caller calls `acknowledge_postponed`. grpc-go sends such a
+            ping after each response, to measure the bandwidth, but only one at a time.
         inflates_unary: False = the message of a UnaryCall may be `Compressed`, for the same caller.
         reports_windows: WindowGrown is an event, for the same caller.
     """
@@ -104,6 +113,7 @@ class GrpcServer:
         limits: Limits | None = None,
         ping_seconds_min: float = SECONDS_MIN,
         acknowledges_pings: bool = True,
+        postpones_pings: bool = False,
         inflates_unary: bool = True,
         reports_windows: bool = False,
     ) -> None:
@@ -113,10 +123,17 @@ class GrpcServer:
         self._connection = Http2Connection(
             client=False,
             limits=self._limits,
-            acknowledges_pings=acknowledges_pings,
+            acknowledges_pings=acknowledges_pings and not postpones_pings,
             reports_windows=reports_windows,
         )
         self._acknowledges_pings = acknowledges_pings
+        self._postpones_pings = postpones_pings
+        self.postponed_ping: bytes | None = None
+        """The payload of a ping that is not acknowledged yet."""
+        self._sent_bytes = 0
+        """Bytes sent since they last reached `POSTPONED_BYTES_MAX`."""
+        self._prompt_pings = 0
+        """This many of the next pings are not postponed."""
         self._inflates_unary = inflates_unary
         self._calls: dict[int, Call] = {}
         self._heads: dict[Headers, Head] = {}
@@ -156,7 +173,13 @@ class GrpcServer:
 
     def data_to_send(self) -> bytes:
         """Return and remove all bytes that can be sent now. Call it once per turn; b"" = none."""
-        return self._connection.data_to_send()
+        data = self._connection.data_to_send()
+        self._sent_bytes += len(data)
+        if self._sent_bytes >= POSTPONED_BYTES_MAX:
+            self._sent_bytes, self._prompt_pings = 0, PROMPT_PINGS
+            self.acknowledge_postponed()
+            data += self._connection.data_to_send()
+        return data
 
     @property
     def http2(self) -> Http2Connection:
@@ -262,6 +285,12 @@ class GrpcServer:
         """Acknowledge a ping."""
         self._connection.ping(payload, acknowledges=True)
 
+    def acknowledge_postponed(self) -> None:
+        """Acknowledge the postponed ping, if there is one."""
+        payload, self.postponed_ping = self.postponed_ping, None
+        if payload is not None and not self.closed:
+            self.acknowledge(payload)
+
     def ping(self) -> None:
         """Send a PING to a silent client. Anything that it sends next shows that it is alive."""
         self._connection.ping(bytes(8))
@@ -306,8 +335,8 @@ class GrpcServer:
                 self._events.append(CallCancelled(stream_id))
             case StreamDrained(stream_id):
                 self._events.append(Drained(stream_id))
-            case PingReceived(_, provoked) if self._acknowledges_pings:
-                self._check_ping(now, provoked)
+            case PingReceived(payload, provoked) if self._acknowledges_pings:
+                self._on_ping(payload, now, provoked)
             case PingReceived() | WindowGrown():
                 self._events.append(event)
             case ConnectionTerminated(_, reason):
@@ -418,7 +447,13 @@ class GrpcServer:
         if call is not None:
             self._partial_bytes -= call.reader.held + len(call.message or b"")
 
-    def _check_ping(self, now: float, provoked: bool) -> None:
+    def _on_ping(self, payload: bytes, now: float, provoked: bool) -> None:
+        if self._postpones_pings:
+            self.acknowledge_postponed()
+            self.postponed_ping = payload
+            if not provoked or self._prompt_pings:
+                self._prompt_pings = max(0, self._prompt_pings - 1)
+                self.acknowledge_postponed()
         if not self._pings.allows(now, self.open_calls, provoked=provoked):
             self._connection.terminate(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings")
             self._calls.clear()

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from conclave.node.config import Limits
 from conclave.node.proto import rpc
-from conclave.transport.grpc import CallEnded, ClientEvent
+from conclave.transport.grpc import CallEnded, ClientEvent, PingAcknowledged
 from conclave.transport.http2 import frame
 from tests.node.api.test_streams import end_of
 from tests.support.api_client import ApiClient, Failed
@@ -62,6 +62,18 @@ def test_client_that_answers_no_ping_is_cut_off() -> None:
         served.wait(lambda: served.client_port.connections == 0)
 
         assert PING in ping
+
+
+def test_each_ping_after_a_response_is_acknowledged(served: ServedMember) -> None:
+    with RawClient(served.port) as client:
+        for payload in (b"1" * 8, b"2" * 8):
+            ask(client)
+            client.grpc.ping(payload)
+            client.flush()
+
+            client.wait(lambda events: isinstance(events[-1], PingAcknowledged))
+
+            assert client.events[-1] == PingAcknowledged(payload)
 
 
 def test_client_that_pings_too_often_is_disconnected(served: ServedMember) -> None:

@@ -23,6 +23,7 @@ from conclave.transport.grpc import (
     UnaryReply,
 )
 from conclave.transport.grpc.message import encode_message
+from conclave.transport.grpc.server import POSTPONED_BYTES_MAX, PROMPT_PINGS
 from conclave.transport.http2 import Limits, frame
 from conclave.transport.http2.frame import DATA, END_HEADERS, END_STREAM, HEADERS, PING
 from tests.support.http2 import HELLO, Peer
@@ -328,6 +329,49 @@ def test_pings_beside_answers_are_never_too_many() -> None:
         assert ping(server, 100.0) == []
 
     assert not server.closed
+
+
+ACKNOWLEDGEMENT = frame.encode(PING, frame.ACK, 0, bytes(8))
+
+
+def server_with_postponed_ping() -> GrpcServer:
+    server = GrpcServer(unary=frozenset(), message_bytes_max=1 << 20, postpones_pings=True)
+    server.receive(HELLO + Peer().head(1), 100.0)
+    server.send(1, b"event")
+    server.data_to_send()
+    ping(server, 100.0)
+    return server
+
+
+def test_ping_after_a_response_waits_for_the_caller() -> None:
+    server = server_with_postponed_ping()
+
+    before = server.data_to_send()
+    server.acknowledge_postponed()
+    server.acknowledge_postponed()
+
+    assert (before, server.data_to_send()) == (b"", ACKNOWLEDGEMENT)
+
+
+def test_much_data_ends_the_wait_of_a_ping() -> None:
+    server = server_with_postponed_ping()
+
+    server.send(1, bytes(POSTPONED_BYTES_MAX))
+    large = server.data_to_send()
+    for _ in range(PROMPT_PINGS + 1):
+        server.send(1, b"event")
+        ping(server, 100.0)
+
+    assert large.endswith(ACKNOWLEDGEMENT)
+    assert server.data_to_send().count(ACKNOWLEDGEMENT) == PROMPT_PINGS
+
+
+def test_ping_without_a_response_is_acknowledged_at_once() -> None:
+    server = server_with_postponed_ping()
+
+    ping(server, 100.0)
+
+    assert server.data_to_send() == 2 * ACKNOWLEDGEMENT
 
 
 def test_goaway_lets_open_calls_end() -> None:
