@@ -95,7 +95,7 @@ _PACKAGES = {
         "seed=restore snapshots"
     ),
     ("node.api", "node.api"): "line=work_queue queue=lock_waiters",
-    ("node.machine", "node.machine"): "census=key_count names=key_filter",
+    ("node.machine", "node.machine"): "census=key_count names=key_filter puts=run",
     ("node.raft", "node.raft"): "roster=tracker",
     ("tools", "tools.drill.report"): "replay",
     ("tools", "tools.pytest"): (

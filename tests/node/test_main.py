@@ -102,7 +102,7 @@ def test_unreadable_state_at_the_start_is_quarantined(place: Place) -> None:
     child = place.start()
     with child.serving() as client:
         for number in range(9):
-            put(client, b"key %d" % number, b"value %d " % number * 300)
+            put(client, b"key %d" % number, b"value %d " % number * 90)
     child.process.send_signal(signal.SIGTERM)
     assert child.ended() == 0
     directory = Path(place.config.data_directory)
