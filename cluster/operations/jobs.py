@@ -12,13 +12,17 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from conclave.cluster.directories.missing import unused_name
 from conclave.cluster.model.errors import StartFailed
+from conclave.cluster.model.recovery import RecoveryPlan
 from conclave.cluster.operations.backups import catalogue, read, restore, scheduled
 from conclave.cluster.operations.backups.files import save
 from conclave.cluster.operations.backups.newest import Newest, newest_node
 from conclave.cluster.operations.keys.job import restore_keys
 from conclave.cluster.operations.stores import prepare
+from conclave.cluster.operations.stores.readings import Readings
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survey import survey
 from conclave.cluster.operations.stores.survivor import plan
@@ -34,6 +38,20 @@ def _on_site(work: Callable[[Site, Order], object]) -> Callable[[Order], object]
             return work(site, order)
 
     return job
+
+
+def _surveying(work: Callable[[Site, Order], RecoveryPlan]) -> Callable[[Order], object]:
+    """A step of a recovery. It takes the `readings` of the step before, and returns its own."""
+
+    def step(site: Site, order: Order) -> object:
+        site.readings = msgspec.convert(order["readings"], Readings)
+        return {"plan": work(site, order), "readings": msgspec.to_builtins(site.readings)}
+
+    return _on_site(step)
+
+
+def _recover(site: Site, order: Order) -> RecoveryPlan:
+    return prepare.prepare_recovery(site, Path(order["folder"]))
 
 
 def _save(order: Order) -> object:
@@ -85,9 +103,9 @@ def _seed(site: Site, order: Order) -> None:
 
 
 JOBS: Final[Mapping[str, Callable[[Order], object]]] = {
-    "plan": _on_site(lambda site, _: plan(survey(site))),
-    "before-stop": _on_site(lambda site, _: prepare.before_stop(site)),
-    "recover": _on_site(lambda site, order: prepare.prepare_recovery(site, Path(order["folder"]))),
+    "plan": _surveying(lambda site, _: plan(survey(site))),
+    "before-stop": _surveying(lambda site, _: prepare.before_stop(site)),
+    "recover": _surveying(_recover),
     "restore": _on_site(_restore),
     "keys": restore_keys,
     "seed": _on_site(_seed),

@@ -214,3 +214,18 @@ def test_survivor_that_has_missed_a_promotion_does_not_undo_it(fresh):
     cluster.client.recover()
 
     assert shape_of(cluster) == shape
+
+
+def test_store_that_is_damaged_after_the_plan_is_passed_over(fresh):
+    cluster = fresh(4)
+    put(cluster, "precious")
+    cluster.client.wait("converged")
+    cluster.client.restart(["all"])  # LevelDB writes a table
+    lose_disks(cluster, "n3", "n4")
+    cluster.client.kill(["n1", "n2"])
+    planned = cluster.client.recover(dry_run=True)["plan"]["survivor"]
+    for table in cluster.data.glob(f"{planned}/db/*.ldb"):
+        table.write_bytes(table.read_bytes().replace(b"precious", b"precioux"))
+
+    assert cluster.client.recover()["result"]["source"] != planned
+    assert keys(cluster) == {"precious"}

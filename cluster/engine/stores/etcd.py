@@ -70,6 +70,10 @@ class EtcdStores:
     def exists(self, database: Path) -> bool:
         return (database / DATABASE).exists() and bool(log_files(database))
 
+    def stamp(self, database: Path) -> str:
+        """etcd writes in place, and file times are too coarse to show each write."""
+        return ""
+
     def read(self, database: Path, scratch: Path) -> Contents:
         try:
             state, revision, log = _open_copy(database, scratch)

@@ -75,6 +75,9 @@ class Stores(Protocol):
     def exists(self, database: Path) -> bool:
         """Whether the main files of a store are there. They are not read."""
 
+    def stamp(self, database: Path) -> str:
+        """A text that changes with each write to a store; "" = its files do not show that."""
+
     def read(self, database: Path, scratch: Path) -> Contents:
         """Read and verify a whole store.
 

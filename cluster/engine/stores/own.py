@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -40,6 +41,16 @@ class OwnStores:
 
     def exists(self, database: Path) -> bool:
         return any(database.glob("MANIFEST-*"))
+
+    def stamp(self, database: Path) -> str:
+        """LevelDB only appends to files and creates new ones, so the sizes show each write."""
+        try:
+            paths = (*sorted(database.iterdir()), DataDirectory(database).mark_path)
+            files = [(path, path.stat()) for path in paths]
+        except OSError:
+            return ""
+        facts = [(path, each.st_ino, each.st_size, each.st_ctime_ns) for path, each in files]
+        return sha256(ascii(facts).encode()).hexdigest()
 
     def read(self, database: Path, scratch: Path) -> Contents:
         mark = _read_mark(database, scratch)  # first: it is never ahead of a later copy

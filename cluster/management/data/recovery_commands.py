@@ -6,7 +6,7 @@ A worker builds the stores, or for `install` the caller has. `replacement` does 
 from __future__ import annotations
 
 import asyncio
-from typing import cast
+from typing import Any, cast
 
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.replacement import Replacement
@@ -26,6 +26,8 @@ class RecoveryCommands:
         self._supervisor = commands.supervisor
         self._replacement = replacement
         self._worker = worker
+        self._readings: object = {}
+        """The `Readings` of the last dry run. Only the next recovery may use them."""
         commands.register(
             recover=self._recover, install=self._install, snapshot_restore=self._restore
         )
@@ -51,22 +53,30 @@ class RecoveryCommands:
             nonlocal made
             await replacement.complete()
             if replacement.last is before:  # else another command was first
-                made = cast("RecoveryPlan", await self._worker.run("before-stop"))
+                readings, self._readings = self._readings, {}
+                made, readings = await self._run_step("before-stop", readings)
                 if not made["needed"]:
                     return None
-                await self._commit_survivor()
+                await self._commit_survivor(readings)
             return await replacement.result()
 
         if not params.dry_run:
             result = await replacement.alone("recover", recover)
         elif not replacement.unfinished():
-            made = cast("RecoveryPlan", await self._worker.run("plan"))
+            made, self._readings = await self._run_step("plan", {})
             if replacement.unfinished() or replacement.last is not before:
                 made = None  # another command has changed the stores meanwhile
         name = self._supervisor.config.name
         return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": made, "result": result}
 
-    async def _commit_survivor(self) -> None:
+    async def _run_step(
+        self, job: str, readings: object, **order: object
+    ) -> tuple[RecoveryPlan, object]:
+        """Run a job that surveys the stores. Returns its plan, and its readings for the next."""
+        done = cast("dict[str, Any]", await self._worker.run(job, readings=readings, **order))
+        return done["plan"], done["readings"]
+
+    async def _commit_survivor(self, readings: object) -> None:
         """Stop the nodes, so that their logs are final, and commit stores from the survivor."""
         supervisor, replacement = self._supervisor, self._replacement
         were_live = [node for node in supervisor.nodes if node.live]
@@ -74,7 +84,7 @@ class RecoveryCommands:
         try:
             await replacement.stop_nodes()
             with scratch.Scratch(replacement.paths) as folder:
-                await self._worker.run("recover", folder=str(folder.path))
+                await self._run_step("recover", readings, folder=str(folder.path))
                 replacement.commit(folder.path)
         except (ClusterError, OSError):
             if replacement.intent is None:

@@ -30,6 +30,7 @@ from conclave.cluster.operations.stores.prepare import (
     prepare_recovery,
     prepare_restore,
 )
+from conclave.cluster.operations.stores.readings import Readings
 from conclave.cluster.operations.stores.rescue import endangered_files
 from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.operations.stores.site import Site
@@ -52,6 +53,8 @@ class Driver:
         """The operation goes on if this process is interrupted."""
         self._recent: tuple[float, Site, Survey] | None = None
         """The time and the findings of `examine`."""
+        self._readings = Readings()
+        """Of the last dry run of a recovery."""
 
     def site(self) -> Site:
         """The cluster as it is now.
@@ -86,12 +89,15 @@ class Driver:
             self.has_begun = not dry_run
             return self._client.recover(dry_run=dry_run)
         made, result = None, None
+        readings, self._readings = self._readings, Readings()
         if _is_unfinished(site):
             result = None if dry_run else self._complete(site)
         elif dry_run:
             with site.explaining():
                 made = plan(survey(site))
+            self._readings = site.readings
         else:
+            site.readings = readings
             made, result = self._replace(site, partial(prepare_recovery, site))
         name = self._client.name
         return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": made, "result": result}

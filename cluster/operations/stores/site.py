@@ -17,6 +17,7 @@ from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.recovery import command_for
+from conclave.cluster.operations.stores.readings import Readings
 from conclave.cluster.operations.stores.scratch import disk_refusal
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterPaths, load
@@ -44,6 +45,7 @@ class Site:
             raise BadRequest(external.DATA, hint=external.RECOVERY)
         self.status = status
         self.token = token
+        self.readings = Readings()
 
     @cached_property
     def stores(self) -> Stores:

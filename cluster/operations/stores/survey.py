@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -69,14 +70,9 @@ def read_store(site: Site, folder: Path, cluster_id: int) -> Contents:
     Raises:
         OSError, Changing, DiskLow: it cannot be copied.
     """
-    database = _database_in(site, folder)
-    with _room_for_copy(site, database, copies=1) as scratch:
-        try:
-            found = site.stores.read(database, scratch.path)
-        except OSError as error:
-            if error.errno in OF_THE_HOST:
-                raise
-            return Contents("lost", f"its files cannot be read: {error.strerror}")
+    database = database_in(site, folder)
+    stamp = site.stores.stamp(database)
+    found = site.readings.recall_or_read(stamp, partial(_read, site, database))
     if cluster_id and found.cluster_id not in (0, cluster_id):
         return replace(found, condition="foreign", detail=f"of cluster {found.cluster_id:x}")
     is_current = cluster_id and folder.parent == site.paths.data
@@ -89,10 +85,20 @@ def read_store(site: Site, folder: Path, cluster_id: int) -> Contents:
 
 def export_store(site: Site, folder: Path) -> SnapshotFile:
     """Return a snapshot of the readable store in a node's directory, with its whole log."""
-    database = _database_in(site, folder)
+    database = database_in(site, folder)
     with _room_for_copy(site, database, copies=2) as scratch:
         site.stores.export(database, scratch.path, scratch.path / "exported.db")
         return SnapshotFile.at(scratch.path / "exported.db")  # mapped, so it outlasts its name
+
+
+def _read(site: Site, database: Path) -> Contents:
+    with _room_for_copy(site, database, copies=1) as scratch:
+        try:
+            return site.stores.read(database, scratch.path)
+        except OSError as error:
+            if error.errno in OF_THE_HOST:
+                raise
+            return Contents("lost", f"its files cannot be read: {error.strerror}")
 
 
 @contextmanager
@@ -171,6 +177,7 @@ def _state(site: Site, name: str) -> State:
     return State.STOPPED if node is None else State(node["state"])
 
 
-def _database_in(site: Site, folder: Path) -> Path:
+def database_in(site: Site, folder: Path) -> Path:
+    """The store in a node's directory, or else its rescued copy."""
     usual, rescued = folder / "db", folder / RESCUED / "db"
     return rescued if os.path.exists(rescued) and not site.stores.exists(usual) else usual
