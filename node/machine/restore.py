@@ -12,6 +12,7 @@ Source: etcd server/storage/mvcc/kvstore.go (restore), server/storage/schema.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from struct import Struct
 
@@ -75,25 +76,27 @@ def records(items: Items, get: Get) -> Iterator[list[Operation]]:
     """
     compacted = compact_revision(items)
     yield from _versions(items(b"key"), get, compacted or 0)
-    yield [_lease(key, stored) for key, stored in items(b"lease")]
-    yield [_user(key, stored) for key, stored in items(b"authUsers")]
-    yield [_role(key, stored) for key, stored in items(b"authRoles")]
-    yield _auth(dict(items(b"auth")))
+    yield from _leases_and_auth(items)
     if compacted is not None:
         yield [(COMPACT_REVISION, number(compacted))]
 
 
-def count_keys(items: Items) -> tuple[int, int]:
+def count_keys(items: Items, *, strict: bool = False) -> tuple[int, int]:
     """Return the newest revision, and the number of keys that exist there.
 
-    Raises: SnapshotUnusable, as `records`.
+    Raises: SnapshotUnusable, if a version cannot be decoded. With `strict`, whenever `records`
+    does.
     """
+    if strict:
+        deque(_leases_and_auth(items), 0)
     main, live = 1, set[int]()  # hashes need less memory than the keys
-    for main, _, dead, key_value, _ in _decoded(items(b"key")):  # noqa: B007  the last one counts
+    for main, _, dead, key_value, _ in _decoded(items(b"key")):
         key = key_value.key
         if dead:
             live.discard(hash(key))
         elif key:
+            if strict and key_value.mod_revision != main:
+                raise _misplaced(key_value, main)
             live.add(hash(key))
     return max(main, compact_revision(items) or 0), len(live)
 
@@ -167,9 +170,7 @@ def _versions(
             create, version, lease = key_value.create_revision, key_value.version, key_value.lease
             record = build(0, place, parent, create, version, lease, field(2, stored))
         else:
-            raise SnapshotUnusable(
-                f"revision {main} contains a key with mod_revision {key_value.mod_revision}"
-            )
+            raise _misplaced(key_value, main)
         batch.append((REVISION + place, record))
         if (former := lease_of(parent) if parent else 0) != lease:
             batch += lease_moved(key, former, lease)
@@ -205,6 +206,19 @@ def _decoded(
         except DecodeError as error:
             raise SnapshotUnusable(f"failed to decode a key version: {error}") from error
         yield main, sub, dead, key_value, stored
+
+
+def _misplaced(key_value: kv.KeyValue, main: int) -> SnapshotUnusable:
+    return SnapshotUnusable(
+        f"revision {main} contains a key with mod_revision {key_value.mod_revision}"
+    )
+
+
+def _leases_and_auth(items: Items) -> Iterator[list[Operation]]:
+    yield [_lease(key, stored) for key, stored in items(b"lease")]
+    yield [_user(key, stored) for key, stored in items(b"authUsers")]
+    yield [_role(key, stored) for key, stored in items(b"authRoles")]
+    yield _auth(dict(items(b"auth")))
 
 
 def _lease(key: bytes, stored: bytes) -> Operation:

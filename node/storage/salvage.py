@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from hashlib import sha256
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 
 import msgspec
@@ -23,20 +23,36 @@ from conclave.node.machine.envelope import Credential, unpack
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.export import Origin, buckets
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.record import AUTH_ENABLED, CURRENT, LEASE, ROLE, USER, number
-from conclave.node.machine.restore import BATCH_BYTES
+from conclave.node.machine.record import (
+    ALARM,
+    AUTH_ENABLED,
+    COMPACT_REVISION,
+    CURRENT,
+    DOWNGRADE_TARGET,
+    LEASE,
+    MEMBER,
+    REMOVED,
+    REVISION,
+    ROLE,
+    USER,
+    number,
+    table_end,
+)
 from conclave.node.machine.roster import Roster
 from conclave.node.raft.membership import with_change
 from conclave.node.raft.message import ConfChange, EntryKind
 from conclave.node.release import SNAPSHOT_VERSION
+from conclave.node.storage.cross_check import CrossCheck
 from conclave.node.storage.disk import STAGED_RECORDS_MAX, decode_conf
-from conclave.node.storage.snapshot_file import write_snapshot
+from conclave.node.storage.snapshot_file import RECORD_OVERHEAD_BYTES, write_snapshot
 from conclave.store.engine import Engine
 from conclave.store.log import DurableLog
 from conclave.store.overlay import StateView
 from conclave.store.record import LogEntry
 
 RECORDS_PER_REPORT = 500
+BATCH_BYTES = 8 << 20
+"""Each batch is synced. Larger ones are no faster."""
 Request = tuple[int, bytes, Credential | None]
 """The kind of a request, its message and its user."""
 
@@ -74,26 +90,37 @@ class Salvaged:
         for other in sorted(listed - {own}):
             self._view.stage([*roster.remove(other), *alarms.forget(other)])
         self._view.stage(roster.readmit(own))
-        batch: list[Operation] = []
-        size = 0
-        for key, value in _reported("reading a store", self._view.scan(b"\0", b"\xff")):
-            batch.append((key, value))
-            size += len(key) + len(value)
-            if size >= BATCH_BYTES:
-                yield batch
-                batch, size = [], 0
-        yield batch
+        yield from _in_batches(self._view.scan(b"\0", b"\xff"))
 
-    def verify(self) -> bytes:
+    def records_bumped(self, bump_to: int, check: CrossCheck) -> Iterator[list[Operation]]:
+        """The records of a new cluster in batches, with the history compacted at `bump_to`.
+
+        As in a snapshot's restore, members, alarms and a downgrade are left out. The records are in
+        key order, so LevelDB need not compact them.
+        """
+        scan = self._view.scan
+        records = chain(
+            scan(table_end(ALARM), COMPACT_REVISION),
+            [(COMPACT_REVISION, number(bump_to))],
+            scan(table_end(DOWNGRADE_TARGET), MEMBER),
+            scan(table_end(REMOVED), b"\xff"),
+        )
+        return _in_batches(check.passing(records))
+
+    def verify(self) -> tuple[bytes, int]:
         """Read every record, which checks its block's checksum. Returns a digest of the current
-        keys, the leases' IDs and the users."""
-        digest = sha256(number(self.machine.revision))
+        keys, the leases' IDs and the users, and the estimated size of all records in a store."""
+        digest, size = sha256(number(self.machine.revision)), 0
         for key, value in _reported("verifying a store", self._view.scan(b"\0", b"\xff")):
-            if key.startswith(LEASE):
+            size += len(key) + len(value) + RECORD_OVERHEAD_BYTES
+            table = key[:1]
+            if table == REVISION:
+                continue
+            if table == LEASE:
                 digest.update(key)
-            elif key.startswith((CURRENT, AUTH_ENABLED, ROLE, USER)):
+            elif table == CURRENT or key.startswith((AUTH_ENABLED, ROLE, USER)):
                 digest.update(key + value)
-        return digest.digest()
+        return digest.digest(), size
 
     def export(self, path: Path) -> None:
         """Write the state as a snapshot file."""
@@ -130,6 +157,18 @@ class Salvaged:
         if applied is None or not isinstance(applied.outcome, Refusal):
             self.conf = with_change(self.conf, change)
         return applied
+
+
+def _in_batches(records: Iterator[tuple[bytes, bytes]]) -> Iterator[list[Operation]]:
+    batch: list[Operation] = []
+    size = 0
+    for record in _reported("copying the records", records):
+        batch.append(record)
+        size += len(record[0]) + len(record[1]) + RECORD_OVERHEAD_BYTES
+        if size >= BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    yield batch
 
 
 def _reported(

@@ -179,8 +179,8 @@ class SnapshotFile:
         file.flush()
         return cls(file, name, hashed)
 
-    def summary(self) -> Summary:
-        """Read and check all pages."""
+    def summary(self, *, strict: bool = False) -> Summary:
+        """Read and check all pages. `strict` adds the checks of a conversion into records."""
         sizes = _Sizes()
 
         def items(bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -191,7 +191,7 @@ class SnapshotFile:
             for bucket in set(self.database.buckets()) - {b"key"}:
                 for _ in self.database.items(bucket):
                     pass
-            revision, keys = count_keys(items)
+            revision, keys = count_keys(items, strict=strict)
         return Summary(
             *(revision, keys, len(self._content), self.digest, self.has_checksum),
             data_bytes=sizes.data_bytes,

@@ -9,6 +9,7 @@ from conclave import Cluster, Conflict, recover
 from conclave.cluster.model.recovery import BUMP
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
+from tests.e2e.test_corrupt import KEY, change_record
 from tests.support.home import at_home
 from tests.support.ports import free_block
 from tests.support.recovery import (
@@ -229,3 +230,18 @@ def test_store_that_is_damaged_after_the_plan_is_passed_over(fresh):
 
     assert cluster.client.recover()["result"]["source"] != planned
     assert keys(cluster) == {"precious"}
+
+
+def test_changed_record_of_the_survivor_is_rebuilt_from_its_history(fresh):
+    cluster = fresh(2)
+    with client_of(cluster) as client:
+        client.put(rpc.PutRequest(key=KEY, value=b"sound"))
+    cluster.client.wait("converged")
+    cluster.client.stop(["n1"])
+    lose_disks(cluster, "n2")
+    assert change_record(cluster.data / "n1")
+
+    cluster.client.recover()
+
+    with client_of(cluster) as client:
+        assert client.range(rpc.RangeRequest(key=KEY)).kvs[0].value == b"sound"

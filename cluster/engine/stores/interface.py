@@ -53,6 +53,8 @@ class Contents:
     """Zeros and empty values mean that the store does not tell."""
     has_auth: bool | None = None
     """Authentication is enabled; None = unknown."""
+    state_bytes: int = 0
+    """The estimated size of its data in a new store; 0 = unknown."""
 
 
 class Changing(Exception):

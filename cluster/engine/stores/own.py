@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from contextvars import copy_context
 from dataclasses import replace
+from functools import partial
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -14,11 +17,12 @@ from conclave.cluster.engine.stores.interface import Contents, copy_unchanged, r
 from conclave.cluster.settings.config import Identity
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
+from conclave.node.storage.cross_check import CrossCheck
 from conclave.node.storage.disk import encode_conf
 from conclave.node.storage.restore import first_state
 from conclave.node.storage.salvage import Salvaged
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
-from conclave.store.boot import check_against_mark, open_store
+from conclave.store.boot import FirstState, check_against_mark, open_store
 from conclave.store.config import OFFLINE
 from conclave.store.copy import clone_founder
 from conclave.store.directory import DataDirectory
@@ -29,6 +33,10 @@ from conclave.store.record import Position
 from conclave.store.repair import repair_copy
 
 WRITE_FAILURES: Final[tuple[type[Exception], ...]] = (DiskFailed, *LevelDBEngine.failures)
+
+
+class Inconsistent(Exception):
+    """The current keys of a store differ from its history."""
 
 
 class OwnStores:
@@ -78,29 +86,87 @@ class OwnStores:
         may_keep_ids: bool,
     ) -> Identity:
         """Convert the snapshot for the first member, and copy its files for the others."""
-        identity = old if may_keep_ids else replace(Identity.draw(old.names), changed=old.changed)
-        conf = ConfState(
-            tuple(sorted(member for name, member in identity.members if name not in learners)),
-            tuple(sorted(member for name, member in identity.members if name in learners)),
-        )
-        (first, first_id), *others = identity.members
-        converted = folder / first / "db"
-        try:
-            open_store(
-                DataDirectory(converted),
-                identity.cluster_id,
-                first_id,
-                OFFLINE,
-                first_conf=encode_conf(conf),
-                first_position=Position(FOUNDING_INDEX, FOUNDING_TERM),
-                first_state=lambda state: first_state(snapshot, state, bump_to),
-            ).close()
-            for name, member_id in others:
-                clone_founder(converted, folder / name / "db", identity.cluster_id, member_id)
-        except WRITE_FAILURES as error:
-            raise_host_error(describe_failure(error), folder)
-            raise DiskFailed(describe_failure(error)) from error
+        identity = old if may_keep_ids else _renewed(old)
+        _create_first(folder, identity, learners, partial(first_state, snapshot, bump_to=bump_to))
+        _clone_first(folder, identity)
         return identity
+
+
+def create_from_store(
+    database: Path,
+    surveyed: Contents,
+    scratch: Path,
+    folder: Path,
+    old: Identity,
+    *,
+    learners: Collection[str],
+    bump_to: int,
+) -> tuple[Identity, Summary]:
+    """As `export` and `create` with new IDs, but the records are copied without a conversion.
+
+    The snapshot is only checked and summarized. That needs a CPU, and the copies for the other
+    members need the disk, so both run at the same time.
+
+    Raises:
+        Damaged: the store is corrupt, or its log has changed since it was `surveyed`.
+        ConfigError: its snapshot could not be restored.
+        Inconsistent: the new stores must be deleted. A conversion rebuilds the current keys.
+    """
+    identity, check, file = _renewed(old), CrossCheck(), scratch / "exported.db"
+    with ThreadPoolExecutor(1, "store-copier") as thread:
+        with salvaged_copy(database, scratch) as (salvaged, _):
+            if (last := salvaged.image.last) != Position(surveyed.index, surveyed.term):
+                raise Damaged(f"the log in {database} has changed, and ends at index {last.index}")
+            records = salvaged.records_bumped(bump_to, check)
+            _create_first(folder, identity, learners, lambda _: records)
+            cloned = thread.submit(copy_context().run, _clone_first, folder, identity)
+            salvaged.export(file)
+        summary = SnapshotFile.at(file).summary(strict=True)
+        cloned.result()
+    if not check.agrees(summary.keys):
+        raise Inconsistent
+    return identity, summary
+
+
+def _renewed(old: Identity) -> Identity:
+    return replace(Identity.draw(old.names), changed=old.changed)
+
+
+def _create_first(
+    folder: Path, identity: Identity, learners: Collection[str], state: FirstState
+) -> None:
+    conf = ConfState(
+        tuple(sorted(member for name, member in identity.members if name not in learners)),
+        tuple(sorted(member for name, member in identity.members if name in learners)),
+    )
+    name, member_id = identity.members[0]
+    with _writing(folder):
+        open_store(
+            DataDirectory(folder / name / "db"),
+            identity.cluster_id,
+            member_id,
+            OFFLINE,
+            first_conf=encode_conf(conf),
+            first_position=Position(FOUNDING_INDEX, FOUNDING_TERM),
+            first_state=state,
+        ).close()
+
+
+def _clone_first(folder: Path, identity: Identity) -> None:
+    (first, _), *others = identity.members
+    with _writing(folder):
+        for name, member_id in others:
+            target = folder / name / "db"
+            clone_founder(folder / first / "db", target, identity.cluster_id, member_id)
+
+
+@contextmanager
+def _writing(folder: Path) -> Iterator[None]:
+    try:
+        yield
+    except WRITE_FAILURES as error:
+        raise_host_error(describe_failure(error), folder)
+        raise DiskFailed(describe_failure(error)) from error
 
 
 def _read_mark(database: Path, scratch: Path) -> MarkFigures | None:
@@ -148,18 +214,20 @@ def _describe(salvaged: Salvaged, mark: MarkFigures | None, repaired: str) -> Co
     image, conf = salvaged.image, salvaged.conf
     if not conf.voters or (mark is not None and not mark.write_seq and image.write_seq == 1):
         return Contents("empty", "it has not received its data yet")
+    digest, state_bytes = salvaged.verify()
     found = Contents(
         "intact",
         term=image.last.term,
         index=image.last.index,
         revision=salvaged.machine.revision,
-        digest=salvaged.verify(),
+        digest=digest,
         uuid=image.meta.uuid.hex(),
         cluster_id=image.meta.cluster_id,
         member_id=image.meta.member_id,
         voters=frozenset(conf.voters),
         learners=frozenset(conf.learners),
         has_auth=salvaged.machine.auth.enabled,
+        state_bytes=state_bytes,
     )
     if salvaged.machine.corrupt:
         return replace(found, condition="corrupt", detail="it has a CORRUPT alarm")

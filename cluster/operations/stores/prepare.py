@@ -1,26 +1,28 @@
-"""Builds new stores from a snapshot in a scratch directory, with their intent.
+"""Builds new stores in a scratch directory, with their intent.
 
-A recovery is the restore of a snapshot of the survivor. A first start restores the file of
-`--from-snapshot`. Nothing here changes a node's store.
+A restore converts a snapshot, and a first start the file of `--from-snapshot`. A recovery copies
+the survivor's records, or else converts its snapshot. Nothing here changes a node's store.
 """
 
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
 
-from conclave.cluster.directories.space import check_room, keeping_reserve
+from conclave.cluster.directories.space import DiskLow, check_room, keeping_reserve
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
 from conclave.cluster.model.recovery import BUMP, OperationName, RecoveryPlan, Replaced
 from conclave.cluster.operations.stores import aside, intent
-from conclave.cluster.operations.stores.scratch import give_to_owner
+from conclave.cluster.operations.stores.scratch import Scratch, give_to_owner
 from conclave.cluster.operations.stores.site import Site
-from conclave.cluster.operations.stores.survey import export_store, read_store, survey
+from conclave.cluster.operations.stores.survey import database_in, export_store, read_store, survey
 from conclave.cluster.operations.stores.survivor import Survey, choose, doubt, member_changes, plan
+from conclave.cluster.settings.config import Identity
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.mark import Mark
 from conclave.store.space import size_of_tree
@@ -42,20 +44,7 @@ class Source:
 
     def planned(self, operation: OperationName) -> Replaced:
         """The result of an operation that has not replaced anything yet."""
-        return {
-            "operation": operation,
-            "source": self.name,
-            "sha256": self.summary.sha256,
-            "revision": self.summary.revision,
-            "keys": self.summary.keys,
-            "bytes": self.summary.size_bytes,
-            "bumped_to": None,
-            "nodes": [],
-            "set_aside": "",
-            "undo": "",
-            "warnings": list(self.warnings),
-            "restarted": [],
-        }
+        return _planned(operation, self.name, self.summary, self.warnings)
 
 
 def source_in(site: Site, place: Path) -> Source:
@@ -118,9 +107,10 @@ def prepare_recovery(site: Site, folder: Path) -> RecoveryPlan:
     survivor = made["survivor"]
     assert survivor is not None  # `start` or `up` is among the commands of any other plan
     _check_site(site)
-    snapshot = export_store(site, site.paths.folder(survivor))
-    source = Source(survivor, snapshot, snapshot.summary(), made["warnings"])
-    _build(site, found, source, folder, "recover", "auto")
+    if not _try_copy(site, found, survivor, made["warnings"], folder):
+        snapshot = export_store(site, site.paths.folder(survivor))
+        source = Source(survivor, snapshot, snapshot.summary(), made["warnings"])
+        _convert(site, found, source, folder, "recover", "auto")
     return made
 
 
@@ -129,7 +119,7 @@ def prepare_restore(
 ) -> Replaced:
     """Build stores from a snapshot. The nodes may run. `found` is a recent survey."""
     _check_site(site)
-    return _build(site, found or survey(site), source, folder, "restore", bump)
+    return _convert(site, found or survey(site), source, folder, "restore", bump)
 
 
 def prepare_first(site: Site, snapshot: SnapshotFile, folder: Path) -> None:
@@ -147,43 +137,113 @@ def bytes_for(site: Site, store_bytes: int) -> int:
     return len(site.identity.names) * (site.stores.empty_bytes + store_bytes) + store_bytes
 
 
+def _planned(
+    operation: OperationName, name: str, summary: Summary, warnings: Sequence[str]
+) -> Replaced:
+    return {
+        "operation": operation,
+        "source": name,
+        "sha256": summary.sha256,
+        "revision": summary.revision,
+        "keys": summary.keys,
+        "bytes": summary.size_bytes,
+        "bumped_to": None,
+        "nodes": [],
+        "set_aside": "",
+        "undo": "",
+        "warnings": list(warnings),
+        "restarted": [],
+    }
+
+
 def _check_site(site: Site) -> None:
     site.stores.check()
     intent.check_movable(site.paths, site.identity.names)
 
 
-def _build(
+def _try_copy(
+    site: Site, found: Survey, survivor: str, warnings: Sequence[str], folder: Path
+) -> bool:
+    """Build new stores from the survivor's records; False = they need a conversion.
+
+    A conversion is slower. But it rebuilds the current keys from the history, and it needs less
+    space, because it deletes the copy of the survivor first.
+    """
+    contents, database = found.stores[survivor], database_in(site, site.paths.folder(survivor))
+    was_read = bool(contents.digest)  # not so if a process kept writing to it
+    if site.config.engine != "conclave" or contents.condition == "corrupt" or not was_read:
+        return False
+    from conclave.cluster.engine.stores.own import Inconsistent, create_from_store  # LevelDB
+
+    data, what = site.paths.data, "the new stores"
+    try:
+        check_room(what, data, size_of_tree(database) + bytes_for(site, contents.state_bytes))
+    except DiskLow:
+        return False
+    bump_to = _bumped(contents.revision or 0, _seen(site, found), "auto")
+    try:
+        with keeping_reserve(what, data, 0), Scratch(site.paths) as scratch:
+            identity, summary = create_from_store(
+                *(database, contents, scratch.path, folder, site.identity),
+                learners=_learners(found),
+                bump_to=bump_to,
+            )
+    except Inconsistent:
+        for name in site.identity.names:
+            shutil.rmtree(folder / name)
+        return False
+    planned = _planned("recover", survivor, summary, warnings)
+    _record(site, found, planned, identity, bump_to, folder)
+    return True
+
+
+def _convert(
     site: Site, found: Survey, source: Source, folder: Path, operation: OperationName, bump: Bump
 ) -> Replaced:
-    summary, stores = source.summary, found.stores.values()
-    seen = max(intent.highest_bump(site.paths), *(each.revision or 0 for each in stores))
-    bump_to = _bumped(summary.revision, seen, bump)
-    warnings = list(dict.fromkeys([*source.warnings, *member_changes(found)]))
-    if 0 < bump_to <= seen:
-        warnings.append(
-            f"clients may have seen revision {seen}, so a jump to {bump_to} is too short; "
-            "--bump-revision without a number jumps far enough"
-        )
-    has_voter = not all(node.learner for node in found.nodes)
-    learners = [n.name for n in found.nodes if n.learner and has_voter and found.keeps_learners]
+    bump_to = _bumped(source.summary.revision, _seen(site, found), bump)
     # Like etcdutl, a plain restore keeps the IDs, so that saved states and faults remain valid. New
     # IDs shut out members elsewhere, and tell clients that a bump is more than a compaction.
+    stores = found.stores.values()
     all_here = all(each.condition == "intact" for each in stores) and not found.external_members
-    needed = bytes_for(site, site.stores.size_for(summary))
+    needed = bytes_for(site, site.stores.size_for(source.summary))
     with keeping_reserve("the new stores", site.paths.data, needed):
         identity = site.stores.create(
             source.snapshot,
             folder,
             site.identity,
-            learners=learners,
+            learners=_learners(found),
             bump_to=bump_to,
             may_keep_ids=all_here and not bump_to,
         )
-    config, place = site.config, aside.new_place(site.paths, operation)
-    is_seed = os.path.realpath(source.name) == config.seed_path
+    return _record(site, found, source.planned(operation), identity, bump_to, folder)
+
+
+def _seen(site: Site, found: Survey) -> int:
+    """The highest revision that clients may have seen."""
+    revisions = (each.revision or 0 for each in found.stores.values())
+    return max(intent.highest_bump(site.paths), *revisions)
+
+
+def _learners(found: Survey) -> list[str]:
+    has_voter = not all(node.learner for node in found.nodes)
+    return [n.name for n in found.nodes if n.learner and has_voter and found.keeps_learners]
+
+
+def _record(
+    site: Site, found: Survey, planned: Replaced, identity: Identity, bump_to: int, folder: Path
+) -> Replaced:
+    """Seal the new stores with the result of their operation."""
+    warnings = list(dict.fromkeys([*planned["warnings"], *member_changes(found)]))
+    if 0 < bump_to <= (seen := _seen(site, found)):
+        warnings.append(
+            f"clients may have seen revision {seen}, so a jump to {bump_to} is too short; "
+            "--bump-revision without a number jumps far enough"
+        )
+    config, place = site.config, aside.new_place(site.paths, planned["operation"])
+    is_seed = os.path.realpath(planned["source"]) == config.seed_path
     undo = aside.undo_command(place, config.name, bump=bool(bump_to))
     result: Replaced = {
-        **source.planned(operation),
+        **planned,
         "bumped_to": bump_to or None,
         "nodes": list(identity.names),
         "set_aside": str(place),
@@ -193,8 +253,8 @@ def _build(
     record = intent.Intent(
         old=site.identity,
         new=identity,
-        learners=learners,
-        seed_digest=summary.sha256 if is_seed else config.seed_digest,
+        learners=_learners(found),
+        seed_digest=planned["sha256"] if is_seed else config.seed_digest,
         uuids={name: _uuid(folder / name) for name in identity.names if identity == site.identity},
         result=result,
     )
