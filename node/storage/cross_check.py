@@ -10,12 +10,14 @@ from collections.abc import Iterable, Iterator
 
 from conclave.node.machine.record import (
     CURRENT,
+    INLINE_BYTES_MAX,
     LEASE_KEY,
     REFERENCE,
     REVISION,
     as_reference,
     lease_of,
     number,
+    summarized,
 )
 
 
@@ -39,8 +41,8 @@ class CrossCheck:
             if table == REVISION:
                 if (hashed := hash(record)) in awaited:
                     awaited.remove(hashed)
-                else:
-                    awaited.discard(hash(as_reference(record)))
+                elif len(record) > INLINE_BYTES_MAX:
+                    awaited -= {hash(as_reference(record)), hash(summarized(record))}
             elif table == CURRENT:
                 self._keys += 1
                 awaited.add(hash(record))

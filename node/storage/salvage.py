@@ -29,13 +29,16 @@ from conclave.node.machine.record import (
     COMPACT_REVISION,
     CURRENT,
     DOWNGRADE_TARGET,
+    INLINE_BYTES_MAX,
     LEASE,
     MEMBER,
+    REFERENCE,
     REMOVED,
     REVISION,
     ROLE,
     USER,
     number,
+    summarized,
     table_end,
 )
 from conclave.node.machine.roster import Roster
@@ -118,6 +121,8 @@ class Salvaged:
                 continue
             if table == LEASE:
                 digest.update(key)
+            elif table == CURRENT and len(value) > INLINE_BYTES_MAX and not value[1] & REFERENCE:
+                digest.update(key + summarized(value))  # another store may have that form
             elif table == CURRENT or key.startswith((AUTH_ENABLED, ROLE, USER)):
                 digest.update(key + value)
         return digest.digest(), size

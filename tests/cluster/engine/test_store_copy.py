@@ -10,12 +10,14 @@ import pytest
 from conclave.cluster.engine.stores.own import Inconsistent, OwnStores, create_from_store
 from conclave.cluster.settings.config import Identity
 from conclave.node.errors import ConfigError
+from conclave.node.machine import record as layout
 from conclave.node.machine.compaction import Compaction
 from conclave.node.machine.envelope import RequestKind, pack
 from conclave.node.machine.keyspace import Keyspace
 from conclave.node.machine.record import (
     COMPACT_PROGRESS,
     DOWNGRADE_TARGET,
+    FORMER_INLINE_BYTES_MAX,
     INLINE_BYTES_MAX,
     REMOVED,
     REVISION,
@@ -43,7 +45,8 @@ LOG = [
     (RequestKind.MEMBER_PUBLISH, rpc.Member(ID=OWN_ID, name="n1")),
     (RequestKind.LEASE_GRANT, rpc.LeaseGrantRequest(ID=-7, TTL=60)),
     (RequestKind.PUT, rpc.PutRequest(key=b"leased", lease=-7)),
-    (RequestKind.PUT, rpc.PutRequest(key=b"large", value=bytes(INLINE_BYTES_MAX + 1))),
+    (RequestKind.PUT, rpc.PutRequest(key=b"medium", value=bytes(INLINE_BYTES_MAX + 1))),
+    (RequestKind.PUT, rpc.PutRequest(key=b"large", value=bytes(FORMER_INLINE_BYTES_MAX + 1))),
     *((RequestKind.PUT, rpc.PutRequest(key=b"often", value=b"%d" % n)) for n in range(70)),
     (RequestKind.PUT, rpc.PutRequest(key=b"deleted")),
     (RequestKind.DELETE_RANGE, rpc.DeleteRangeRequest(key=b"deleted")),
@@ -110,7 +113,7 @@ def test_copy_has_the_records_and_the_summary_of_a_conversion(scratch):
     copied, _, summary = copy(database, scratch)
 
     converted, expected = convert(database, scratch)
-    assert (summary, summary.keys) == (expected, 3)
+    assert (summary, summary.keys) == (expected, 4)
     for name in OLD.names:
         assert records_of(copied / name / "db", compacted=False) == records_of(
             converted / name / "db", compacted=False
@@ -127,7 +130,7 @@ def test_unfinished_compaction_continues_in_the_copy(scratch):
     create_from_store(database, surveyed, scratch(), copied, OLD, learners=(), bump_to=2 * BUMP_TO)
 
     records = records_of(copied / "n1/db", compacted=True)
-    assert sum(key.startswith(REVISION) for key in records) == 3
+    assert sum(key.startswith(REVISION) for key in records) == 4
     assert records[COMPACT_PROGRESS].startswith(number(2 * BUMP_TO))
 
 
@@ -201,3 +204,12 @@ def test_current_key_that_differs_from_its_history_is_noticed(scratch, change):
 
     with pytest.raises(Inconsistent):
         copy(database, scratch)
+
+
+def test_stores_of_different_versions_have_the_same_digest(scratch, monkeypatch):
+    database = survivor(scratch())
+    digest = OwnStores().read(database, scratch()).digest
+
+    monkeypatch.setattr(layout, "INLINE_BYTES_MAX", FORMER_INLINE_BYTES_MAX)
+
+    assert OwnStores().read(database, scratch()).digest == digest
