@@ -33,6 +33,8 @@ from tests.bench.load_generators import Load, run_benchmark, run_own
 
 VALUE_BYTES = 256
 COMMAND_S = 1_800
+JOIN_S = 120
+"""A new member of etcd may never begin to serve."""
 SINGLE_PUT = "put of a single client"
 
 
@@ -109,7 +111,7 @@ class Theirs(EtcdSide):
 
 
 def await_read(endpoint):
-    deadline = time.monotonic() + COMMAND_S
+    deadline = time.monotonic() + JOIN_S
     while time.monotonic() < deadline:
         with suppress(ClientError), EtcdClient([endpoint], timeout_s=1) as client:
             client.range(rpc.RangeRequest(key=b"absent"))
