@@ -12,6 +12,7 @@ the Raft log are left out, so the log of the copy has gaps. `store.donor` discar
 
 import errno
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -88,9 +89,8 @@ def _opened(source: Path) -> Iterator[tuple[str, bytes, dict[str, BinaryIO]]]:
     for _ in range(ATTEMPTS_MAX):
         with ExitStack() as stack:
             try:
-                manifest = (
-                    source / Path(os.fsdecode((source / "CURRENT").read_bytes().strip())).name
-                )
+                named = (source / "CURRENT").read_text(errors="replace").strip()
+                manifest = source / re.sub(r"[^\w-]", "?", named)
                 size = manifest.stat().st_size
                 files: dict[str, BinaryIO] = {
                     path.name: stack.enter_context(path.open("rb", buffering=0))

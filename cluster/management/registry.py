@@ -189,10 +189,11 @@ class NodeRegistry:
         start, the node copies the files of the `donor`."""
         inner_folder(self._paths.database(name).parent)
         config = self.started_with[name] = self._on_trial.get(name, self.config)
+        paths = self._paths.for_members()
         process_config = self._engine.process_config(
             config,
             self._identity,
-            self._paths.for_members(),
+            paths,
             self._resources,
             name,
             faults_path=self.faults_path,
@@ -206,9 +207,7 @@ class NodeRegistry:
                 process_config,
                 state_compared=self._stores_are_equal,
                 donor_id=donor.member_id if donor else 0,
-                donor_directory=str(self._paths.for_members().database(donor.name))
-                if donor
-                else "",
+                donor_directory=str(paths.database(donor.name)) if donor else "",
                 store_uuid=restored_stores.expected_uuid(self._paths, process_config.member_id),
             )
         return msgspec.msgpack.encode(process_config)

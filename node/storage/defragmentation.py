@@ -73,7 +73,6 @@ class Defragmentation:
             done(TooManyRequests())
         else:
             self._waiting.append(done)
-            self.tick()
 
     def tick(self) -> None:
         """Continue with the next step if possible. Called ten times a second."""

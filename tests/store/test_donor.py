@@ -157,6 +157,7 @@ DAMAGES = {
     ".log is missing": lambda donor: next(donor.glob("*.log")).unlink(),
     "the manifest is corrupt": lambda donor: flip(next(donor.glob("MANIFEST-*")), 20),
     "are missing": shutil.rmtree,
+    "keep changing, or are missing": lambda donor: (donor / "CURRENT").write_bytes(b"\0/\xff"),
     "record b'A' is missing": lambda donor: change(donor, record.APPLIED, None),
     "after batch 7 is missing": lambda donor: change(donor, record.marker_key(7), b"x"),
     "of cluster c2": lambda donor: change(donor, record.META, FOREIGN),
