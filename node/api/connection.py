@@ -70,7 +70,7 @@ PART_BYTES = 512 * 1024
 DEFERRED_PER_FLUSH = 256
 """Deferred reads that one flush resumes, so that one client cannot block a turn."""
 POSTPONED_PING_SECONDS = 0.1
-"""Longest wait of a ping that follows a response. A Go client sends no other such ping meanwhile,
+"""Longest wait of a Go client's bandwidth ping. The client sends no other such ping meanwhile,
 which saves both sides a read and a write for most calls."""
 
 

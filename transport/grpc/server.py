@@ -63,6 +63,9 @@ from conclave.transport.http2.event import (
 )
 from conclave.transport.http2.limits import Limits
 
+BANDWIDTH_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
+"""The payload of the pings with which grpc-go measures the bandwidth. They have no timeout.
+Source: grpc-go internal/transport/bdp_estimator.go."""
 POSTPONED_BYTES_MAX: Final = 32 << 10
 """Bytes that are sent before a postponed ping is acknowledged. grpc-go enlarges its windows after
 an acknowledgement, if two thirds of their initial 64 KiB have arrived since the ping."""
@@ -98,9 +101,9 @@ class GrpcServer:
         ping_seconds_min: minimum time between pings of a client with open calls.
         acknowledges_pings: False = each ping is an event, for a caller that passes it on. The
             caller then calls `acknowledge`, and `ping_seconds_min` does not apply.
-        postpones_pings: the acknowledgement of a ping that follows a response waits until much
-            data was sent, or until the caller calls `acknowledge_postponed`. grpc-go sends such a
-            ping after each response, to measure the bandwidth, but only one at a time.
+        postpones_pings: the acknowledgement of a `BANDWIDTH_PING` after a response waits until
+            much data was sent, or until the caller calls `acknowledge_postponed`. grpc-go sends
+            one after each response, but only one at a time.
         inflates_unary: False = the message of a UnaryCall may be `Compressed`, for the same caller.
         reports_windows: WindowGrown is an event, for the same caller.
     """
@@ -451,7 +454,7 @@ class GrpcServer:
         if self._postpones_pings:
             self.acknowledge_postponed()
             self.postponed_ping = payload
-            if not provoked or self._prompt_pings:
+            if payload != BANDWIDTH_PING or not provoked or self._prompt_pings:
                 self._prompt_pings = max(0, self._prompt_pings - 1)
                 self.acknowledge_postponed()
         if not self._pings.allows(now, self.open_calls, provoked=provoked):

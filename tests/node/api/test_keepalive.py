@@ -7,6 +7,7 @@ from contextlib import suppress
 from conclave.node.config import Limits
 from conclave.node.proto import rpc
 from conclave.transport.grpc import CallEnded, ClientEvent, PingAcknowledged
+from conclave.transport.grpc.server import BANDWIDTH_PING
 from conclave.transport.http2 import frame
 from tests.node.api.test_streams import end_of
 from tests.support.api_client import ApiClient, Failed
@@ -66,7 +67,7 @@ def test_client_that_answers_no_ping_is_cut_off() -> None:
 
 def test_each_ping_after_a_response_is_acknowledged(served: ServedMember) -> None:
     with RawClient(served.port) as client:
-        for payload in (b"1" * 8, b"2" * 8):
+        for payload in (BANDWIDTH_PING, bytes(8), BANDWIDTH_PING):
             ask(client)
             client.grpc.ping(payload)
             client.flush()

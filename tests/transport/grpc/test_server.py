@@ -23,7 +23,7 @@ from conclave.transport.grpc import (
     UnaryReply,
 )
 from conclave.transport.grpc.message import encode_message
-from conclave.transport.grpc.server import POSTPONED_BYTES_MAX, PROMPT_PINGS
+from conclave.transport.grpc.server import BANDWIDTH_PING, POSTPONED_BYTES_MAX, PROMPT_PINGS
 from conclave.transport.http2 import Limits, frame
 from conclave.transport.http2.frame import DATA, END_HEADERS, END_STREAM, HEADERS, PING
 from tests.support.http2 import HELLO, Peer
@@ -275,8 +275,8 @@ def test_answer_larger_than_the_window_is_buffered_and_reported() -> None:
     assert server.open_calls == 0
 
 
-def ping(server: GrpcServer, now: float) -> list[ServerEvent]:
-    return server.receive(frame.encode(PING, 0, 0, bytes(8)), now)
+def ping(server: GrpcServer, now: float, payload: bytes = bytes(8)) -> list[ServerEvent]:
+    return server.receive(frame.encode(PING, 0, 0, payload), now)
 
 
 def test_pings_too_often_end_the_connection() -> None:
@@ -331,7 +331,7 @@ def test_pings_beside_answers_are_never_too_many() -> None:
     assert not server.closed
 
 
-ACKNOWLEDGEMENT = frame.encode(PING, frame.ACK, 0, bytes(8))
+ACKNOWLEDGEMENT = frame.encode(PING, frame.ACK, 0, BANDWIDTH_PING)
 
 
 def server_with_postponed_ping() -> GrpcServer:
@@ -339,7 +339,7 @@ def server_with_postponed_ping() -> GrpcServer:
     server.receive(HELLO + Peer().head(1), 100.0)
     server.send(1, b"event")
     server.data_to_send()
-    ping(server, 100.0)
+    ping(server, 100.0, BANDWIDTH_PING)
     return server
 
 
@@ -360,7 +360,7 @@ def test_much_data_ends_the_wait_of_a_ping() -> None:
     large = server.data_to_send()
     for _ in range(PROMPT_PINGS + 1):
         server.send(1, b"event")
-        ping(server, 100.0)
+        ping(server, 100.0, BANDWIDTH_PING)
 
     assert large.endswith(ACKNOWLEDGEMENT)
     assert server.data_to_send().count(ACKNOWLEDGEMENT) == PROMPT_PINGS
@@ -369,9 +369,19 @@ def test_much_data_ends_the_wait_of_a_ping() -> None:
 def test_ping_without_a_response_is_acknowledged_at_once() -> None:
     server = server_with_postponed_ping()
 
-    ping(server, 100.0)
+    ping(server, 100.0, BANDWIDTH_PING)
 
     assert server.data_to_send() == 2 * ACKNOWLEDGEMENT
+
+
+def test_keepalive_ping_after_a_response_is_acknowledged_at_once() -> None:
+    server = server_with_postponed_ping()
+    server.send(1, b"event")
+    server.data_to_send()
+
+    ping(server, 100.0)
+
+    assert server.data_to_send().endswith(frame.encode(PING, frame.ACK, 0, bytes(8)))
 
 
 def test_goaway_lets_open_calls_end() -> None:
