@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from conclave.cluster.supervisor.donor import STATE_BYTES_MIN
 from conclave.node.faults.failpoint_list import COPY_POINTS
+from conclave.node.metrics.status_page import StatusPageReader
 from tests.support.burst import put_all
+from tests.support.cluster_daemon import open_files
 from tests.support.live_cluster import LiveCluster, running_cluster
 from tests.support.writers import Writers
 
@@ -17,14 +21,23 @@ pytestmark = pytest.mark.e2e
 
 INSTALLED = "raft.snapshot_installed"
 VALUE_BYTES = 256 << 10
-VALUES = STATE_BYTES_MIN // VALUE_BYTES + 30
+VALUES = STATE_BYTES_MIN // VALUE_BYTES + 60
+
+
+def fill(cluster: LiveCluster) -> None:
+    """Put the values, and wait until the leader's status page shows their size."""
+    records = ((b"large/%03d" % n, os.urandom(VALUE_BYTES)) for n in range(VALUES))
+    put_all(cluster.port(cluster.leader), records)
+    pid, name = cluster.pid(cluster.leader), f"{cluster.leader}-page"
+    path = next(link for link, target in open_files(pid).items() if name in target)
+    with closing(StatusPageReader(str(path))) as page:
+        cluster.await_true(lambda: page.totals().database_bytes > STATE_BYTES_MIN, "the size")
 
 
 @pytest.fixture(scope="module")
 def large(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     with running_cluster(tmp_path_factory.mktemp("copy"), "large") as cluster:
-        records = ((b"large/%03d" % n, os.urandom(VALUE_BYTES)) for n in range(VALUES))
-        put_all(cluster.port(cluster.leader), records)
+        fill(cluster)
         yield cluster
 
 
@@ -87,3 +100,20 @@ def test_no_copy_bypasses_a_fault(large: LiveCluster) -> None:
 
     assert large.events(since, "fault.hit")
     assert donors(large, since, node) == [None]
+
+
+@pytest.mark.long
+def test_replace_that_reveals_a_corrupt_leader_names_recover(tmp_path: Path) -> None:
+    with running_cluster(tmp_path, "rot") as cluster:
+        fill(cluster)
+        leader = cluster.leader
+        cluster.client.defrag([leader])
+        for table in cluster.settled_tables(leader):
+            with table.open("r+b") as file:
+                file.seek(table.stat().st_size // 2)
+                file.write(b"\xff" * 16)
+
+        failed = cluster.home("-c", "rot", "replace", cluster.followers[0], "--timeout", "3s")
+
+        assert "try: conclave recover -c rot" in failed.stderr
+        assert cluster.client.recover()["result"]["keys"] == VALUES

@@ -41,6 +41,7 @@ from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.donor import choose_donor
+from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
@@ -187,6 +188,8 @@ class Controller:
         return f"'{change}' is unfinished: {error.message}; next: {self._hint(change, error)}"
 
     def _hint(self, change: Change, error: ClusterError) -> str:
+        if without_quorum := recovery_hint(self._supervisor):
+            return without_quorum
         hint = error.hint or "conclave wait healthy"
         if hint == AS_ROOT:
             verb = "remove" if change.command == "remove" else "replace"
