@@ -31,27 +31,23 @@ _GRACE_SECONDS: Final = 0.25
 def worth_rewriting(engine: Engine, parts: Ranges, block_bytes: int) -> Ranges:
     """Return the parts that have garbage, with neighbours joined. Recent writes must be in tables.
 
-    Where reading is unlikely to save time, the remaining parts are returned unread: after two
-    neighbours with garbage, and when it has taken as long as a rewrite. It needs the interpreter
-    lock, so it is slow in a busy member.
+    Reading needs the interpreter lock, so it is slow in a busy member. It ends when it has taken as
+    long as a rewrite, and the remaining parts are returned unread.
     """
     deadline = time.monotonic() + _GRACE_SECONDS
     chosen: list[tuple[bytes, bytes]] = []
-    reads = True
+    is_late = False
     for lo, hi in parts:
         size = engine.size_of(lo, hi)
         deadline += size / _REWRITE_BYTES_PER_SECOND
         garbage = float(size)
-        for live in table_bytes(engine.scan(lo, hi), block_bytes) if reads else ():
+        for live in () if is_late else table_bytes(engine.scan(lo, hi), block_bytes):
             garbage -= live
-            if time.monotonic() > deadline:
-                reads = False
+            if is_late := time.monotonic() > deadline:
                 break
         if garbage > GARBAGE_FRACTION_MAX * max(size, _PART_BYTES_MIN):
-            if chosen and chosen[-1][1] == lo:
-                chosen[-1], reads = (chosen[-1][0], hi), False
-            else:
-                chosen.append((lo, hi))
+            continues = chosen and chosen[-1][1] == lo
+            chosen.append((chosen.pop()[0] if continues else lo, hi))
     return chosen
 
 

@@ -80,11 +80,3 @@ def test_parts_are_rewritten_unread_when_reading_is_slow(filled, monkeypatch):
     parts = [(b"k0", b"k2"), (b"k2", b"k4")]
 
     assert garbage.worth_rewriting(filled, parts, OFFLINE.block_bytes) == [(b"k0", b"k4")]
-
-
-@pytest.mark.parametrize(("dead", "end"), [(KEYS[:500], b"k1"), (KEYS[500:1_500], b"k4")])
-def test_parts_are_rewritten_unread_after_two_with_garbage(filled, dead, end):
-    parts = [(b"k%d" % number, b"k%d" % (number + 1)) for number in range(4)]
-    filled.write((key, None) for key in dead)
-
-    assert garbage.worth_rewriting(filled, parts, OFFLINE.block_bytes) == [(b"k0", end)]
