@@ -56,7 +56,7 @@ def key_value(view: View, record: bytes) -> bytes:
     """Return the version's KeyValue as an encoded field 2. Large values are read from the
     revision's record."""
     if record[1] & REFERENCE:
-        whole = view.get(REVISION + record[6:18])  # `position_of`, without a call for each key
+        whole = view.get(REVISION + position_of(record))
         if whole is None:
             raise InvariantViolated("a current record refers to a missing revision")
         record = whole

@@ -38,6 +38,13 @@ def authority(tmp_path: Path) -> ServerCertificates:
     return ServerCertificates(tmp_path / "pki")
 
 
+def fixture_of_0_8(tmp_path: Path) -> Fixture:
+    """Install that release. Its members keep their data in the directory `old`."""
+    (tmp_path / "old").mkdir()
+    old = Installation(tmp_path / "venv", package_at(RELEASE_0_8, tmp_path / "old"))
+    return Fixture(tmp_path / "old", (str(old.python), "-I", "-m", "conclave.tools.etcd"))
+
+
 def assert_replicates(seats: list[Seat], value: str) -> None:
     for writer in seats:
         with writer.client() as client:
@@ -162,10 +169,7 @@ def test_cluster_moves_to_tls_one_member_at_a_time(
 
 @pytest.mark.long
 def test_members_of_0_8_are_upgraded_one_at_a_time(fixture: Fixture, tmp_path: Path) -> None:
-    (tmp_path / "old").mkdir()
-    old = Installation(tmp_path / "venv", package_at(RELEASE_0_8, tmp_path / "old"))
-    program = (str(old.python), "-I", "-m", "conclave.tools.etcd")
-    with closing(Fixture(tmp_path / "old", program)) as former:
+    with closing(fixture_of_0_8(tmp_path)) as former:
         assert "Has no effect: the peer port" in former.run("--help").stdout
         trio = Trio(former)
 
@@ -183,12 +187,9 @@ def test_members_of_0_8_agree_on_values_that_they_store_twice(
 ) -> None:
     """One of them gets a Raft snapshot from the only upgraded member. A state check begins a new
     running digest, so the checks leave time to compare digests."""
-    (tmp_path / "old").mkdir()
-    old = Installation(tmp_path / "venv", package_at(RELEASE_0_8, tmp_path / "old"))
     flags = "--snapshot-count=20", "--corrupt-check-time=3s"
     values = {f"k{number}": "v" * (700 + 10 * number) for number in range(800)}
-    program = (str(old.python), "-I", "-m", "conclave.tools.etcd")
-    with closing(Fixture(tmp_path / "old", program)) as former:
+    with closing(fixture_of_0_8(tmp_path)) as former:
         trio = Trio(former, *flags)
         upgraded, _, late = trio.seats
         with trio.client() as client:
