@@ -18,7 +18,7 @@ import pytest
 from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
-from conclave.tools.explore.model.result import RunResult, StepBegin
+from conclave.tools.explore.model.result import CleanResult, StepBegin
 from conclave.tools.explore.model.waits import FAULT_S, TTL_MAX_S
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
@@ -41,7 +41,7 @@ WORDS = [sys.executable, "-IS", explored_program.__file__]
 PROGRAM = shlex.join(WORDS)
 SECRET = "tok-12345-secret"
 LONG = "1m"
-SLOW_RUN = RunResult(
+SLOW_RUN = CleanResult(
     steps=[StepBegin(60e3 * each, frozenset()) for each in range(4)], ended_ms=240e3
 )
 """Stands for a clean run. Its steps took a minute, so no limit that follows from it is short."""

@@ -45,10 +45,9 @@ def found(text: str = "") -> SearchReport:
             fault="crash",
             point=point,
             outcome=outcome,
-            note=note and note + text,
             finding=finding,
             duration_ms=0 if outcome == "left" else 1_500,
-        )
+        ).explained(note and note + text)
 
     runs = (
         row(5, "passed"),

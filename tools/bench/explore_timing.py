@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.report import percentile_ms
 from conclave.tools.explore.backend.backend import Backend
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import FaultResult, RunResult
 from conclave.tools.explore.run.kinds import FaultRun, RunKind
 from conclave.tools.explore.run.run import perform_run
 
@@ -64,12 +64,11 @@ def others_s(run: RunResult) -> float:
         next((each.time_ms - at_ms for each in run.records if each.time_ms > at_ms), 0.0)
         for at_ms, _ in run.starts
     )
-    return sum(starts_ms) / 1e3 + (run.injection.lasted_s if run.injection else 0.0)
+    injection = run.injection if isinstance(run, FaultResult) else None
+    return sum(starts_ms) / 1e3 + (injection.lasted_s if injection else 0.0)
 
 
-def timed(
-    backend: Backend, kind: RunKind, *, without_steps: bool = False
-) -> tuple[RunResult, Timed]:
+def timed(backend: Backend, kind: RunKind, *, without_steps: bool = False) -> tuple[Any, Timed]:
     """Perform a run, and return it with its times.
 
     Raises:

@@ -13,6 +13,7 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session, pass_session
 from conclave.tools.cli.options.file_options import file_option, image_option, unmounted_option
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.settings.click_types import PathType
 from conclave.tools.settings.stand_in import FileOptions
 from conclave.tools.terminal.shell_words import shell_word
@@ -68,7 +69,6 @@ def scenario_command(
     A kubebuilder or operator-sdk project needs no options if it uses Go or Helm. The Deployment's
     arguments are appended to --run.
     """
-    from conclave.tools.explore.model.result import RunResult
     from conclave.tools.explore.report.view.progress import step_texts, stuck_lines
     from conclave.tools.explore.scaffold.check import checked
     from conclave.tools.explore.scaffold.draft import Draft
@@ -81,7 +81,7 @@ def scenario_command(
         raise Failure(f"{file.parent} is not a writable directory", code=Exit.USAGE, hint=other)
     project = find_project(install, run, deployment, samples)
     draft = Draft(project, FileOptions(files, unmounted), images)
-    clean = RunResult()
+    clean = CleanResult()
     if no_check:
         draft.guess_steps()
     else:

@@ -26,7 +26,13 @@ from conclave.tools.explore.jobs.pool import Perform, Pool
 from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.records import CHANGES
-from conclave.tools.explore.model.result import Inconclusive, NothingToTest, RunResult, Symptom
+from conclave.tools.explore.model.result import (
+    CleanResult,
+    Inconclusive,
+    NothingToTest,
+    RunResult,
+    Symptom,
+)
 from conclave.tools.explore.model.start import common_starts
 from conclave.tools.explore.model.waits import GRACE_FRACTION, SHORT_WAIT_S, SWEEPS_FROM_S
 from conclave.tools.explore.model.words import first_few
@@ -76,7 +82,7 @@ Some = TypeVar("Some")
 class _Panicked(Inconclusive):
     """A clean run has failed, and a controller has panicked or exited in it."""
 
-    def __init__(self, reason: str, hint: str, detail: Sequence[str], run: RunResult) -> None:
+    def __init__(self, reason: str, hint: str, detail: Sequence[str], run: CleanResult) -> None:
         super().__init__(reason, hint, detail)
         self.run = run
 
@@ -113,7 +119,7 @@ class Search:
         self._perform = perform
         self._clock = Clock()
         self._began_s = self._clock.now_s()
-        self._clean = RunResult()
+        self._clean = CleanResult()
         self._command_for = command_for
         self._origin = origin or Origin()
         self._notes = Notes(backend, choice)
@@ -220,7 +226,7 @@ class Search:
 
     # The plan.
 
-    def _clean_runs(self) -> list[RunResult]:
+    def _clean_runs(self) -> list[CleanResult]:
         """Perform the clean runs. The first one gets only what all of them have in common."""
         runs, note = self._follow(first_runs(self._scenario), f"clean run 1 of {CLEAN_RUNS}")
         if note:
@@ -299,7 +305,7 @@ class Search:
         self._tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
         return self._tally
 
-    def _confirms_panic(self, clean: RunResult) -> bool:
+    def _confirms_panic(self, clean: CleanResult) -> bool:
         """A clean run has failed with a panic. Return whether that is a finding of `alive`."""
         self._clean, choice = clean, Choice(has_faults=False, properties=[Alive.name])
         catalog = Catalog(self._scenario, [clean], Points(), choice, self._property_runs(choice))
@@ -307,7 +313,7 @@ class Search:
         self._notes.add("no other run was planned, because a clean run has failed")
         return any(each.finding for each in verdicts.values())
 
-    def _count_clean(self, run: RunResult) -> None:
+    def _count_clean(self, run: CleanResult) -> None:
         """Count the next clean run, which must have passed."""
         number = self._head.clean_runs + 1
         self._rules.count_clean(run)

@@ -8,7 +8,7 @@ import pytest
 from conclave.tools.explore.backend.etcd import EtcdBackend
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
-from conclave.tools.explore.model.result import Injection
+from conclave.tools.explore.model.result import CleanResult, FaultResult, Injection
 from conclave.tools.explore.plan.choice import read_choice
 from conclave.tools.explore.plan.scenario import with_entries
 from conclave.tools.explore.report.origin import origin_from
@@ -45,7 +45,8 @@ class Scripted(Listener):
         self.saved.append(report)
 
     def _perform(self, _backend, kind, _control):
-        run = run_of(self.records, (0, 10), secrets=self.secrets)
+        result = FaultResult if isinstance(kind, FaultRun) else CleanResult
+        run = run_of(self.records, (0, 10), kind=result, secrets=self.secrets)
         if isinstance(kind, FaultRun) and (name := str(kind.target.planned)) not in self.unreached:
             self.performed.append(name)
             run.secrets |= self.secrets_after_fault

@@ -2,7 +2,7 @@
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.table import FAULTS
-from conclave.tools.explore.model.result import RunResult, StepBegin, Symptom
+from conclave.tools.explore.model.result import CleanResult, StepBegin, Symptom
 from conclave.tools.explore.plan.planned_run import PlannedRun, read_name
 from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.explore.run.kinds import Target
@@ -22,10 +22,10 @@ def record(time_ms, verb, key="", **more):
     return Record(time_ms=time_ms, verb=verb, key=key, **(usual | more))
 
 
-def run_of(records, steps_ms=(0.0,), running=("app",), **more):
+def run_of(records, steps_ms=(0.0,), running=("app",), kind=CleanResult, **more):
     """Return a run whose steps began at these times."""
     steps = [StepBegin(each, frozenset(running)) for each in steps_ms]
-    return RunResult(records=list(records), steps=steps, **{"ended_ms": 1e9, **more})
+    return kind(records=list(records), steps=steps, **{"ended_ms": 1e9, **more})
 
 
 def fails(output="total is 90"):

@@ -5,7 +5,7 @@ import pytest
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
-from conclave.tools.explore.model.result import Injection, Retry, Symptom
+from conclave.tools.explore.model.result import FaultResult, Injection, Retry, Symptom
 from conclave.tools.explore.plan.choice import Choice
 from conclave.tools.explore.plan.planned_run import read_name
 from conclave.tools.explore.report.notes import Notes
@@ -31,7 +31,7 @@ def search_of(tmp_path):
                 raise KeyboardInterrupt
             left.pop()
             fields = (
-                {"injection": Injection("app", 5, "a"), **with_fault}
+                {"kind": FaultResult, "injection": Injection("app", 5, "a"), **with_fault}
                 if isinstance(kind, FaultRun)
                 else clean
             )
@@ -166,11 +166,9 @@ def test_retry_is_a_minor_note_if_the_fault_explains_its_error(search_of, output
     assert report.main_notes == ([] if is_minor else list(report.notes))
 
 
-@pytest.mark.parametrize(
-    ("text", "hint"), [("setup fails", "make 'setup' succeed"), ("step 1 fails", "'ready' check")]
-)
-def test_hint_suggests_a_ready_check_only_after_setup(search_of, text, hint):
-    report = search_of(clean={"symptom": Symptom("fails", text)}).run()
+@pytest.mark.parametrize(("step", "hint"), [(0, "make 'setup' succeed"), (1, "'ready' check")])
+def test_hint_suggests_a_ready_check_only_after_setup(search_of, step, hint):
+    report = search_of(clean={"symptom": Symptom("fails", "it fails", step=step)}).run()
 
     assert hint in report.hint
     assert ("ready" in report.hint) == ("ready" in hint)
@@ -215,7 +213,9 @@ def heard_of(tmp_path):
             if not isinstance(kind, FaultRun):
                 return run_of([PUT])
             symptom = left.pop(0) if left[1:] else left[0]
-            return run_of([PUT], injection=Injection("app", 5, "a"), symptom=symptom)
+            return run_of(
+                [PUT], kind=FaultResult, injection=Injection("app", 5, "a"), symptom=symptom
+            )
 
         backend = backend_for(scenario_of(APP + "steps: [exec: a]"), Workspace(tmp_path))
         search = Search(backend, Choice(faults=faults), str, heard, perform, Machine(tmp_path))

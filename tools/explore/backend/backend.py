@@ -17,7 +17,7 @@ from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.runners import runner_variables
 from conclave.tools.explore.backend.workspace import Workspace
-from conclave.tools.explore.model.result import Mismatch, RunResult
+from conclave.tools.explore.model.result import CleanResult, Mismatch
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.explore.properties.cases import CleanObjects
@@ -110,7 +110,7 @@ class Backend(ABC):
         """Return the objects for the properties; None = the server has no controllers."""
         return None
 
-    def notes(self, clean: RunResult) -> Iterable[str]:
+    def notes(self, clean: CleanResult) -> Iterable[str]:
         """Return the notes of the report about this server."""
         return ()
 

@@ -17,7 +17,7 @@ from conclave.cluster.model.trace import Record
 from conclave.tools.explore.backend.kube.writes import is_key_of, is_terminating
 from conclave.tools.explore.faults.fault import Actions, Fault, Site, Wording
 from conclave.tools.explore.model.records import is_change, resource_of
-from conclave.tools.explore.model.result import Failed, RunResult
+from conclave.tools.explore.model.result import CleanResult, Failed
 from conclave.tools.explore.model.server import API_SERVER, Server
 from conclave.tools.explore.model.waits import FAULT_QUIET_S, RETRY_S
 from conclave.tools.explore.objects.fields import (
@@ -53,7 +53,7 @@ class Conflict(Fault):
 
     @classmethod
     def forms(
-        cls, server: Server, clean: RunResult, record: Record | None
+        cls, server: Server, clean: CleanResult, record: Record | None
     ) -> Sequence[type[Fault]]:
         return (BeforeDeletion,) if record and record.revision in clean.deletions else (Conflict,)
 

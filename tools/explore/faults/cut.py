@@ -13,7 +13,7 @@ from typing import ClassVar
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import EVENT, WATCH, Record
 from conclave.tools.explore.faults.fault import Fault, Recover, Wording
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.server import API_SERVER, Server
 from conclave.tools.explore.output.spellings import DISCONNECTED, SERVER_ERROR
 
@@ -33,7 +33,7 @@ class Cut(Fault):
 
     @classmethod
     def forms(
-        cls, server: Server, clean: RunResult, record: Record | None
+        cls, server: Server, clean: CleanResult, record: Record | None
     ) -> Sequence[type[Fault]]:
         """On etcd, a watch always ends with its connection."""
         return (Cut, BrokenConnection) if server is API_SERVER else (Cut,)

@@ -18,7 +18,7 @@ from conclave.cluster.model.trace import KEEP_ALIVE, Record
 from conclave.tools.explore.backend.cluster import Lease, RunCluster
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.records import STEP, is_change, overlaps
-from conclave.tools.explore.model.result import Injection, Retry, RunResult
+from conclave.tools.explore.model.result import CleanResult, Injection, Retry
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.server import Server
 from conclave.tools.explore.model.timeline import Timeline
@@ -36,7 +36,7 @@ class Site(NamedTuple):
     step: int
     """The step that was running; 0 = the services were starting."""
     scenario: Scenario
-    clean: RunResult
+    clean: CleanResult
     named: Collection[str]
     """The faults that the user has named."""
 
@@ -55,7 +55,7 @@ class Actions(Protocol):
 
     point: Point
     record: Record | None
-    clean: RunResult
+    clean: CleanResult
     scenario: Scenario
     cluster: RunCluster
     timeline: Timeline
@@ -148,14 +148,14 @@ class Fault(ABC):
 
     @classmethod
     def own_points(
-        cls, scenario: Scenario, clean: RunResult, requests: Sequence[Point]
+        cls, scenario: Scenario, clean: CleanResult, requests: Sequence[Point]
     ) -> Iterable[Point]:
         """Return its points besides the steps and the points of requests and events."""
         return ()
 
     @classmethod
     def forms(
-        cls, server: Server, clean: RunResult, record: Record | None
+        cls, server: Server, clean: CleanResult, record: Record | None
     ) -> Sequence[type[Fault]]:
         """Return the ways in which it happens at a point. Each has a run, and each has to pass."""
         return (cls,)
@@ -166,7 +166,7 @@ class Fault(ABC):
         return None
 
     @classmethod
-    def note(cls, clean: RunResult, *, is_named: bool) -> str | None:
+    def note(cls, clean: CleanResult, *, is_named: bool) -> str | None:
         """Return why it lacks runs that the user may expect."""
         return None
 

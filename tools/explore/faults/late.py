@@ -21,7 +21,7 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import CHANGES, is_change
-from conclave.tools.explore.model.result import Retry, RunResult
+from conclave.tools.explore.model.result import CleanResult, Retry
 from conclave.tools.explore.model.server import Server
 from conclave.tools.explore.model.waits import RETRY_S
 
@@ -128,7 +128,7 @@ class Late(Fault):
 
 
 def changes_after(
-    write: Record, changes: Sequence[Record], clean: RunResult, server: Server
+    write: Record, changes: Sequence[Record], clean: CleanResult, server: Server
 ) -> list[Record]:
     """Return those changes of a write's keys in the clean run after which it may arrive."""
     later = [each for each in changes if write.time_ms < each.time_ms < clean.ended_ms]
@@ -138,7 +138,7 @@ def changes_after(
 
 
 def overtaking_writes(
-    write: Record, later: Sequence[Record], clean: RunResult, limit_s: float
+    write: Record, later: Sequence[Record], clean: CleanResult, limit_s: float
 ) -> list[Record]:
     """Return the write, which stands for its retry, and the changes up to its arrival."""
     timely = [each for each in later if each.time_ms < write.time_ms + 1e3 * limit_s]

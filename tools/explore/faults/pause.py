@@ -9,7 +9,7 @@ from conclave.cluster.model.trace import EVENT
 from conclave.tools.explore.backend.cluster import Lease
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import STEP
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult, RunResult
 from conclave.tools.explore.model.scenario import is_action
 from conclave.tools.explore.model.server import ETCD, Server
 from conclave.tools.explore.model.waits import PAUSABLE_MS, PAUSE_TTL_MAX_S, PAUSE_TTL_S, TAKEOVER_S
@@ -42,7 +42,7 @@ class Pause(Fault):
         return is_useful and any(it <= limit_s for it in _lease_ttls(site.clean, replica, time_ms))
 
     @classmethod
-    def note(cls, clean: RunResult, *, is_named: bool) -> str | None:
+    def note(cls, clean: CleanResult, *, is_named: bool) -> str | None:
         ttl_s = max((each.ttl_s for each in clean.records), default=0)
         skipped = f"pause is skipped for a lease of {ttl_s} s: use a shorter TTL"
         if is_named:

@@ -16,7 +16,7 @@ from conclave.cluster.model.point import REPLAY_PAUSE_S, Point
 from conclave.cluster.model.trace import EVENT, WATCH, WITH_STATE, Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Wording
 from conclave.tools.explore.model.records import allows_stale, resource_of
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.server import API_SERVER, Server
 from conclave.tools.explore.model.waits import REPLAY_MAX_S, RETRY_S
@@ -44,7 +44,7 @@ class Stale(Fault):
 
     @classmethod
     def own_points(
-        cls, scenario: Scenario, clean: RunResult, requests: Sequence[Point]
+        cls, scenario: Scenario, clean: CleanResult, requests: Sequence[Point]
     ) -> Iterator[Point]:
         """The service restarts after each step that changes a resource. Its list then lacks that
         step, or the last two such steps."""
@@ -61,7 +61,7 @@ class Stale(Fault):
                         yield replace(point, step=step, as_of=clean.action_of(first_unseen - 1))
 
     @classmethod
-    def note(cls, clean: RunResult, *, is_named: bool) -> str | None:
+    def note(cls, clean: CleanResult, *, is_named: bool) -> str | None:
         listed = {resource_of(each) for each in clean.records if allows_stale(each)}
         watches = (each for each in clean.records if each.verb == WATCH)
         streamed = {resource_of(each) for each in watches if WITH_STATE in each.request} - listed
@@ -133,7 +133,7 @@ def _point_of(listed: Record, service: str, requests: Sequence[Point]) -> Point 
     return None
 
 
-def _changing_steps(listed: Record, clean: RunResult) -> list[int]:
+def _changing_steps(listed: Record, clean: CleanResult) -> list[int]:
     """Without a watch, the trace does not show them, so all steps count."""
     resource = listed.group, resource_of(listed)
     own = [it for it in clean.records if (it.group, resource_of(it)) == resource]

@@ -13,7 +13,7 @@ from conclave.tools.explore.jobs.capacity import OVERLOAD, Capacity
 from conclave.tools.explore.jobs.pool import Job, Pool
 from conclave.tools.explore.jobs.shared import SharedFiles
 from conclave.tools.explore.jobs.trial import Trial
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult, RunResult
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.run.kinds import FaultRun, PropertyTest, Repetition, RunKind, is_long
@@ -43,7 +43,7 @@ class Dispatcher:
         self.used = set[Job]()
         """The jobs that have performed a run of the schedule."""
 
-    def perform_clean(self, kind: RunKind, *, prepares: bool) -> RunResult:
+    def perform_clean(self, kind: RunKind, *, prepares: bool) -> CleanResult:
         """Perform one of the first clean runs.
 
         Args:
@@ -58,7 +58,7 @@ class Dispatcher:
                 self._grow(inf)
 
         self._files.begin()
-        run = pool.result(pool.submit(pool.jobs[0], kind), prepare)
+        run: CleanResult = pool.result(pool.submit(pool.jobs[0], kind), prepare)
         self.run_s = run.took_s
         if self._capacity.jobs_max > 1:
             self._files.look()

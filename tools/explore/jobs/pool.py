@@ -68,8 +68,8 @@ class Pool:
         job.work = self._spawn(backend.start)
         return job
 
-    def submit(self, job: Job, kind: RunKind, lockstep: Barrier | None = None) -> Future[RunResult]:
-        """Begin a run in a job that is not busy."""
+    def submit(self, job: Job, kind: RunKind, lockstep: Barrier | None = None) -> Future[Any]:
+        """Begin a run in a job that is not busy. The future gets the `RunResult` of its kind."""
         job.control = control = RunControl(load=self.machine.load, lockstep=lockstep)
         job.work = work = self._spawn(lambda: self._perform(job.backend, kind, control))
         work.add_done_callback(lambda _: control.end())

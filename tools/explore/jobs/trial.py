@@ -15,7 +15,7 @@ from typing import Final
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.point import Point
 from conclave.tools.explore.jobs.pool import Job, Pool
-from conclave.tools.explore.model.result import Inconclusive, RunResult, Symptom
+from conclave.tools.explore.model.result import CleanResult, Inconclusive, Symptom
 from conclave.tools.explore.model.waits import LOCKSTEP_S
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.plan.points import occurrences
@@ -31,7 +31,7 @@ class Trial:
         writes: the points that each clean run has to reach.
     """
 
-    def __init__(self, pool: Pool, clean: RunResult, writes: Sequence[Point]) -> None:
+    def __init__(self, pool: Pool, clean: CleanResult, writes: Sequence[Point]) -> None:
         self.kind = JobCheck(clean=clean)
         self._pool = pool
         self._clean = clean
@@ -40,7 +40,7 @@ class Trial:
         self._retries = Counter[Job]()
         self._scenario = pool.jobs[0].backend.scenario
 
-    def failure_of(self, run: RunResult) -> Symptom | None:
+    def failure_of(self, run: CleanResult) -> Symptom | None:
         """Return how a clean run differs from the first ones. Its steps may have passed only
         because they reached the service of another job."""
         if run.symptom:
@@ -52,7 +52,7 @@ class Trial:
                 return Symptom("fails", f"'{point}' is not sent")
         return None
 
-    def grant_retry(self, job: Job, run: RunResult) -> bool:
+    def grant_retry(self, job: Job, run: CleanResult) -> bool:
         """Return whether a job may repeat its clean run, because the controller has perhaps only
         lost a race for an annotation."""
         if not (run.symptom and _differs_in_annotations(run)):
@@ -95,7 +95,7 @@ class Trial:
         assert failure is not None
         return f"clean runs pass alone, but side by side {failure.text}; {self._hint()}"
 
-    def _together(self, first: Job, second: Job) -> list[RunResult]:
+    def _together(self, first: Job, second: Job) -> list[CleanResult]:
         lockstep = Barrier(2, timeout=LOCKSTEP_S)
         works = [self._pool.submit(job, self.kind, lockstep) for job in (first, second)]
         runs = [self._pool.result(each) for each in works]
@@ -106,7 +106,7 @@ class Trial:
             return self._together(first, second)
         return runs
 
-    def _first_failure(self, runs: Sequence[RunResult]) -> Symptom | None:
+    def _first_failure(self, runs: Sequence[CleanResult]) -> Symptom | None:
         return next(filter(None, map(self.failure_of, runs)), None)
 
     def _alone(self, job: Job, kind: JobCheck) -> Symptom | None:
@@ -117,6 +117,6 @@ class Trial:
         return f"they may share {shared}: listen on {{port}}, and keep files in $TMPDIR"
 
 
-def _differs_in_annotations(run: RunResult) -> bool:
+def _differs_in_annotations(run: CleanResult) -> bool:
     found = run.mismatch.differences if run.mismatch else ()
     return bool(found) and all(each.field.startswith("metadata.annotations") for each in found)

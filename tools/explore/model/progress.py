@@ -42,3 +42,6 @@ class Sign(msgspec.Struct, frozen=True):
     hint: str
     """The next thing to try."""
     fix: Fix | None = None
+    replica: str = ""
+    message: str = ""
+    """Both of the kind `error`: the replica has logged this."""

@@ -47,9 +47,13 @@ class Remark(msgspec.Struct, frozen=True):
     """With a pass: `no-effect`, no child depends on the field; `restart`, the repair took one;
     `remains`, objects are kept on purpose. With a run that is skipped:
     `rejected`, the action is not valid; `immutable`, Kubernetes does not let the controller update
-    the child; `stuck`, the controller could not finish its work. `choice` has that outcome, and
-    the text `KIND OF CHOICE: CHILD`. `not-performed` is unclear: conclave's own request failed."""
+    the child; `stuck`, the controller could not finish its work. `choice` has that outcome.
+    `not-performed` is unclear: conclave's own request failed."""
     text: str = ""
+    choice: str = ""
+    child: str = ""
+    waited_ms: float = 0.0
+    """Of a `choice`: its kind, the first child that shows it, and how long that stayed wrong."""
 
     @property
     def skips(self) -> bool:

@@ -1,4 +1,4 @@
-"""What one run has shown: whether its fault was injected, what failed, and the requests."""
+"""What one run has shown. A clean run, a fault and a property each have their own result."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
@@ -78,6 +78,8 @@ class Symptom(NamedTuple):
     """The objects differ only in a status or a message, which timing often explains."""
     group: str = ""
     """Failures with the same group are one finding, whatever their texts; "" = it has none."""
+    step: int | None = None
+    """The step that fails or hangs; 0 = `setup`."""
     generated: tuple[str, ...] = ()
     """Names that only this run has, such as a test's namespace. They tell no failures apart."""
 
@@ -247,81 +249,29 @@ class LongLeases:
 
 @dataclass(slots=True, kw_only=True)
 class RunResult:
-    """One run. Only `run.run` writes it, and `run.hidden` removes the secrets from its texts."""
+    """What each kind of run shows. `run.run` writes it, and `run.hidden` hides its secrets."""
 
     symptom: Symptom | None = None
     """None = it has passed, or its fault was not injected."""
-    injection: Injection | None = None
-    swept: list[str] = field(default_factory=list)
-    """Of a `Sweep`: the names of the faults that it has injected, in that order."""
     took_s: float = 0.0
-    recovery_s: float = 0.0
-    """The longest time that a step, a service or the objects took to recover after the fault."""
-
-    # The trace.
     records: list[Record] = field(default_factory=list)
-    other_records: list[Record] = field(default_factory=list)
-    """Requests to a server that the search does not explore."""
     marks: list[Mark] = field(default_factory=list)
     ended_ms: float = 0.0
     """Later requests are not points."""
     secrets: Secrets = field(default_factory=Secrets)
     """The values that `records` and `mismatch` may contain, and that a report must not."""
-
-    # The steps.
     steps: list[StepBegin] = field(default_factory=list)
-    steps_s: float = 0.0
-    """Their duration, without the waits between them."""
-    retries: list[Retry] = field(default_factory=list)
-    """The first failure of each step that was retried, and later ones with another output."""
     failed_retries: list[FailedRetry] = field(default_factory=list)
-    tests: dict[int, PassedTest] = field(default_factory=dict)
-    """Of a clean run, by step."""
-    gave_up_early: bool = False
-    """A step was given up before its timeout (`Wait.SHORTEST`)."""
-    final_checks: tuple[int, ...] = ()
-    """Of a clean run: the numbers of the last `expect` steps that still hold at its end."""
-    holds_after_first_run: bool = False
-    """The expectation of a program that exits by itself does not need its second run."""
-
-    # The services.
     starts: list[tuple[float, str]] = field(default_factory=list)
     """When each process of a replica was started."""
-    ready_s: dict[str, float] = field(default_factory=dict)
-    """How long each replica took to become ready for the first time."""
-    usual_starts: dict[str, Start] = field(default_factory=dict)
-    """Of a clean run: the start of each replica that sends requests before the first step."""
-    longer_starts: dict[str, Start] = field(default_factory=dict)
-    """Of a `StartTest`: the starts that are longer than was known."""
-    silent: list[str] = field(default_factory=list)
-    """The replicas that have sent no request after their restart."""
     exits: list[OwnExit] = field(default_factory=list)
     panics: list[Panic] = field(default_factory=list)
     log: tuple[str, ...] = ()
     """After a failure: the end of the log of the replica that it concerns."""
-    held: set[str] = field(default_factory=set)
-    """Of a run in lockstep: the services' ports and files that another run could use too."""
     two_leaders_ms: dict[str, float] = field(default_factory=dict)
     """By service: the longest time with two leaders, which its budget has allowed."""
     leases: LongLeases = field(default_factory=LongLeases)
-    renewal_s: float = 0.0
-    """The wait after the last step for a lease whose keep-alive the fault has failed."""
-
-    # The objects of Kubernetes.
     mismatch: Mismatch | None = None
-    creations: list[tuple[str, int, int]] = field(default_factory=list)
-    """Objects that were created more or less often than in the clean runs, with both numbers."""
-    deviations: list[Difference] = field(default_factory=list)
-    """Masked values that a step has changed or kept unlike in the clean runs, without damage."""
-    live_updates: set[int] = field(default_factory=set)
-    """Of a clean run: the revisions at which an object that is not being deleted has changed."""
-    deletions: dict[int, Deletion] = field(default_factory=dict)
-    """Of a clean run: the revisions at which a terminating object has changed or gone."""
-    progress: list[StepProgress] = field(default_factory=list)
-    stuck: list[Sign] = field(default_factory=list)
-    """Both only of a `FirstRun`."""
-    observations: list[Sequence[Observation]] = field(default_factory=list)
-    """Of a `PropertyTest`: those of each case that it has performed."""
 
     def step_at(self, time_ms: float) -> int:
         """Return the number of the step that was running; 0 = the services were starting."""
@@ -337,6 +287,42 @@ class RunResult:
             number -= 1
         return number
 
+    def seconds_into_action(self, time_ms: float) -> float:
+        """Return the time since the beginning of `action_at`; 0 = it is before the first step."""
+        began_ms = self.steps[max(0, self.action_at(time_ms) - 1)].time_ms
+        return max(0.0, time_ms - began_ms) / 1e3
+
+
+@dataclass(slots=True, kw_only=True)
+class CleanResult(RunResult):
+    """A run without a fault. The first one is the measure of all other runs."""
+
+    other_records: list[Record] = field(default_factory=list)
+    """Requests to a server that the search does not explore."""
+    steps_s: float = 0.0
+    """The duration of the steps, without the waits between them."""
+    tests: dict[int, PassedTest] = field(default_factory=dict)
+    """By step."""
+    final_checks: tuple[int, ...] = ()
+    """The numbers of the last `expect` steps that still hold at its end."""
+    holds_after_first_run: bool = False
+    """The expectation of a program that exits by itself does not need its second run."""
+    ready_s: dict[str, float] = field(default_factory=dict)
+    """How long each replica took to become ready for the first time."""
+    usual_starts: dict[str, Start] = field(default_factory=dict)
+    """The start of each replica that sends requests before the first step."""
+    longer_starts: dict[str, Start] = field(default_factory=dict)
+    """Of a `StartTest`: the starts that are longer than was known."""
+    held: set[str] = field(default_factory=set)
+    """Of a run in lockstep: the services' ports and files that another run could use too."""
+    live_updates: set[int] = field(default_factory=set)
+    """The revisions at which an object that is not being deleted has changed."""
+    deletions: dict[int, Deletion] = field(default_factory=dict)
+    """The revisions at which a terminating object has changed or gone."""
+    progress: list[StepProgress] = field(default_factory=list)
+    stuck: list[Sign] = field(default_factory=list)
+    """Both only of a `FirstRun`."""
+
     def step_seconds(self, number: int) -> float:
         """Return how long a step took."""
         if number in self.tests:
@@ -345,13 +331,42 @@ class RunResult:
         is_known = 0 < number < len(times)
         return max(0.0, times[number] - times[number - 1]) / 1e3 if is_known else 0.0
 
-    def seconds_into_action(self, time_ms: float) -> float:
-        """Return the time since the beginning of `action_at`; 0 = it is before the first step."""
-        began_ms = self.steps[max(0, self.action_at(time_ms) - 1)].time_ms
-        return max(0.0, time_ms - began_ms) / 1e3
-
     def sent_at_start(self, replica: str) -> int:
         """Return how many requests a replica has sent before the first step."""
-        return count_requests(
-            takewhile(lambda it: not self.step_at(it.time_ms), self.records), replica
-        )
+        early = takewhile(lambda it: not self.step_at(it.time_ms), self.records)
+        return count_requests(early, replica)
+
+
+@dataclass(slots=True, kw_only=True)
+class FaultResult(RunResult):
+    """A run with a fault, or with several."""
+
+    injection: Injection | None = None
+    """None = the run has not reached its point."""
+    swept: list[str] = field(default_factory=list)
+    """Of a `Sweep`: the names of the faults that it has injected, in that order."""
+    recovery_s: float = 0.0
+    """The longest time that a step, a service or the objects took to recover after the fault."""
+    renewal_s: float = 0.0
+    """The wait after the last step for a lease whose keep-alive the fault has failed."""
+    retries: list[Retry] = field(default_factory=list)
+    """The first failure of each step that was retried, and later ones with another output."""
+    gave_up_early: bool = False
+    """A step was given up before its timeout (`Wait.SHORTEST`)."""
+    silent: list[str] = field(default_factory=list)
+    """The replicas that have sent no request after their restart."""
+    creations: list[tuple[str, int, int]] = field(default_factory=list)
+    """Objects that were created more or less often than in the clean runs, with both numbers."""
+    deviations: list[Difference] = field(default_factory=list)
+    """Masked values that a step has changed or kept unlike in the clean runs, without damage."""
+
+
+@dataclass(slots=True, kw_only=True)
+class PropertyResult(RunResult):
+    """A run of a property."""
+
+    observations: list[Sequence[Observation]] = field(default_factory=list)
+    """Those of each case that it has performed."""
+
+
+Result = TypeVar("Result", bound=RunResult)

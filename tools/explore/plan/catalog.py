@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.table import FAULTS, FaultName, faults_for, read_fault
 from conclave.tools.explore.model.records import allows_stale
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.plan.choice import Choice, choose_runs
 from conclave.tools.explore.plan.coverage import requests_of
@@ -34,7 +34,7 @@ class Catalog:
     def __init__(
         self,
         scenario: Scenario,
-        clean_runs: Sequence[RunResult],
+        clean_runs: Sequence[CleanResult],
         points: Points,
         choice: Choice,
         cases: Mapping[PlannedRun, Case] = MappingProxyType({}),

@@ -24,7 +24,7 @@ from conclave.tools.explore.faults.table import (
 )
 from conclave.tools.explore.model.properties import ALL, PROPERTIES, PropertyName, read_properties
 from conclave.tools.explore.model.records import CHANGES, STEP
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.plan.order import most_promising_first
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -174,7 +174,7 @@ def with_properties(scenario: Scenario, given: Collection[str], choice: Choice) 
 
 
 def choose_runs(
-    scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint], choice: Choice
+    scenario: Scenario, clean: CleanResult, points: Sequence[SeenPoint], choice: Choice
 ) -> list[PlannedRun]:
     """Return the runs in their order. `catalog` resolves the selectors."""
     supported = faults_for(scenario)
@@ -192,7 +192,7 @@ def choose_runs(
 
 
 def _places(
-    scenario: Scenario, clean: RunResult, points: Sequence[SeenPoint]
+    scenario: Scenario, clean: CleanResult, points: Sequence[SeenPoint]
 ) -> Iterator[tuple[Point, Record | None, int]]:
     """Yield each point with its record and its step."""
     for step, begin in enumerate(clean.steps, 1):

@@ -16,7 +16,7 @@ from conclave.tools.explore.model.records import (
     is_event_object,
     resource_of,
 )
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 
 Reason: TypeAlias = Literal[
     "discovery",
@@ -64,7 +64,7 @@ class LeftOut(msgspec.Struct, frozen=True):
     """The verbs and resources of those writes, such as `update pods`."""
 
 
-def fixed_reason(record: Record, run: RunResult) -> Reason | None:
+def fixed_reason(record: Record, run: CleanResult) -> Reason | None:
     """Return why a request is never a point; None = it may be one."""
     if record.verb in DISCOVERY:
         return "discovery"
@@ -75,13 +75,13 @@ def fixed_reason(record: Record, run: RunResult) -> Reason | None:
     return "after-end" if record.time_ms > run.ended_ms else None
 
 
-def requests_of(run: RunResult) -> list[Record]:
+def requests_of(run: CleanResult) -> list[Record]:
     """Return the records of a run that may be points."""
     return [it for it in _sent(run.records) if not fixed_reason(it, run)]
 
 
 def count_left_out(
-    runs: Sequence[RunResult], reasons: Iterable[tuple[Record, Reason]]
+    runs: Sequence[CleanResult], reasons: Iterable[tuple[Record, Reason]]
 ) -> list[LeftOut]:
     """Count what is left out of the first run, and what only other runs have.
 
@@ -112,7 +112,7 @@ def count_left_out(
     ]
 
 
-def _count_kinds(run: RunResult) -> Counter[tuple[str, bool]]:
+def _count_kinds(run: CleanResult) -> Counter[tuple[str, bool]]:
     return Counter((_title(each), is_change(each)) for each in requests_of(run))
 
 

@@ -22,7 +22,7 @@ from conclave.tools.explore.model.records import (
     without_numbers,
     without_ordinals,
 )
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.plan.planned_run import PlannedRun
 
 FIRST_PASS_FAULTS: Final[Sequence[FaultName]] = ("crash", "lost", "reject", "down", "gap")
@@ -51,7 +51,7 @@ class Stage(IntEnum):
     REPETITION = auto()
 
 
-def most_promising_first(runs: Runs, clean: RunResult) -> list[PlannedRun]:
+def most_promising_first(runs: Runs, clean: CleanResult) -> list[PlannedRun]:
     """Sort runs by cause and stage. Within a stage, the steps take turns. Within a step, the keys
     do, or the resources on Kubernetes. The order of `runs` breaks ties."""
     ranks = _ranks(runs, clean)
@@ -65,7 +65,7 @@ def most_promising_first(runs: Runs, clean: RunResult) -> list[PlannedRun]:
     return sorted(runs, key=lambda it: (ranks[it], step_turns[it], steps[it]))
 
 
-def first_pass(runs: Runs, clean: RunResult) -> set[PlannedRun]:
+def first_pass(runs: Runs, clean: CleanResult) -> set[PlannedRun]:
     """Return the runs of the first pass."""
     ranks = _ranks(runs, clean)
     return {run for run in runs if ranks[run] <= (Cause.STEP, Stage.GAP)}
@@ -80,7 +80,7 @@ def _turns(groups: Iterable[tuple[PlannedRun, object]]) -> dict[PlannedRun, int]
     return turns
 
 
-def _ranks(runs: Runs, clean: RunResult) -> dict[PlannedRun, tuple[Cause, Stage]]:
+def _ranks(runs: Runs, clean: CleanResult) -> dict[PlannedRun, tuple[Cause, Stage]]:
     records = sorted(dict.fromkeys(filter(None, runs.values())), key=lambda it: it.time_ms)
     different = {*_different_requests(records, clean), *_causing_events(records, clean)}
     gaps = set(_first_gaps(runs))
@@ -98,7 +98,7 @@ def _ranks(runs: Runs, clean: RunResult) -> dict[PlannedRun, tuple[Cause, Stage]
     return ranks
 
 
-def _cause(record: Record, clean: RunResult) -> Cause:
+def _cause(record: Record, clean: CleanResult) -> Cause:
     if is_renewal(record):
         return Cause.HEARTBEAT
     return Cause.STEP if clean.step_at(record.time_ms) else Cause.START
@@ -114,7 +114,7 @@ def _stage(planned: PlannedRun, record: Record) -> Stage:
     return Stage.ERROR_OR_DOWN if planned.fault in ("lost", "reject") else Stage.STEP_OR_WRITE
 
 
-def _different_requests(records: Iterable[Record], clean: RunResult) -> Iterator[Record]:
+def _different_requests(records: Iterable[Record], clean: CleanResult) -> Iterator[Record]:
     """Yield the requests that neither repeat one of their step, nor are its sibling."""
     earlier = defaultdict[object, list[Record]](list)
     for it in (each for each in records if each.verb != EVENT):
@@ -136,7 +136,7 @@ def _repeats(record: Record, earlier: Record) -> bool:
     return without_numbers(own) == without_numbers(other)
 
 
-def _causing_events(records: Iterable[Record], clean: RunResult) -> Iterator[Record]:
+def _causing_events(records: Iterable[Record], clean: CleanResult) -> Iterator[Record]:
     """Yield each step's first event of each resource that may have caused a write."""
     changes = list(filter(is_change, clean.records))
     own = {(it.service, it.revision) for it in changes if it.revision}

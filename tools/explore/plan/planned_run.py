@@ -21,7 +21,7 @@ from conclave.tools.explore.faults.fault import Fault, Wording
 from conclave.tools.explore.faults.table import FaultName, faults_at, read_fault
 from conclave.tools.explore.model.properties import PROPERTIES, PropertyName
 from conclave.tools.explore.model.records import CHANGES, STEP
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.server import Server
 from conclave.tools.explore.properties.table import BY_NAME
 
@@ -59,7 +59,7 @@ class PlannedRun(NamedTuple):
         """The number of the step that is its point; 0 = the point is a request or an event."""
         return int(self.point.key) if self.point.verb == STEP else 0
 
-    def causing_step(self, record: Record | None, clean: RunResult) -> int:
+    def causing_step(self, record: Record | None, clean: CleanResult) -> int:
         """Return the step that causes its point, whose record in `clean` is given."""
         if self.point.as_of is not None:
             return self.point.step or 0

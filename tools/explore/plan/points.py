@@ -30,7 +30,7 @@ from conclave.tools.explore.model.records import (
     without_numbers,
     words_of,
 )
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.plan.coverage import (
     CONTENTS_IN_STEP_MAX,
     LeftOut,
@@ -101,7 +101,7 @@ def occurrences(point: Point, records: Sequence[Record], owners: Mapping[str, st
 
 
 def find_points(
-    runs: Sequence[RunResult], owners: Mapping[str, str], hide: Callable[[str], str]
+    runs: Sequence[CleanResult], owners: Mapping[str, str], hide: Callable[[str], str]
 ) -> Points:
     """Return the points of clean runs.
 
@@ -136,7 +136,7 @@ def find_points(
 
 
 def _series(
-    runs: Sequence[RunResult], owners: Mapping[str, str], hide: Callable[[str], str]
+    runs: Sequence[CleanResult], owners: Mapping[str, str], hide: Callable[[str], str]
 ) -> Iterator[tuple[Point, list[Record], list[list[Record]]]]:
     """Yield each pattern of keys, the first run's requests that it names, and each run's requests
     that fit it. A key may fit a pattern, and be a point by its own name."""
@@ -168,7 +168,7 @@ def _write_rows(
     point: Point,
     own: Sequence[Record],
     fitting: Sequence[Sequence[Record]],
-    runs: Sequence[RunResult],
+    runs: Sequence[CleanResult],
     points: Points,
 ) -> dict[Point, Row]:
     """Name each write by its number if that is reliable, and else by its step. Both names are added
@@ -195,7 +195,7 @@ def _write_rows(
     return rows
 
 
-def _first_of_kinds(rows: Mapping[Point, Row], runs: Sequence[RunResult]) -> set[Point]:
+def _first_of_kinds(rows: Mapping[Point, Row], runs: Sequence[CleanResult]) -> set[Point]:
     """Choose the first two requests, the last one, and the first one of each step, replica and
     form."""
     firsts = dict[object, Point]()
@@ -211,13 +211,13 @@ def _first_of_kinds(rows: Mapping[Point, Row], runs: Sequence[RunResult]) -> set
     return chosen
 
 
-def _kind_of(record: Record, run: RunResult) -> tuple[object, ...]:
+def _kind_of(record: Record, run: CleanResult) -> tuple[object, ...]:
     step = 0 if is_renewal(record) else run.step_at(record.time_ms)
     return record.service, step, record.group, without_numbers(words_of(record))
 
 
 def _with_new_content(
-    rows: Mapping[Point, Row], runs: Sequence[RunResult], new_writes: Collection[Record]
+    rows: Mapping[Point, Row], runs: Sequence[CleanResult], new_writes: Collection[Record]
 ) -> set[Point]:
     """Choose the requests that differ from earlier ones, even if only in a number."""
     by_step = defaultdict[int, list[Point]](list)
@@ -237,7 +237,7 @@ def _content_of(record: Record) -> tuple[str, bool]:
     return record.content or record.request, is_change(record)
 
 
-def _new_writes(run: RunResult) -> Iterator[Record]:
+def _new_writes(run: CleanResult) -> Iterator[Record]:
     """Yield the changes that do not repeat the last change of their key. The API server stores no
     repetition, so each of its changes has something new, if only a timestamp."""
     last = dict[tuple[str, str], tuple[str, str]]()

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection
 
 from conclave.cluster.model.point import Point, pastable
 from conclave.tools.explore.model.properties import PropertyName
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case, CleanObjects
 from conclave.tools.explore.properties.repair import Repair
@@ -24,7 +24,7 @@ from conclave.tools.explore.properties.table import BY_NAME
 
 
 def property_runs(
-    clean: RunResult,
+    clean: CleanResult,
     objects: CleanObjects,
     names: Collection[PropertyName],
     hide: Callable[[str], str],

@@ -6,15 +6,9 @@ from collections.abc import Iterator
 
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.panic import Panic
-from conclave.tools.explore.model.result import RunResult, Symptom
-from conclave.tools.explore.properties.cases import (
-    Case,
-    CleanObjects,
-)
-from conclave.tools.explore.properties.property import (
-    Actions,
-    Property,
-)
+from conclave.tools.explore.model.result import CleanResult, Symptom
+from conclave.tools.explore.properties.cases import Case, CleanObjects
+from conclave.tools.explore.properties.property import Actions, Property
 from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
 
@@ -30,7 +24,7 @@ class Alive(Property):
     def cases(self, clean: CleanObjects) -> Iterator[Case]:
         yield Case(name=self.name, after=clean.last_step)
 
-    def point(self, case: Case, clean: RunResult) -> tuple[str, str]:
+    def point(self, case: Case, clean: CleanResult) -> tuple[str, str]:
         return "in", "all steps"
 
     def act(self, run: Actions, case: Case) -> Iterator[Observation]:

@@ -16,9 +16,7 @@ from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.importance import by_importance
 from conclave.tools.explore.objects.whole import whole_text
-from conclave.tools.explore.properties.cases import (
-    Case,
-)
+from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
@@ -31,10 +29,10 @@ def checked(case: Case, seen: Observation, selection: Selection) -> Observation:
         choices = {it: text for it in seen.wrong if (text := rules.choice(case, seen, it))}
         if choices:
             first = by_importance(list(choices))[0]
-            remark = Remark("choice", f"{choices[first]}: {first.object}")
-            seen = replace(
-                seen, wrong=[it for it in seen.wrong if it not in choices], remark=remark
-            )
+            kind, child = choices[first], first.object
+            remark = Remark("choice", f"{kind}: {child}", kind, child, round(1e3 * seen.waited_s))
+            wrong = [each for each in seen.wrong if each not in choices]
+            seen = replace(seen, wrong=wrong, remark=remark)
     return seen
 
 

@@ -8,7 +8,7 @@ from typing import ClassVar, NamedTuple, Protocol, TypeAlias
 
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import PropertyName, Remark
-from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.result import CleanResult, Symptom
 from conclave.tools.explore.objects.children import Children, Place
 from conclave.tools.explore.objects.compare import Difference, shown
 from conclave.tools.explore.objects.snapshot import Snapshot
@@ -100,7 +100,7 @@ class Property(ABC):
     def cases(self, clean: CleanObjects) -> Iterator[Case]:
         """Yield its cases."""
 
-    def point(self, case: Case, clean: RunResult) -> tuple[str, str]:
+    def point(self, case: Case, clean: CleanResult) -> tuple[str, str]:
         """Return the two parts of a run's name that follow the property."""
         return "of", case.subject
 

@@ -6,19 +6,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from conclave.tools.explore.model.observation import Observation
-from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.result import CleanResult, Symptom
 from conclave.tools.explore.model.waits import NO_WRITE_S
 from conclave.tools.explore.objects.children import kind_in
 from conclave.tools.explore.objects.compare import UID, Difference
-from conclave.tools.explore.properties.cases import (
-    Case,
-    CleanObjects,
-)
-from conclave.tools.explore.properties.property import (
-    Actions,
-    Property,
-    Words,
-)
+from conclave.tools.explore.properties.cases import Case, CleanObjects
+from conclave.tools.explore.properties.property import Actions, Property, Words
 from conclave.tools.scenario.secret.hiding import Hide
 
 
@@ -35,7 +28,7 @@ class Quiet(Property):
         for step in clean.steps:
             yield Case(name=self.name, after=step.end, is_late=step is not clean.steps[0])
 
-    def point(self, case: Case, clean: RunResult) -> tuple[str, str]:
+    def point(self, case: Case, clean: CleanResult) -> tuple[str, str]:
         return "after", f"step {clean.action_of(case.after)}"
 
     def act(self, run: Actions, case: Case) -> Iterator[Observation]:

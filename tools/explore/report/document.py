@@ -54,9 +54,12 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     `unclear`: a test has failed, and may show either that or a bug. Or objects are wrong, and
     something other than a bug may explain that.
     `choice`: with `properties: standard`, it shows a choice of design."""
+    reason: str = ""
+    """Why it has this outcome; may be empty if it has passed."""
+    command: str = ""
+    """If it is flaky, unclear or a suspect: repeats it."""
     note: str = ""
-    """Why it has this outcome; may be empty if it has passed. If it is flaky, unclear or a
-    suspect, a second line has the command that repeats it."""
+    """Both, each in its own line. Only `explained` sets these three."""
     output: tuple[str, ...] = ()
     """If it is `injected-error` or `unclear`: the test's own lines, or the wrong object."""
     test: str = ""
@@ -96,6 +99,11 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     program_changed: bool = False
     """It was taken over from a search with another `program_digest`."""
 
+    def explained(self, reason: str, command: str = "") -> RunRow:
+        """Return the row with another reason."""
+        note = f"{reason}\n{command}" if command else reason
+        return replace(self, reason=reason, command=command, note=note)
+
     @property
     def title(self) -> str:
         """Its name in a report."""
@@ -115,9 +123,8 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
         """Return the row as it counts for this program."""
         if not self.is_outdated:
             return self
-        return replace(
-            self, outcome="left", note="", output=(), remark=None, panics=(), duration_ms=0.0
-        )
+        row = self.explained("")
+        return replace(row, outcome="left", output=(), remark=None, panics=(), duration_ms=0.0)
 
     @property
     def is_decided(self) -> bool:

@@ -9,7 +9,13 @@ from typing import Final, Literal
 from conclave.cluster.model.point import escaped, pastable
 from conclave.cluster.model.trace import CUT, EVENT, Record
 from conclave.tools.explore.model.records import CHANGES, is_routine, missing_rules, without_numbers
-from conclave.tools.explore.model.result import Injection, RunResult, Symptom
+from conclave.tools.explore.model.result import (
+    CleanResult,
+    FaultResult,
+    Injection,
+    RunResult,
+    Symptom,
+)
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import occurrences
@@ -45,9 +51,9 @@ class Explanation:
         self,
         scenario: Scenario,
         target: Target,
-        run: RunResult,
+        run: FaultResult,
         injection: Injection,
-        clean: RunResult,
+        clean: CleanResult,
         write: Record | None = None,
     ) -> None:
         self._scenario = scenario
@@ -77,7 +83,7 @@ class Explanation:
         repeated = (
             f"{self._scenario.title_of(step)} was retried after: {error.splitlines()[-1]}"
             for step, error in sorted(first_errors.items())
-            if not symptom.text.startswith(f"{self._scenario.title_of(step)} ")
+            if step != symptom.step
             and not self._scenario.is_one_shot  # the log has the output of its first run
         )
         leases = dict.fromkeys([*self._run.leases.revoked, *self._run.leases.notes])

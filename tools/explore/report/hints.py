@@ -6,7 +6,7 @@ from typing import Final
 
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.model.records import missing_rules
-from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.result import CleanResult, Symptom
 
 CLEAN_HINT: Final = "make the scenario pass without a fault"
 SETUP_HINT: Final = "make 'setup' succeed; it runs before any service has started"
@@ -20,7 +20,7 @@ READY_HINT: Final = (
 )
 
 
-def clean_run_hint(backend: Backend, symptom: Symptom, run: RunResult) -> str:
+def clean_run_hint(backend: Backend, symptom: Symptom, run: CleanResult) -> str:
     """Return what the user should try."""
     scenario = backend.scenario
     if denied := missing_rules(run.records):
@@ -29,7 +29,7 @@ def clean_run_hint(backend: Backend, symptom: Symptom, run: RunResult) -> str:
         return "; ".join(filter(None, (backend.hint_for(run.log), READY_HINT)))
     if hint := backend.hint_for([*symptom.detail, *run.log]):
         return hint
-    if symptom.text.startswith(f"{scenario.title_of(0)} "):
+    if symptom.step == 0:
         return SETUP_HINT
     if symptom.kind == "unknown":  # a missing 'ready' check does not explain it
         return CLEAN_HINT

@@ -18,7 +18,13 @@ from conclave.tools.explore.model.records import (
     unreadable_connections,
     without_numbers,
 )
-from conclave.tools.explore.model.result import FailedRetry, Retry, RunResult
+from conclave.tools.explore.model.result import (
+    CleanResult,
+    FailedRetry,
+    FaultResult,
+    Retry,
+    RunResult,
+)
 from conclave.tools.explore.model.waits import SETTLE_S
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.objects.compare import Difference
@@ -158,7 +164,7 @@ class Notes:
         elif has_passed:
             self._retries[retry.identity].append((name, retry))
 
-    def take_passed(self, planned: PlannedRun, run: RunResult) -> None:
+    def take_passed(self, planned: PlannedRun, run: FaultResult) -> None:
         """Take the run that has let a fault pass."""
         if run.symptom:
             self._explained[run.symptom.text].append(str(planned))
@@ -197,13 +203,13 @@ class Notes:
         for record in run.records:
             if record.undecoded or record.verb == DROPPED:
                 self._unread.setdefault((record.service, record.verb), record)
-        if not isinstance(kind, FaultRun):
+        if not (isinstance(kind, FaultRun) and isinstance(run, FaultResult)):
             self._take_clean(kind, run)
         elif run.injection and not isinstance(kind, Reference | Sweep):
             self._take_fault_run(kind.target, run)
 
     def _take_clean(self, kind: RunKind, run: RunResult) -> None:
-        self._slow.update(run.longer_starts)
+        self._slow.update(run.longer_starts if isinstance(run, CleanResult) else ())
         if isinstance(kind, RetryTest) and not run.symptom:
             self._unrepeatable |= {each.step: each for each in run.failed_retries}
         # A fault may end a connection before its first request, so only clean runs count.
@@ -212,7 +218,7 @@ class Notes:
         for name, length_ms in run.two_leaders_ms.items():
             self._clean_two_leaders_ms[name] = max(self._clean_two_leaders_ms[name], length_ms)
 
-    def _take_fault_run(self, target: Target, run: RunResult) -> None:
+    def _take_fault_run(self, target: Target, run: FaultResult) -> None:
         """Of the runs with the same form of a fault, the first one counts."""
         if target in self._taken:
             return
@@ -227,7 +233,7 @@ class Notes:
         for title, found, usual in run.creations:
             self._creations[title].append((str(planned), found, usual))
 
-    def collected(self, clean: RunResult, rows: Sequence[RunRow] = ()) -> list[Note]:
+    def collected(self, clean: CleanResult, rows: Sequence[RunRow] = ()) -> list[Note]:
         """Return all notes so far."""
         of_backend = self._backend.notes(clean) if requests_of(clean) else ()
         texts = (
@@ -251,7 +257,7 @@ class Notes:
         secrets = secrets_of(self._scenario.drill) | clean.secrets
         return [each._replace(text=secrets.hide(each.text)) for each in notes]
 
-    def _of_plan(self, clean: RunResult) -> Iterator[str]:
+    def _of_plan(self, clean: CleanResult) -> Iterator[str]:
         if unused := self._scenario.unused:
             yield f"explore does not use {', '.join(unused)}"
         seen = {self._scenario.owners[each.service] for each in requests_of(clean)}
@@ -273,7 +279,7 @@ class Notes:
         if texts:
             yield f"only the repetition counts, unless --fail-on TEXT matches; {AS_TEST}"
 
-    def _of_slow_starts(self, clean: RunResult) -> Iterator[str]:
+    def _of_slow_starts(self, clean: CleanResult) -> Iterator[str]:
         for replica, start in sorted(clean.usual_starts.items()):
             if replica in self._slow and start.took_s > SETTLE_S:
                 took = format_measured(1e3 * start.took_s)
@@ -355,7 +361,7 @@ class Notes:
             f" {' | '.join([first, *others[-OUTPUT_LINES:]])}"
         )
 
-    def _of_permissions(self, clean: RunResult) -> Iterator[str]:
+    def _of_permissions(self, clean: CleanResult) -> Iterator[str]:
         usual = missing_rules(clean.records)
         yield from (f"a request is denied without a fault: {text}" for text in usual)
         for text, runs in self._denied.items():

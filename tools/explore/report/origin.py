@@ -135,7 +135,7 @@ def origin_from(reports: Iterable[SearchReport], scenario: str, program: str) ->
     """
     reports = list(reports)
     results = [
-        (row, _finding_of(row, report))
+        (_upgraded(row), _finding_of(row, report))
         for report in reports
         for row in (*report.runs, *report.other_runs)
         if row.outcome != "left" or (row.swept and report.program_digest == program)
@@ -145,6 +145,12 @@ def origin_from(reports: Iterable[SearchReport], scenario: str, program: str) ->
     newest = {row.title: (row, finding) for row, finding in results}.values()
     findings = {row.title: finding for row, finding in newest if finding}
     return Origin(scenario, program, [row for row, _ in newest], findings, EarlierPlan(reports))
+
+
+def _upgraded(row: RunRow) -> RunRow:
+    """Earlier versions have written only `note`."""
+    reason, _, command = row.note.partition("\n")
+    return row if row.reason else row.explained(reason, command)
 
 
 def _finding_of(row: RunRow, report: SearchReport) -> Finding | None:

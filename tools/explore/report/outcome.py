@@ -9,12 +9,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.model.result import Inconclusive, NothingToTest
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.report.document import RunRow, SearchOutcome
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.tally import Tally
 from conclave.tools.explore.report.view.extent import change_text
+from conclave.tools.explore.report.view.reasons import reason_text
 from conclave.tools.explore.verdict.rule import RunVerdict
 
 LIST: Final = "conclave explore --list"
@@ -91,8 +93,7 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
     }
     suspects = [row for row in tally.rows.values() if row.outcome == "suspect"]
     if suspects and not any(each.finding for each in verdicts.values()):
-        command = suspects[0].note.rpartition("\n")[2]
-        raise Inconclusive("the time was up before a suspect was confirmed", command)
+        raise Inconclusive("the time was up before a suspect was confirmed", suspects[0].command)
     outcome = search_outcome(
         {**kept_verdicts, **verdicts}, selections, has_test=catalog.scenario.has_test
     )
@@ -136,8 +137,9 @@ def search_outcome(
             name, verdict = performed[0], verdicts[performed[0]]
             if verdict.outcome == "not-reached":
                 raise Inconclusive(f"the fault was not injected: {name}", LIST)
+            detail = [reason_text(verdict, is_of_property=name.startswith(PROPERTIES))]
             if verdict.outcome == "skipped":
-                raise Inconclusive(f"the controller is stuck in '{name}'", UNSTICK, [verdict.note])
+                raise Inconclusive(f"the controller is stuck in '{name}'", UNSTICK, detail)
             hint = verdict.hint or INDEPENDENT
-            raise Inconclusive(f"the fault was not tested: {name}", hint, [verdict.note])
+            raise Inconclusive(f"the fault was not tested: {name}", hint, detail)
     return "passed"

@@ -49,8 +49,7 @@ class Origin:
 def hidden_row(row: RunRow, hide: Hide) -> RunRow:
     """Return an earlier result without the secrets and hashes that version 0.6.0 has left in it."""
     return replace(
-        row,
-        note=without_hashes(hide(row.note)),
+        row.explained(without_hashes(hide(row.reason)), hide(row.command)),
         symptom=without_hashes(hide(row.symptom)),
         retries=tuple(hidden_texts(each, hide) for each in row.retries),
         panics=tuple(hidden_texts(each, hide) for each in row.panics),
@@ -122,8 +121,8 @@ class EarlierResults:
         if row.outcome not in ("failed", "suspect", "accepted", "unclear"):
             return row
         if entries := self._acceptance.entries_for(row.planned, row.symptom, row.short_symptom):
-            return replace(row, outcome="accepted", note=entries[0].reason, accept=())
+            return replace(row.explained(entries[0].reason), outcome="accepted", accept=())
         if row.outcome == "unclear":
             return row
-        note = f"it failed in an earlier search, and was not repeated yet: {row.symptom}"
-        return replace(row, outcome="suspect", note=note)
+        reason = f"it failed in an earlier search, and was not repeated yet: {row.symptom}"
+        return replace(row.explained(reason), outcome="suspect")

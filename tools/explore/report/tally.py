@@ -27,6 +27,8 @@ from conclave.tools.explore.report.finding import Explanation, property_finding
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.resume import EarlierResults, Origin
 from conclave.tools.explore.report.symptom_pattern import pattern_of
+from conclave.tools.explore.report.view.reasons import output_lines, reason_text, withdrawal_text
+from conclave.tools.explore.verdict.reasons import Waited
 from conclave.tools.explore.verdict.rule import Evidence, RunVerdict
 from conclave.tools.explore.verdict.task import Task
 
@@ -135,11 +137,11 @@ class Tally:
         """Take a task that is swept, has become a suspect, or has a result."""
         if (verdict := task.result) is not None:
             self._take_verdict(task, verdict)
-            self._withdraw_suspects(verdict)
+            self._withdraw_suspects(task)
         elif (suspect := task.suspect) is not None:
-            symptom = suspect.evidence.symptom
-            note = f"{symptom.text}, and the search ended before confirming it"
-            self._set_row(task, RunVerdict("suspect", note, symptom=symptom))
+            mismatch, symptom = suspect.evidence.run.mismatch, suspect.evidence.symptom
+            waited = Waited(mismatch.waited_s if mismatch and mismatch.differences else 0.0)
+            self._set_row(task, RunVerdict("suspect", waited, symptom=symptom))
             if suspect.subject not in self._shown:
                 shown = self._explain(task, 0, suspect.evidence)
                 self._shown[suspect.subject] = task, shown
@@ -148,13 +150,16 @@ class Tally:
             row, subject = self.rows[task.planned], task.lead.subject if task.lead else ""
             self.rows[task.planned] = replace(row, swept=task.is_swept, sweep_subject=subject)
 
-    def _withdraw_suspects(self, last: RunVerdict) -> None:
+    def _withdraw_suspects(self, last: Task) -> None:
         held = {it.subject for it in self.rows.values() if it.outcome in ("suspect", "failed")}
         for subject, (task, shown) in list(self._shown.items()):
             # A finding may have another subject, if the objects have changed during the long wait.
             if subject not in held and self.rows[task.planned].outcome != "failed":
                 del self._shown[subject]
-                self._listener.withdrawn(shown, _why_not(task.result or last))
+                decided = task if task.result else last
+                assert decided.result is not None
+                reason = self.rows[decided.planned].reason
+                self._listener.withdrawn(shown, withdrawal_text(decided.result, reason))
 
     def _text_of(self, symptom: Symptom) -> str:
         return symptom_text(symptom, self._directory)
@@ -183,7 +188,7 @@ class Tally:
         for run in verdict.passed:
             self._notes.take_passed(planned, run)
         if verdict.passed and task.discarded and task.discarded.outcome == "flaky":
-            self._notes.take_disturbed(planned, task.discarded.note)
+            self._notes.take_disturbed(planned, reason_text(task.discarded, is_of_property=False))
         if verdict.evidence is not None:
             texts = map(self._text_of, verdict.evidence.repetitions)
             self._patterns[verdict.finding] = pattern_of(texts)
@@ -198,7 +203,7 @@ class Tally:
         explanation = Explanation(
             catalog.scenario,
             task.target,
-            evidence.run,
+            evidence.fault_run,
             evidence.injection,
             catalog.clean,
             catalog.points.write_at(planned.point),
@@ -209,21 +214,19 @@ class Tally:
         return finding
 
     def _set_row(self, task: Task, verdict: RunVerdict, **more: Any) -> None:
-        planned, note = task.planned, verdict.note
-        if verdict.outcome in ("flaky", "suspect", "unclear"):
-            note += f"\n{self._command_for(str(planned))}"
+        planned, is_open = task.planned, verdict.outcome in ("flaky", "suspect", "unclear")
+        reason = reason_text(verdict, is_of_property=planned.is_of_property)
         self.rows[planned] = RunRow(
             name=str(planned),
             fault=planned.fault,
             point=planned.point,
             outcome=verdict.outcome,
-            note=note,
             finding=verdict.finding,
             duration_ms=round(1e3 * task.spent_s),
             symptom=self._text_of(verdict.symptom) if verdict.symptom else "",
             subject=verdict.symptom.subject if verdict.symptom else "",
             remark=verdict.remark,
-            output=verdict.output,
+            output=output_lines(verdict),
             first_pass=self.rows[planned].first_pass,
             short_symptom=self._short_text_of(verdict.symptom) if verdict.symptom else "",
             panics=tuple(task.panics),
@@ -231,19 +234,4 @@ class Tally:
             performed=rfc3339(datetime.now(UTC)),
             program_digest=self._origin.program_digest,
             **more,
-        )
-
-
-def _why_not(verdict: RunVerdict) -> str:
-    """Return why a suspect is not a finding."""
-    if verdict.outcome == "accepted":
-        return f"the scenario accepts it: {verdict.note}"
-    if verdict.outcome == "unclear" and verdict.symptom:
-        return "it is unclear, and the summary says why"
-    if verdict.outcome == "choice" or (verdict.remark and verdict.remark.skips):
-        return verdict.note
-    if verdict.outcome in ("injected-error", "unclear"):
-        return verdict.note or "with more time, the test shows only the injected error"
-    if verdict.outcome == "passed":
-        return verdict.note or "it passed when it was repeated"
-    return "the failure did not repeat, or occurs without the fault too"
+        ).explained(reason, self._command_for(str(planned)) if is_open else "")

@@ -13,11 +13,11 @@ from math import inf
 
 from conclave.cluster.model.trace import EVENT, Record
 from conclave.tools.explore.model.records import WRITES, is_idle, is_routine, without_numbers
-from conclave.tools.explore.model.result import Injection, RunResult
+from conclave.tools.explore.model.result import CleanResult, Injection, RunResult
 
 
 def unsent_writes(
-    clean: RunResult, point: Record, run: RunResult, kill: Injection
+    clean: CleanResult, point: Record, run: RunResult, kill: Injection
 ) -> Iterator[Record]:
     """Yield the writes that follow the point in a clean run, and that the killed process lacks."""
     usual = _until_next_start(clean, point.service, point.time_ms)
@@ -37,7 +37,7 @@ def unsent_writes(
             yield write
 
 
-def _of_next_step(clean: RunResult, later: Sequence[Record], run: RunResult) -> Iterator[Record]:
+def _of_next_step(clean: CleanResult, later: Sequence[Record], run: RunResult) -> Iterator[Record]:
     """Yield the records of the next step, without those that it has caused itself."""
     step = clean.action_at(later[0].time_ms)
     records = [it for it in later if clean.action_at(it.time_ms) == step and not is_routine(it)]

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import Final
@@ -22,7 +21,14 @@ from conclave.tools.explore.backend.kube.writes import (
     live_updates,
     written_by_step,
 )
-from conclave.tools.explore.model.result import Failed, Mismatch, RunResult, Symptom
+from conclave.tools.explore.model.result import (
+    CleanResult,
+    Failed,
+    FaultResult,
+    Mismatch,
+    RunResult,
+    Symptom,
+)
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import FAULT_QUIET_S, LEARN_QUIET_S, SHORT_WAIT_S
 from conclave.tools.explore.model.words import counted, first_few
@@ -111,18 +117,15 @@ class Comparison:
         self._secrets = Secrets()
         self.observer = Observer(cluster) if isinstance(kind, FirstRun) else None
 
-    def with_share(self, result: RunResult) -> RunResult:
-        """Return a result with what the comparisons have shown."""
-        return replace(
-            result,
-            symptom=result.symptom or self._unclear,
-            mismatch=self._mismatch,
-            creations=self._creations,
-            deviations=self._deviations,
-            live_updates=live_updates(write for _, write in self._writes),
-            deletions=deletions(self._writes),
-            secrets=result.secrets | self._secrets,
-        )
+    def add_share(self, result: RunResult) -> None:
+        """Add what the comparisons have shown."""
+        result.symptom, result.mismatch = result.symptom or self._unclear, self._mismatch
+        result.secrets |= self._secrets
+        if isinstance(result, FaultResult):
+            result.creations, result.deviations = self._creations, self._deviations
+        elif isinstance(result, CleanResult):
+            result.live_updates = live_updates(write for _, write in self._writes)
+            result.deletions = deletions(self._writes)
 
     def begin(self) -> None:
         """The run's set-up is complete."""

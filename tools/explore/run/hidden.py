@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Final
 
-from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.result import CleanResult, FaultResult, Result, Symptom
 from conclave.tools.scenario.secret.hiding import Secrets, hidden_texts
 
 TEXTS: Final = ("text", "output", "hint", "facts", "short_facts", "group")
 
 
-def hidden_run(run: RunResult, known: Secrets) -> RunResult:
+def hidden_run(run: Result, known: Secrets) -> Result:
     """Return a result without secrets, but with its exact `records`, `mismatch` and `observations`.
     The search needs those, and hides the ones that it reports.
 
@@ -20,19 +20,22 @@ def hidden_run(run: RunResult, known: Secrets) -> RunResult:
     """
     secrets = known | run.secrets
     hide = secrets.hide
-    return replace(
+    hidden = replace(
         run,
         secrets=secrets,
         symptom=run.symptom and _hidden_symptom(run.symptom, secrets),
-        retries=[hidden_texts(it, hide) for it in run.retries],
         failed_retries=[it._replace(output=hide(it.output)) for it in run.failed_retries],
         exits=[it._replace(reason=hide(it.reason), log=(*map(hide, it.log),)) for it in run.exits],
         panics=[hidden_texts(it, hide) for it in run.panics],
-        progress=[hidden_texts(it, hide) for it in run.progress],
-        stuck=[hidden_texts(it, hide) for it in run.stuck],
         log=tuple(map(hide, run.log)),
         marks=[it._replace(text=hide(it.text)) for it in run.marks],
     )
+    if isinstance(hidden, FaultResult):
+        hidden.retries = [hidden_texts(it, hide) for it in hidden.retries]
+    elif isinstance(hidden, CleanResult):
+        hidden.progress = [hidden_texts(it, hide) for it in hidden.progress]
+        hidden.stuck = [hidden_texts(it, hide) for it in hidden.stuck]
+    return hidden
 
 
 def _hidden_symptom(symptom: Symptom, secrets: Secrets) -> Symptom:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import Future
 from threading import Event, Lock
 
@@ -12,7 +12,7 @@ from conclave.cluster.model.point import TrapFault
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.faults.fault import Recover
 from conclave.tools.explore.model.records import is_change
-from conclave.tools.explore.model.result import Failed, Injection, Retry, RunResult
+from conclave.tools.explore.model.result import Failed, FaultResult, Injection
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.writes import CONTENTS_MAX, WriteMatch
 from conclave.tools.explore.run.comparison import Comparison
@@ -138,10 +138,10 @@ class Injector:
         """Wait until the run cannot go on without the fault's end, and return whether it is so."""
         return self.timeline.clock.wait(self._is_needed, most_s)
 
-    def finish(self, so_far: RunResult, retries: Sequence[Retry]) -> Injection | None:
+    def finish(self, so_far: FaultResult) -> Injection | None:
         """Return the fault's share of the result."""
         self.disarm()
-        self.fault.review(retries)
+        self.fault.review(so_far.retries)
         if self.injection is not None:
             step = so_far.action_at(self.injection.time_ms)
             if step > self._match.last_step:

@@ -1,9 +1,8 @@
 """The kinds of runs. A kind is the input of one run, and a `RunResult` is its output.
 
-without a fault    FirstRun, CleanRun, StartTest, JobCheck, RetryTest, and three kinds of Idle
-with a fault       Survey, Repetition, Reference
-with several       Sweep
-of a property      PropertyTest, Creation
+CleanResult       FirstRun, CleanRun, StartTest, JobCheck, RetryTest, and three kinds of Idle
+FaultResult       Survey, Repetition, Reference, Sweep
+PropertyResult    PropertyTest, Creation
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from typing import Any, NamedTuple
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Fault
 from conclave.tools.explore.model.properties import Remark
-from conclave.tools.explore.model.result import FailedRetry, RunResult
+from conclave.tools.explore.model.result import CleanResult, FailedRetry
 from conclave.tools.explore.model.start import Start, SuspectedPause
 from conclave.tools.explore.model.waits import BATCH_S
 from conclave.tools.explore.objects.compare import Difference
@@ -40,7 +39,7 @@ class Wait(Enum):
 class RunKind:
     """What all kinds have."""
 
-    clean: RunResult = field(default_factory=RunResult)
+    clean: CleanResult = field(default_factory=CleanResult)
     """The first clean run. It is empty for that run itself."""
     revokes: bool = True
     """Whether the run may revoke the long lease of a dead process."""

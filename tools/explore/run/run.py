@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import dropwhile
+from typing import Any
 
 from conclave.cluster.host.log_errors import error_excerpt
 from conclave.cluster.model.errors import ClusterError
@@ -22,9 +23,12 @@ from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.records import longest_ttl_s
 from conclave.tools.explore.model.result import (
+    CleanResult,
     Failed,
+    FaultResult,
     Injection,
     OwnExit,
+    PropertyResult,
     RunResult,
     StepBegin,
     Symptom,
@@ -71,8 +75,8 @@ from conclave.tools.scenario.plan.step import Expect, Restart, Sleep, Step, Stop
 from conclave.tools.terminal.view.trace_marks import Mark, marks_of
 
 
-def perform_run(backend: Backend, kind: RunKind, control: RunControl | None = None) -> RunResult:
-    """Perform one run.
+def perform_run(backend: Backend, kind: RunKind, control: RunControl | None = None) -> Any:
+    """Perform one run, and return the `RunResult` of its kind.
 
     Raises:
         ClusterError: the cluster or the control plane did not start, or cannot be restored.
@@ -114,8 +118,9 @@ class Run:
         if isinstance(kind, PropertyTest) and isinstance(cluster, KubeCluster):
             reactions = Reactions(kind, cluster, services, starts)
             self._tester = Tester(reactions, self._perform_step, self._end_step)
-        self._own = RunResult()
-        """This class's share of the result."""
+        self._clean, self._faulted = CleanResult(), FaultResult()
+        self._own: RunResult = self._faulted if self._injector else self._clean
+        """What this class has seen itself. The kind of the run decides which result counts."""
 
     def perform(self) -> RunResult:
         """Return what the run has shown."""
@@ -160,8 +165,8 @@ class Run:
             self._injector.before_step(0)
         self._starts.start_all()
         if isinstance(self._kind, StartTest):
-            self._own.longer_starts = self._starts.test(self._kind.pauses)
-            if self._own.longer_starts or not self._kind.performs_steps:
+            self._clean.longer_starts = self._starts.test(self._kind.pauses)
+            if self._clean.longer_starts or not self._kind.performs_steps:
                 return False
         try:
             self._await_blocking_fault()
@@ -169,7 +174,7 @@ class Run:
             self._end_step(0)
         finally:  # a failure may be the result of a slow start
             if not self._injector:
-                self._own.usual_starts = self._starts.learn()
+                self._clean.usual_starts = self._starts.learn()
         return True
 
     def _perform_steps(self) -> bool:
@@ -193,7 +198,7 @@ class Run:
             return False
         self._before_step(step, number)
         self._steps.perform(step, number)
-        self._own.steps_s += self._clock.now_s() - begin.time_ms / 1e3
+        self._clean.steps_s += self._clock.now_s() - begin.time_ms / 1e3
         if self._ends_with_test and number == len(self._scenario.drill.steps):
             self._own.ended_ms = self._clock.now_ms()  # nothing would check a later fault
         return True
@@ -232,7 +237,7 @@ class Run:
 
     def _keep_step(self) -> None:
         if self._control.lockstep is not None:
-            self._own.held.update(self._cluster.held())
+            self._clean.held.update(self._cluster.held())
         self._control.keep_step()
 
     def _before_second_run(self, step: OneShot) -> bool:
@@ -254,7 +259,7 @@ class Run:
         if not is_wait(steps[-1]):
             return
         if isinstance(self._kind, FirstRun):
-            self._own.holds_after_first_run = self._steps.holds(steps[-1])
+            self._clean.holds_after_first_run = self._steps.holds(steps[-1])
         elif self._injector and self._injector.fault.outlives_program:
             ended = self._cluster.rows()[step.service]["exit"]
             if self._kind.clean.holds_after_first_run and ended and ended["code"] == 0:
@@ -319,11 +324,11 @@ class Run:
             for number in self._kind.clean.final_checks:
                 self._steps.perform(self._scenario.drill.steps[number - 1], number)
         else:
-            self._own.final_checks = self._lasting_checks()
+            self._clean.final_checks = self._lasting_checks()
         self._await_leaders()
         self._leaders.check_silence()
         self._services.check_exits()
-        self._own.silent = self._starts.silent()
+        self._faulted.silent = self._starts.silent()
         if any(each["type"] == "proxy.exited" for each in self._cluster.events()):
             raise Failed("unknown", "the proxy exited")
 
@@ -335,7 +340,7 @@ class Run:
         if (injection := injector.injection) and injection.replica in self._services.running():
             began_s = self._clock.now_s()
             self._leases.await_renewal(injection.replica, injection.time_ms)
-            self._own.renewal_s = self._clock.now_s() - began_s
+            self._faulted.renewal_s = self._clock.now_s() - began_s
             self._await_recovery()  # it may exit when its lease expires
 
     def _lasting_checks(self) -> tuple[int, ...]:
@@ -373,64 +378,65 @@ class Run:
 
     def _result(self, symptom: Symptom | None) -> RunResult:
         """Put the shares of all parts together."""
-        injection = None
-        if self._injector:
-            injection = self._injector.finish(self._own, self._steps.retries)
-            if injection and self._ends_with_test and 0 < self._own.ended_ms < injection.time_ms:
-                self._injector.miss("the request came only after the test had ended")
-            if symptom and self._injector.fault.has_own_findings:
-                symptom = symptom._replace(fault=self._injector.fault.name)
-        if injection and symptom:  # the idle run has to last as long
-            injection.lasted_s += self._starts.starting_s(self._timeline.waited_s(0.0))
-        exits = self._services.exits()
-        panics = self._panics(exits)
-        if injection and panics and not symptom and Alive.name in self._scenario.properties:
-            symptom = panic_symptom(panics[0])
+        result, exits = self._own, self._services.exits()
+        if self._tester:
+            result = PropertyResult(steps=result.steps, observations=self._tester.observations)
         result = replace(
-            self._own,
+            result,
             symptom=symptom,
-            injection=injection,
-            swept=self._injector.swept if isinstance(self._injector, Sweeper) else [],
             records=self._cluster.records(),
-            other_records=self._cluster.other_records(),
             secrets=self._cluster.secrets(),
-            marks=self._marks(injection),
-            recovery_s=self._timeline.recovery_s,
             starts=self._services.starts(),
-            ready_s=self._services.ready_s,
             exits=exits,
-            panics=panics,
-            observations=self._tester.observations if self._tester else [],
-            tests=self._steps.tests,
-            retries=self._steps.retries,
+            panics=self._panics(exits),
             failed_retries=self._steps.failed_retries,
-            gave_up_early=self._steps.gave_up_early,
             leases=self._leases.long,
             two_leaders_ms=self._leaders.longest_ms,
         )
+        if isinstance(result, FaultResult) and self._injector:
+            self._add_fault(result, self._injector)
         if self._objects:
-            result = self._with_progress(self._objects.with_share(result))
+            self._objects.add_share(result)
+        if isinstance(result, CleanResult):
+            result.other_records, result.tests = self._cluster.other_records(), self._steps.tests
+            result.ready_s = self._services.ready_s
+            self._add_progress(result)
+        result.marks = self._marks()
         return self._with_logs(result)
 
-    def _with_progress(self, result: RunResult) -> RunResult:
+    def _add_fault(self, result: FaultResult, injector: Injector) -> None:
+        result.retries, result.gave_up_early = self._steps.retries, self._steps.gave_up_early
+        result.injection = injection = injector.finish(result)
+        result.swept = injector.swept if isinstance(injector, Sweeper) else []
+        result.recovery_s = self._timeline.recovery_s
+        if injection and self._ends_with_test and 0 < result.ended_ms < injection.time_ms:
+            injector.miss("the request came only after the test had ended")
+        if result.symptom and injector.fault.has_own_findings:
+            result.symptom = result.symptom._replace(fault=injector.fault.name)
+        if injection and result.symptom:  # the idle run has to last as long
+            injection.lasted_s += self._starts.starting_s(self._timeline.waited_s(0.0))
+        elif injection and result.panics and Alive.name in self._scenario.properties:
+            result.symptom = panic_symptom(result.panics[0])
+
+    def _add_progress(self, result: CleanResult) -> None:
         """A step often fails because the operator is stuck, so that step counts too."""
         observer = self._objects and self._objects.observer
         if not (observer and result.steps) or (result.symptom and result.symptom.kind == "unknown"):
-            return result
+            return
         if result.symptom:
             observer.end_step(len(result.steps), has_passed=False)
         else:  # the result is complete, so no request of this becomes a point
             observer.resync(self._timeline.sleep)
-        return replace(result, progress=observer.progress(), stuck=observer.signs(result.panics))
+        result.progress, result.stuck = observer.progress(), observer.signs(result.panics)
 
-    def _marks(self, injection: Injection | None) -> list[Mark]:
+    def _marks(self) -> list[Mark]:
         scenario = self._scenario
         events = dropwhile(lambda it: it["type"] != "service.starting", self._cluster.events())
         marks = marks_of(events, scenario.owners)
         for number, begin in enumerate(self._own.steps, 1):
             title, text = scenario.title_of(number), text_of(scenario.drill.steps[number - 1])
             marks.append(Mark(begin.time_ms, f"{title}: {text}" if text else title))
-        if injection and isinstance(self._kind, FaultRun):
+        if (injection := self._injection()) and isinstance(self._kind, FaultRun):
             marks.append(Mark(injection.time_ms, f"fault: {self._kind.target.planned}"))
         return sorted(marks)
 
@@ -450,9 +456,8 @@ class Run:
             return result
         if self._scenario.has_test and self._scenario.is_one_shot:
             return result  # the symptom has the lines that matter
-        replica = (
-            result.injection.replica if result.injection else next(iter(self._scenario.owners))
-        )
+        injection = self._injection()
+        replica = injection.replica if injection else next(iter(self._scenario.owners))
         if symptom.kind == Alive.name and result.panics[0].replica == replica:
             return replace(result, log=result.panics[0].log)
         others = [each.replica for each in result.exits if each.replica != replica]

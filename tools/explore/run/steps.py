@@ -317,4 +317,4 @@ class Steps:
         # The further lines of an assertion in pytest depend on -v and on the variable CI.
         facts = "\n".join([first, *others[-1:]]) if isinstance(step, Function) else output
         text = f"{self._scenario.title_of(number)} {kind}"
-        return Failed(kind, text, *detail, output=lines[-1], facts=facts)
+        return Failed(kind, text, *detail, output=lines[-1], facts=facts, step=number)

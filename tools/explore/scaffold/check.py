@@ -9,7 +9,7 @@ from typing import Final
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import open_workspace
-from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.result import CleanResult, Symptom
 from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.run.run import perform_run
@@ -22,7 +22,7 @@ ROUNDS_MAX: Final = 3
 """A fix may uncover the next trouble: first the namespace, then the storage class."""
 
 
-def checked(draft: Draft, say: Callable[[str], None]) -> tuple[Draft, RunResult]:
+def checked(draft: Draft, say: Callable[[str], None]) -> tuple[Draft, CleanResult]:
     """Return a draft with the fixes that it needs, and its clean run. If that run fails, the draft
     gets a note, because the user can still correct the file."""
     say(f"checking how far the operator gets; each of {len(draft.steps)} steps takes 2 to 30 s")
@@ -41,14 +41,14 @@ def checked(draft: Draft, say: Callable[[str], None]) -> tuple[Draft, RunResult]
     return draft, run
 
 
-def _clean_run(draft: Draft) -> RunResult:
+def _clean_run(draft: Draft) -> CleanResult:
     try:
         return _first_run(draft)
     except ClusterError as error:
-        return RunResult(symptom=Symptom("unknown", error.message))
+        return CleanResult(symptom=Symptom("unknown", error.message))
 
 
-def _first_run(draft: Draft) -> RunResult:
+def _first_run(draft: Draft) -> CleanResult:
     with open_workspace() as workspace:
         scenario = from_drill(read_drill(draft.text(), "draft", workspace.file_variables()), {})
         rule = first_runs(scenario)
@@ -59,5 +59,5 @@ def _first_run(draft: Draft) -> RunResult:
                 try:
                     needed = rule.send(run)
                 except StopIteration as end:
-                    first: RunResult = end.value.runs[0]
+                    first: CleanResult = end.value.runs[0]
                     return first

@@ -20,7 +20,7 @@ from conclave.tools.explore.model.records import (
     is_routine,
     missing_rules,
 )
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import Scenario, is_check
 from conclave.tools.explore.model.start import (
     Process,
@@ -49,7 +49,7 @@ ROUNDS_MAX: Final = 4
 class FirstRuns(NamedTuple):
     """The first clean run, and the second one if it has tested the starts."""
 
-    runs: list[RunResult]
+    runs: list[CleanResult]
     note: str | None = None
 
 
@@ -82,7 +82,7 @@ def first_runs(scenario: Scenario) -> Rule[FirstRuns]:
     return FirstRuns([first], note)
 
 
-def suspected_pauses(scenario: Scenario, run: RunResult) -> dict[str, SuspectedPause]:
+def suspected_pauses(scenario: Scenario, run: CleanResult) -> dict[str, SuspectedPause]:
     """Return the replicas that may have been starting when the first step of a run began."""
     has_other_cause = run.symptom and run.symptom.kind not in ("fails", "hangs", "no-leader")
     if scenario.is_one_shot or has_other_cause:
@@ -140,7 +140,7 @@ def _is_reaction(record: Record, process: Process, since_ms: float) -> bool:
     )
 
 
-def _unseen_pause_s(scenario: Scenario, run: RunResult, process: Process) -> float | None:
+def _unseen_pause_s(scenario: Scenario, run: CleanResult, process: Process) -> float | None:
     """A run may have ended within a pause if a service has sent nothing during its steps. Returns
     how long to wait for that."""
     plan, owners = scenario.plan_of(process.replica), scenario.owners

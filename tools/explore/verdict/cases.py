@@ -20,7 +20,13 @@ from typing import Final
 
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark, Selection
-from conclave.tools.explore.model.result import Identity, Injection, Mismatch, RunResult, Symptom
+from conclave.tools.explore.model.result import (
+    Identity,
+    Injection,
+    Mismatch,
+    PropertyResult,
+    Symptom,
+)
 from conclave.tools.explore.model.waits import SHORT_WAIT_S
 from conclave.tools.explore.properties.evaluate import checked, evaluate
 from conclave.tools.explore.properties.masked import without_made_up
@@ -28,6 +34,7 @@ from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.run.kinds import PropertyTest, Wait, confirms
 from conclave.tools.explore.verdict.doubts import doubt_about, with_certain_differences
 from conclave.tools.explore.verdict.findings import Findings
+from conclave.tools.explore.verdict.reasons import Unrepeated, Waited
 from conclave.tools.explore.verdict.rule import (
     ATTEMPTS,
     Evidence,
@@ -93,7 +100,7 @@ class CaseRules:
             return (yield from self._third_run(test, first, second.evidence))
         # Only wrong objects can be the result of a short wait.
         if second.outcome == "passed" and not BY_NAME[first.kind].needs_reaction:
-            return RunVerdict("flaky", f"{first.text} in 1 of 2 runs")
+            return RunVerdict("flaky", Unrepeated(first, 1, 2))
         return _verdict_of(test.remark) if second.outcome == "passed" and test.remark else second
 
     def confirmation_s(self, suspect: Suspect[PropertyTest]) -> float:
@@ -117,7 +124,7 @@ class CaseRules:
         if isinstance(third, RunVerdict) and third.outcome == "unclear":
             return third
         if not (isinstance(third, Suspect) and third.evidence.symptom.repeats(symptom)):
-            return RunVerdict("flaky", f"{symptom.text} in {RUNS - 1} of {RUNS} runs")
+            return RunVerdict("flaky", Unrepeated(symptom, RUNS - 1, RUNS))
         repetitions = [symptom, third.evidence.symptom]
         evidence = second._replace(counts=RunCounts(RUNS, RUNS, 0, 0), repetitions=repetitions)
         return self._findings.add(symptom.identity, evidence)
@@ -128,9 +135,11 @@ class CaseRules:
             run = yield Needed(test)
             if found := observations_of(test, run):
                 return self._decide(test, run, found[0])
-        return untested(run, "the check")
+        return untested(run.symptom)
 
-    def _decide(self, test: PropertyTest, run: RunResult, seen: Sequence[Observation]) -> Decision:
+    def _decide(
+        self, test: PropertyTest, run: PropertyResult, seen: Sequence[Observation]
+    ) -> Decision:
         (case,) = test.cases
         of_case = run.secrets | self._comparisons.secrets_of(case)
         secrets = test.clean.secrets | without_made_up(of_case)
@@ -144,17 +153,14 @@ class CaseRules:
                 test = _to_repeat(test, seen, secrets.hide)
             return self._failure(test, replace(run, secrets=secrets), result, last)
         if test.rules.observes_steps and test.clean.panics:
-            panic = test.clean.panics[0]
-            return RunVerdict(
-                "flaky", f"{panic.replica} {panic.text} in a clean run: {panic.message}"
-            )
+            return RunVerdict("flaky", test.clean.panics[0])
         waited_s = max(each.waited_s for each in seen)
         if result is None and test.wait is Wait.LONG and waited_s > SHORT_WAIT_S:
-            return RunVerdict("passed", f"the controller took {waited_s:.0f} s")
+            return RunVerdict("passed", Waited(waited_s))
         return _verdict_of(result)
 
     def _failure(
-        self, test: PropertyTest, run: RunResult, symptom: Symptom, seen: Observation
+        self, test: PropertyTest, run: PropertyResult, symptom: Symptom, seen: Observation
     ) -> Decision:
         case, hide = test.cases[0], run.secrets.hide
         if accepted := self._findings.accepted(test.planned, symptom):
@@ -162,10 +168,8 @@ class CaseRules:
         # The first failure with a doubt is repeated too: the trouble may pass with more time.
         if confirms(test) and (doubt := doubt_about(case, seen)):
             self._unclear.add(symptom.identity)
-            reason = hide(doubt.reason)
-            lines = [each for each in symptom.detail if each != reason]
-            lines += f"It may not be a bug: {reason}", f"To decide it, {doubt.next_step}."
-            return RunVerdict("unclear", symptom.text, symptom=symptom, output=tuple(lines))
+            doubt = doubt._replace(sign=hide(doubt.sign))
+            return RunVerdict("unclear", doubt, symptom=symptom, output=symptom.detail)
         mismatch = Mismatch(case.after, tuple(seen.wrong), seen.waited_s)
         log = tuple(map(hide, seen.panic.log if seen.panic else ()))
         run, action = replace(run, mismatch=mismatch, log=log), Injection("", seen.time_ms)
@@ -181,10 +185,9 @@ def _to_repeat(test: PropertyTest, seen: Sequence[Observation], hide: Hide) -> P
 
 def _verdict_of(remark: Remark | None) -> RunVerdict:
     if remark and remark.kind == "choice":
-        return RunVerdict("choice", remark.text, remark=remark)
+        return RunVerdict("choice", remark=remark)
     if remark and remark.kind == "not-performed":
-        text = "conclave's own request has failed, so nothing was checked"
-        return RunVerdict("unclear", text, is_tested=False, remark=remark, output=(remark.text,))
+        return RunVerdict("unclear", is_tested=False, remark=remark, output=(remark.text,))
     if remark and remark.skips:
-        return RunVerdict("skipped", remark.text, is_tested=remark.kind != "stuck", remark=remark)
+        return RunVerdict("skipped", is_tested=remark.kind != "stuck", remark=remark)
     return RunVerdict("passed", remark=remark)

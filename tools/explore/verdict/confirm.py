@@ -24,7 +24,9 @@ from dataclasses import replace
 
 from conclave.tools.explore.model.properties import NO_PROPERTIES, Selection
 from conclave.tools.explore.model.result import (
+    CleanResult,
     FailedRetry,
+    FaultResult,
     Identity,
     Mismatch,
     RunResult,
@@ -46,6 +48,7 @@ from conclave.tools.explore.run.kinds import (
 from conclave.tools.explore.verdict.cases import CaseRules
 from conclave.tools.explore.verdict.findings import AcceptReason, Findings
 from conclave.tools.explore.verdict.idle import IdleRuns, idle_like
+from conclave.tools.explore.verdict.reasons import FailsOtherwise, Unrepeated, Waited
 from conclave.tools.explore.verdict.rule import (
     ATTEMPTS,
     Evidence,
@@ -55,14 +58,13 @@ from conclave.tools.explore.verdict.rule import (
     RunVerdict,
     Suspect,
     TaskRules,
-    last_line,
     untested,
 )
 
 
-def run_without_fault(kind: RunKind, *, alone: bool = False) -> Rule[RunResult]:
+def run_without_fault(kind: RunKind, *, alone: bool = False) -> Rule[CleanResult]:
     """Ask for a clean run, and again if a revocation may have made it fail."""
-    run = yield Needed(kind, alone)
+    run: CleanResult = yield Needed(kind, alone)
     if run.symptom and run.leases.revoked:
         run = yield Needed(replace(kind, revokes=False), alone)
     return run
@@ -89,7 +91,7 @@ class Rules:
         self._findings = Findings(accept_reason)
         self.of_cases = CaseRules(self._findings, properties, SHORT_WAIT_S + extra_wait_s)
         self._idle_runs = IdleRuns()
-        self._references: dict[tuple[str, int], RunResult] = {}
+        self._references: dict[tuple[str, int], FaultResult] = {}
         """By service and step."""
         self._groups = set[Identity]()
         self._repeated = set[int]()
@@ -104,7 +106,7 @@ class Rules:
         """Return the rules for the task that begins with this run."""
         return self.of_cases if isinstance(survey, PropertyTest) else self
 
-    def count_clean(self, run: RunResult) -> None:
+    def count_clean(self, run: CleanResult) -> None:
         """Count a run without a fault as evidence."""
         self._without_fault.append(run.symptom)
 
@@ -113,7 +115,7 @@ class Rules:
         run = yield from self._try(kind)
         symptom, injection = run.symptom, run.injection
         if injection is None or not _is_test(run):
-            return untested(run)
+            return untested(symptom, injection)
         if symptom is None:
             return RunVerdict("passed", passed=[run])
         if apart := _counted_apart(symptom):
@@ -136,7 +138,11 @@ class Rules:
     def repeat(self, suspect: Suspect[Survey]) -> Rule[RunVerdict | Suspect[Survey]]:
         """Test a suspect with the short waits. Most noise ends here: the failure does not repeat,
         or the objects of a clean run go on changing in the same way."""
-        kind, first, injection = suspect.kind, suspect.evidence.run, suspect.evidence.injection
+        kind, first, injection = (
+            suspect.kind,
+            suspect.evidence.fault_run,
+            suspect.evidence.injection,
+        )
         if not self._is_outdated(first):
             run = yield from self._try(kind)
             if _is_test(run) and run.symptom is None:
@@ -152,7 +158,7 @@ class Rules:
         """Decide the outcome of a suspect. It begins again if its first run was misleading."""
         if known := self.joined(suspect):
             return known
-        runs, decision = [suspect.evidence.run], None
+        runs, decision = [suspect.evidence.fault_run], None
         if not self._is_outdated(runs[0]):
             decision = yield from self._second_run(suspect, runs)
         if decision is None or any(map(self._is_outdated, runs)):
@@ -163,7 +169,7 @@ class Rules:
 
     def confirmation_s(self, suspect: Suspect[Survey]) -> float:
         """Estimate the time that one job needs to confirm a suspect."""
-        run = suspect.evidence.run
+        run = suspect.evidence.fault_run
         long_s = STEP_MS / 1e3 if run.gave_up_early else self._extra_wait_s
         return 3 * run.took_s + long_s + self._likely_idle(suspect).idle_s
 
@@ -172,7 +178,7 @@ class Rules:
         likely = self._likely_idle(suspect)
         return None if self._idle_runs.covers(likely) else self._idle_runs.shared(likely)
 
-    def take_idle(self, idle: Idle, run: RunResult) -> None:
+    def take_idle(self, idle: Idle, run: CleanResult) -> None:
         """Take the result of an idle run."""
         self._idle_runs.take(idle, run)
         self.count_clean(run)
@@ -180,7 +186,7 @@ class Rules:
     # The three runs of a confirmation. Each adds its result to `runs`, and hands over to the next.
 
     def _second_run(
-        self, suspect: Suspect[Survey], runs: list[RunResult]
+        self, suspect: Suspect[Survey], runs: list[FaultResult]
     ) -> Rule[RunVerdict | Evidence | None]:
         """None = the survey has given a step up too soon."""
         kind = Repetition(clean=suspect.kind.clean, target=suspect.kind.target, wait=Wait.LONG)
@@ -188,9 +194,7 @@ class Rules:
         runs.append(run)
         if _is_test(run):
             if run.symptom is None and run.recovery_s > SHORT_WAIT_S:
-                return RunVerdict(
-                    "passed", f"the recovery took {run.recovery_s:.0f} s", passed=[run]
-                )
+                return RunVerdict("passed", Waited(run.recovery_s), passed=[run])
             if run.symptom and (accepted := self._findings.accepted(kind.planned, run.symptom)):
                 return accepted
         if excused := (yield from self._by_reference(kind, run)):
@@ -204,7 +208,7 @@ class Rules:
         return (yield from self._third_run(suspect, second, runs))
 
     def _third_run(
-        self, suspect: Suspect[Survey], second: Evidence, runs: list[RunResult]
+        self, suspect: Suspect[Survey], second: Evidence, runs: list[FaultResult]
     ) -> Rule[RunVerdict | Evidence]:
         survey, expected = suspect.kind, _expected_symptom(suspect, second.run)
         has_revoked, has_moved = bool(second.run.leases.revoked), _has_moved(*runs)
@@ -217,13 +221,12 @@ class Rules:
         if not (run.injection and run.symptom and run.symptom.repeats(second.symptom)):
             return self._flaky(kind, expected, second.run)
         lasted_s = max(each.injection.lasted_s for each in runs if each.injection)
-        idle = idle_like(survey, second.run, second.injection, lasted_s)
+        idle = idle_like(survey, second.fault_run, second.injection, lasted_s)
         # Each idle run with a resync has lasted for a long wait. Objects that were already wrong
         # after the short wait do not depend on its exact length.
         least = idle if has_moved else replace(idle, idle_s=lasted_s)
         if not self._idle_runs.covers(least) and (failure := (yield from self._idle_run(idle))):
-            text = f"{expected.text}, but in a clean run that idles as long, {failure.text}"
-            return RunVerdict("flaky", text)
+            return RunVerdict("flaky", FailsOtherwise(expected, "idle", failure))
         counts = self._counts(kind, second.symptom)
         return second._replace(counts=counts, repetitions=[second.symptom, run.symptom, expected])
 
@@ -239,17 +242,17 @@ class Rules:
 
     # Other runs that a failure may need.
 
-    def _try(self, kind: FaultRun, *, alone: bool = False) -> Rule[RunResult]:
+    def _try(self, kind: FaultRun, *, alone: bool = False) -> Rule[FaultResult]:
         """Ask for a run, and again if it has neither tested nor shown anything."""
         for _ in range(ATTEMPTS):
-            run = yield Needed(kind, alone)
+            run: FaultResult = yield Needed(kind, alone)
             if _is_test(run):
                 self._with_fault[kind.target].append(run.symptom)
             if _is_test(run) or (run.symptom and run.symptom.kind != "unknown"):
                 break
         return run
 
-    def _finds_unrepeatable(self, kind: Survey, run: RunResult) -> Rule[bool]:
+    def _finds_unrepeatable(self, kind: Survey, run: FaultResult) -> Rule[bool]:
         """Return whether a step whose retries have failed turns out to fail without a fault too."""
         if not run.failed_retries or run.failed_retries[-1].is_foreseen:
             return False
@@ -261,7 +264,7 @@ class Rules:
                 self.unrepeatable += tuple(twice.failed_retries)
         return any(each.step == step for each in self.unrepeatable)
 
-    def _by_reference(self, kind: FaultRun, run: RunResult) -> Rule[RunVerdict | None]:
+    def _by_reference(self, kind: FaultRun, run: FaultResult) -> Rule[RunVerdict | None]:
         """Return the verdict if the failure is not the fault's, or if that cannot be told."""
         target, fault = kind.target, kind.target.fault.reference()
         if run.symptom is None or fault is None or target.record is None:
@@ -275,14 +278,14 @@ class Rules:
             )
         reference = self._references[place]
         if confirms and reference.symptom and not _is_test(reference):
-            note = f"{run.symptom.text}, but with the controller down, {reference.symptom.text}"
-            return RunVerdict("flaky", note, is_tested=False, hint=reference.symptom.hint)
+            reason = FailsOtherwise(run.symptom, "reference", reference.symptom)
+            return RunVerdict("flaky", reason, is_tested=False, hint=reference.symptom.hint)
         if _explains(reference, run):
             return RunVerdict("passed", passed=[run])
         if reference.injection and reference.injection.lacked_webhook:
             del self._references[place]
-            note = f"{run.symptom.text}, but the steps need a webhook while the controller is down"
-            return RunVerdict("not-reached", note, is_tested=False)
+            reason = FailsOtherwise(run.symptom, "reference", None)
+            return RunVerdict("not-reached", reason, is_tested=False)
         return None
 
     # What is known already.
@@ -290,26 +293,22 @@ class Rules:
     def joined(self, suspect: Suspect[Survey]) -> RunVerdict | None:
         """Return the verdict of a suspect that has the symptom of a finding. A step that was given
         up early may only be slow, and may hide another symptom."""
-        return (
-            None
-            if suspect.evidence.run.gave_up_early
-            else self._findings.known(suspect.evidence.symptom)
-        )
+        is_early = suspect.evidence.fault_run.gave_up_early
+        return None if is_early else self._findings.known(suspect.evidence.symptom)
 
     def _likely_idle(self, suspect: Suspect[Survey]) -> Idle:
-        run, injection = suspect.evidence.run, suspect.evidence.injection
+        run, injection = suspect.evidence.fault_run, suspect.evidence.injection
         extra_s = self._extra_wait_s if run.mismatch else 0.0
         return idle_like(suspect.kind, run, injection, injection.lasted_s + extra_s)
 
-    def _is_outdated(self, run: RunResult) -> bool:
+    def _is_outdated(self, run: FaultResult) -> bool:
         """Whether an idle run has since shown that time explains some of a run's differences."""
         return run.mismatch is not None and self._count_masked(run.mismatch) > run.mismatch.masked
 
     def _flaky(self, kind: FaultRun, symptom: Symptom, last_failed: RunResult) -> RunVerdict:
         tests, revoked = self._with_fault[kind.target], last_failed.leases.revoked
-        counts = f"{_count_equal(symptom, tests)} of {len(tests)} runs"
-        after = f", after {revoked[0]}" if revoked else ""
-        return RunVerdict("flaky", f"{symptom.text} in {counts}{after}: {last_line(symptom)}")
+        failed = _count_equal(symptom, tests)
+        return RunVerdict("flaky", Unrepeated(symptom, failed, len(tests), *revoked[:1]))
 
     def _counts(self, kind: FaultRun, symptom: Symptom) -> RunCounts:
         tests = self._with_fault[kind.target]
@@ -326,9 +325,7 @@ def _counted_apart(symptom: Symptom) -> RunVerdict | None:
     if symptom.kind == "injected-error":
         return RunVerdict("injected-error", output=symptom.detail)
     if symptom.kind == "unclear":
-        return RunVerdict(
-            "unclear", symptom.text, hint=symptom.hint, symptom=symptom, output=symptom.detail
-        )
+        return RunVerdict("unclear", hint=symptom.hint, symptom=symptom, output=symptom.detail)
     return None
 
 
@@ -345,7 +342,7 @@ def _expected_symptom(suspect: Suspect[Survey], second: RunResult) -> Symptom:
     return suspect.evidence.symptom
 
 
-def _explains(reference: RunResult, run: RunResult) -> bool:
+def _explains(reference: FaultResult, run: FaultResult) -> bool:
     """Whether each field of a failed run is as in the clean runs or as in its reference run, or
     both runs fail the same step in the same way."""
     if not (reference.injection and reference.symptom and run.symptom):
@@ -356,7 +353,7 @@ def _explains(reference: RunResult, run: RunResult) -> bool:
     return own.step == usual.step and {*own.differences} <= {*usual.differences}
 
 
-def _is_test(run: RunResult) -> bool:
+def _is_test(run: FaultResult) -> bool:
     """Whether a run shows what its fault does. A failure at another write is real nevertheless."""
     if run.injection is None:
         return False

@@ -18,6 +18,7 @@ from typing import Any, Final
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.records import without_numbers
+from conclave.tools.explore.model.result import PropertyResult
 from conclave.tools.explore.objects.children import Children, Place, changed_places, titles_in
 from conclave.tools.explore.properties.desired import MARKED
 from conclave.tools.explore.properties.differences import rebased
@@ -90,7 +91,7 @@ class Creations:
             complaints=changes[0].after.trouble.wordings() if is_declined else (),
         )
         for _ in range(ATTEMPTS):
-            run = yield Needed(kind)
+            run: PropertyResult = yield Needed(kind)
             self.secrets |= run.secrets
             if run.observations:
                 return run.observations[0][0]

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from conclave.tools.explore.guesses import errors, names
 from conclave.tools.explore.model.observation import Observation
@@ -21,22 +21,12 @@ from conclave.tools.explore.objects.children import Place, kind_in
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.fields import fields_of
 from conclave.tools.explore.objects.kinds import CLAIM, SECRET
-from conclave.tools.explore.properties.cases import (
-    Case,
-)
+from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.differences import is_metadata
 from conclave.tools.explore.properties.table import BY_NAME
+from conclave.tools.explore.verdict.reasons import Doubt
 
-SUPPLY: Final = "give the controller what it lacks, with 'images' or in 'setup'"
-READ_CODE: Final = "check whether the controller does that on purpose"
 MEMBER_KINDS: Final = frozenset({"Pod", "StatefulSet"})
-
-
-class Doubt(NamedTuple):
-    """Why a failure may not be a bug, and what would decide it."""
-
-    reason: str
-    next_step: str
 
 
 def with_certain_differences(seen: Observation) -> Observation:
@@ -57,18 +47,20 @@ def doubt_about(case: Case, seen: Observation) -> Doubt | None:
     if seen.panic or not (rules.needs_reaction or seen.endless):
         return None
     if trouble.is_silent:
-        return Doubt("the controller is stuck: it does not react to a new sample either", SUPPLY)
+        return Doubt(
+            "the controller is stuck: it does not react to a new sample either", "obstacle"
+        )
     if trouble.refusal and not trouble.usual:
         return None
     calls = filter(errors.is_of_network, trouble.complaints)
     if obstacle := trouble.connection or trouble.pods or next(calls, ""):
-        return Doubt(obstacle, SUPPLY)
+        return Doubt(obstacle, "obstacle")
     if rules.may_be_declined and (report := next(iter(trouble.complaints), trouble.condition)):
-        return Doubt(report, READ_CODE)
+        return Doubt(report, "purpose")
     if trouble.usual:
-        return Doubt(trouble.usual, SUPPLY)
+        return Doubt(trouble.usual, "obstacle")
     purposes = [_possible_purpose(case, seen, each) for each in seen.wrong]
-    return Doubt(purposes[0], READ_CODE) if purposes and all(purposes) else None
+    return Doubt(purposes[0], "purpose") if purposes and all(purposes) else None
 
 
 def _is_scale_down(difference: Difference) -> bool:

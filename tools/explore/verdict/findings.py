@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from conclave.tools.explore.model.result import Identity, Symptom
 from conclave.tools.explore.plan.planned_run import PlannedRun
+from conclave.tools.explore.verdict.reasons import Accepted
 from conclave.tools.explore.verdict.rule import Evidence, RunVerdict
 
 AcceptReason = Callable[[PlannedRun, Symptom], str | None]
@@ -22,17 +23,17 @@ class Findings:
     def accepted(self, planned: PlannedRun, symptom: Symptom) -> RunVerdict | None:
         """Return the verdict of a failure that the scenario accepts."""
         reason = self._accept_reason(planned, symptom)
-        return RunVerdict("accepted", reason, symptom=symptom) if reason else None
+        return RunVerdict("accepted", Accepted(reason), symptom=symptom) if reason else None
 
     def known(self, symptom: Symptom) -> RunVerdict | None:
         """Return the verdict of a failure that has the symptom of a finding."""
         number = self._numbers.get(symptom.identity)
-        return RunVerdict("failed", symptom.text, number, symptom=symptom) if number else None
+        return RunVerdict("failed", finding=number, symptom=symptom) if number else None
 
     def add(self, identity: Identity, evidence: Evidence) -> RunVerdict:
         """Return the verdict of a confirmed failure. Another job may have confirmed it too."""
         symptom = evidence.symptom
         if number := self._numbers.get(identity):
-            return RunVerdict("failed", symptom.text, number, symptom=symptom)
+            return RunVerdict("failed", finding=number, symptom=symptom)
         number = self._numbers[identity] = len(self._numbers) + 1
-        return RunVerdict("failed", symptom.text, number, evidence, symptom=symptom)
+        return RunVerdict("failed", finding=number, evidence=evidence, symptom=symptom)

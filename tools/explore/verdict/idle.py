@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from conclave.tools.explore.model.result import Injection, RunResult
+from conclave.tools.explore.model.result import FaultResult, Injection, RunResult
 from conclave.tools.explore.model.waits import IDLE_MARGIN_S
 from conclave.tools.explore.run.kinds import FaultRun, Idle, IdleAfterResync, IdleWithoutDeletion
 
 
-def idle_like(kind: FaultRun, run: RunResult, injection: Injection, lasted_s: float) -> Idle:
+def idle_like(kind: FaultRun, run: FaultResult, injection: Injection, lasted_s: float) -> Idle:
     """Return the clean run that idles for a run's fault, and for its wait for the objects."""
     if mismatch := run.mismatch:
         idle_s = lasted_s + run.recovery_s + mismatch.waited_s

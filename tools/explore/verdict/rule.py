@@ -8,8 +8,16 @@ from collections.abc import Generator, Sequence
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from conclave.tools.explore.model.properties import Remark
-from conclave.tools.explore.model.result import Identity, Injection, RunOutcome, RunResult, Symptom
+from conclave.tools.explore.model.result import (
+    FaultResult,
+    Identity,
+    Injection,
+    RunOutcome,
+    RunResult,
+    Symptom,
+)
 from conclave.tools.explore.run.kinds import PropertyTest, RunKind, Survey
+from conclave.tools.explore.verdict.reasons import Reason, Untested
 
 ATTEMPTS: Final = 2
 """A run that says nothing about its fault is performed this often."""
@@ -25,7 +33,8 @@ class Needed(NamedTuple):
 
 Kind = TypeVar("Kind", Survey, PropertyTest)
 Decision = TypeVar("Decision")
-Rule: TypeAlias = Generator[Needed, RunResult, Decision]
+Rule: TypeAlias = Generator[Needed, Any, Decision]
+"""It receives the `RunResult` of the kind that it has asked for."""
 
 
 class RunCounts(NamedTuple):
@@ -46,6 +55,12 @@ class Evidence(NamedTuple):
     counts: RunCounts
     repetitions: Sequence[Symptom] = ()
     """Of a finding: its symptom in each run."""
+
+    @property
+    def fault_run(self) -> FaultResult:
+        """Its run, unless it is of a property."""
+        assert isinstance(self.run, FaultResult)
+        return self.run
 
 
 class Suspect(NamedTuple, Generic[Kind]):
@@ -76,13 +91,14 @@ class RunVerdict(NamedTuple):
     """The outcome of one planned run."""
 
     outcome: RunOutcome
-    note: str = ""
+    reason: Reason | None = None
+    """None = its symptom or its remark says all."""
     finding: int = 0
     evidence: Evidence | None = None
     """None = its finding, if it has one, is known already."""
     is_tested: bool = True
     """Whether the fault was injected, and conclave could check the result."""
-    passed: Sequence[RunResult] = ()
+    passed: Sequence[FaultResult] = ()
     """The runs that have passed. One has a symptom if its reference run explains that."""
     hint: str | None = None
     """How to make an untested run a test."""
@@ -90,7 +106,7 @@ class RunVerdict(NamedTuple):
     """Of a run that is failed, a suspect or accepted."""
     remark: Remark | None = None
     output: tuple[str, ...] = ()
-    """The lines of a test that shows the injected error, or is unclear."""
+    """Of a run that shows the injected error, or is unclear: the lines that show that."""
 
 
 class TaskRules(Protocol):
@@ -101,20 +117,9 @@ class TaskRules(Protocol):
     def confirmation_s(self, suspect: Suspect[Any]) -> float: ...
 
 
-def untested(run: RunResult, action: str = "the fault") -> RunVerdict:
+def untested(symptom: Symptom | None, injection: Injection | None = None) -> RunVerdict:
     """Return the verdict of a run that has not tested its fault or its property."""
-    if symptom := run.symptom:
-        when = "" if run.injection else f" before {action}"
-        note = f"{symptom.text}{when}: {last_line(symptom)}"
-        return RunVerdict("flaky", note, is_tested=False, hint=symptom.hint)
-    if run.injection and run.injection.missed:
-        return RunVerdict("not-reached", run.injection.missed, is_tested=False)
-    note = f"the fault was not injected in {ATTEMPTS} runs"
-    return RunVerdict("not-reached", note, is_tested=False)
-
-
-def last_line(symptom: Symptom) -> str:
-    """Return the line that says most about a failure."""
-    if symptom.output and symptom.kind != "objects":
-        return symptom.output
-    return symptom.detail[0].splitlines()[0] if symptom.detail else ""
+    reason = Untested(symptom, injection is not None, injection.missed if injection else None)
+    if symptom:
+        return RunVerdict("flaky", reason, is_tested=False, hint=symptom.hint)
+    return RunVerdict("not-reached", reason, is_tested=False)

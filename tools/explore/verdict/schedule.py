@@ -73,7 +73,7 @@ class Schedule:
             for alike in alike_tasks(tasks)
         )
         self._sources: Sequence[Source] = self._own, self._sweeps, *batches
-        self._wanted: dict[Room, list[Order]] = {}
+        self._wanted: dict[object, list[Order]] = {}
 
     def wanted(self, left_s: float, jobs: int = 1) -> list[Order]:
         """Return the runs that still lack a result, the most urgent first; [] = the search is over.
@@ -85,10 +85,12 @@ class Schedule:
         """
         is_short = left_s < self._confirmations_s + self._run_s
         room = Room(left_s, self._run_s, jobs, is_short, is_up=left_s + self._grace_s <= 0)
-        rounded = room._replace(left_s=(left_s - self._run_s) // SORTED_S if left_s < inf else inf)
-        if rounded not in self._wanted:
-            self._wanted = {rounded: self._in_order(room)}
-        return self._wanted[rounded]
+        # Sorting takes time, so a result serves until the next period of `SORTED_S` begins.
+        period = (left_s - self._run_s) // SORTED_S if left_s < inf else inf
+        key = period, jobs, room.is_short, room.is_up
+        if key not in self._wanted:
+            self._wanted = {key: self._in_order(room)}
+        return self._wanted[key]
 
     def start(self, order: Order) -> RunKind:
         """Return the run of an order, with what the search has learned since it was given. An

@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from conclave.tools.explore.model.observation import UNDO, Observation
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import PropertyResult
 from conclave.tools.explore.model.waits import BATCH_S
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.run.kinds import PropertyTest
@@ -42,7 +42,7 @@ class _Open(NamedTuple):
 
     test: PropertyTest
     field: TriedField
-    run: RunResult
+    run: PropertyResult
     batch: Case
     """The first case of that run."""
     may_have_broken_run: bool
@@ -66,7 +66,7 @@ class CaseSurvey:
     def __init__(
         self,
         comparisons: Comparisons,
-        decide: Callable[[PropertyTest, RunResult, Sequence[Observation]], Decision],
+        decide: Callable[[PropertyTest, PropertyResult, Sequence[Observation]], Decision],
     ) -> None:
         self._comparisons = comparisons
         self._decide = decide
@@ -124,7 +124,7 @@ class CaseSurvey:
         if not observations_of(first, run):
             run = yield Needed(first)
         if not (found := observations_of(first, run)):
-            self._conclude(cases[0], untested(run, "the check"))
+            self._conclude(cases[0], untested(run.symptom))
             return
         # A panic or a loop may be the late reaction to the field before the last one.
         has_broken = run.panics or any(each.panic or each.endless for each in found[-1])
@@ -162,7 +162,7 @@ class CaseSurvey:
         self._concluded += 1
 
 
-def observations_of(test: PropertyTest, run: RunResult) -> Sequence[Sequence[Observation]]:
+def observations_of(test: PropertyTest, run: PropertyResult) -> Sequence[Sequence[Observation]]:
     """Return those of each case. A panic counts for `alive` even if it has made a step fail."""
     if test.rules.observes_steps and run.panics:
         time_ms = run.records[-1].time_ms if run.records else 0.0

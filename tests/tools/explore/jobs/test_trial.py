@@ -9,7 +9,7 @@ from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.jobs.pool import Pool
 from conclave.tools.explore.jobs.trial import Trial
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.run.kinds import FirstRun, JobCheck, Survey
 from conclave.tools.explore.run.run import perform_run
 from tests.tools.explore.recorded import target_of
@@ -17,18 +17,24 @@ from tests.tools.explore.run.test_run import DOWN, scenario
 from tests.tools.explore.simulated import ScriptedBackend
 from tests.tools.explore.verdict.test_confirm import wrong_objects
 
+
+def failed_check(field):
+    run = wrong_objects(field)
+    return CleanResult(symptom=run.symptom, mismatch=run.mismatch)
+
+
 RESULTS = {
-    "passes": RunResult(),
-    "status": RunResult(mismatch=wrong_objects("status.a").mismatch),
-    "annotation": wrong_objects("metadata.annotations.a"),
-    "data": wrong_objects("data.a"),
+    "passes": CleanResult(),
+    "status": CleanResult(mismatch=wrong_objects("status.a").mismatch),
+    "annotation": failed_check("metadata.annotations.a"),
+    "data": failed_check("data.a"),
 }
 
 
 @pytest.mark.parametrize("result", RESULTS)
 def test_later_job_repeats_its_clean_run_twice_for_an_annotation(tmp_path, result):
     pool = Pool(EtcdBackend(scenario("app", "a"), Workspace(tmp_path)), perform_run, Machine())
-    trial = Trial(pool, RunResult(), [])
+    trial = Trial(pool, CleanResult(), [])
 
     granted = [trial.grant_retry(pool.jobs[0], RESULTS[result]) for _ in range(3)]
 
@@ -52,13 +58,13 @@ def test_results_of_the_second_job_decide_the_trial(tmp_path, script, runs, uses
 
     def perform(backend, kind, _control):
         if backend is first:
-            return RunResult()
+            return CleanResult()
         kinds.append(kind)
         return RESULTS[words.pop(0) if words[1:] else words[0]]
 
     with closing(Pool(first, perform, Machine(tmp_path))) as pool:
         pool.add()
-        obstacle = Trial(pool, RunResult(), []).obstacle()
+        obstacle = Trial(pool, CleanResult(), []).obstacle()
 
     assert (len(kinds), obstacle is None) == (runs, uses_jobs)
 

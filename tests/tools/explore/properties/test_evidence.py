@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from conclave.cluster.host.log_errors import error_messages
 from conclave.tools.explore.guesses.status import reports_success
 from conclave.tools.explore.model.observation import Observation, Trouble
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.properties.cases import Case
@@ -102,7 +102,7 @@ def test_count_of_none_is_not_an_error(line, is_error):
 def test_error_of_the_clean_runs_is_usual_even_if_this_run_logs_it_only_after_the_action():
     calm = end(database())
     failing = end(database(), errors=[LoggedError("op", "no licence", 3, True)])
-    clean = RunResult(stuck=signs_of([failing], []))
+    clean = CleanResult(stuck=signs_of([failing], []))
 
     trouble = Troubles(clean, 1, calm, calm.health).of(failing)
 
@@ -116,7 +116,7 @@ def test_warning_event_and_message_of_a_status_are_complaints():
     ]
     calm, declined = end(database()), database(status={"message": "cannot shrink"})
 
-    trouble = Troubles(RunResult(), 1, calm, calm.health).of(end(declined, records=records))
+    trouble = Troubles(CleanResult(), 1, calm, calm.health).of(end(declined, records=records))
 
     assert trouble.complaints == (
         "Database default/mine has status.message: cannot shrink",

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from conclave.tools.explore.faults.crash import Crash
 from conclave.tools.explore.model.result import (
+    FaultResult,
     Injection,
     LongLeases,
     OwnExit,
@@ -33,8 +34,8 @@ FAILS = Symptom("fails", "step 2 fails", ("expect: total", "exit code 1"))
 
 
 def finding_of(name, records, *, clean=CLEAN, key="bank/a", at_ms=12.2, symptom=FAILS, **more):
-    run, injection = run_of(records, (10, 20), **more), Injection("app", at_ms, key)
-    run.symptom = symptom
+    run = run_of(records, (10, 20), kind=FaultResult, symptom=symptom, **more)
+    injection = Injection("app", at_ms, key)
     run = hidden_run(run, secrets_of(SCENARIO.drill))
     explained = Explanation(SCENARIO, target_of(name), run, injection, run_of(clean, (10, 20)))
     return explained.finding(1, run.symptom, RunCounts(3, 3, 0, 4), "conclave explore")
@@ -46,8 +47,9 @@ def roles(finding):
 
 def report_of(*outcomes, note="", **more):
     fault, point = read_name("lost at app put a")
+    parts = note.split("\n", 1)
     rows = (
-        RunRow(name=f"run {number}", fault=fault, point=point, outcome=each, note=note)
+        RunRow(name=f"run {number}", fault=fault, point=point, outcome=each).explained(*parts)
         for number, each in enumerate(outcomes)
     )
     return SearchReport(name="a", engine="conclave", began="", runs=tuple(rows), **more)
@@ -77,7 +79,7 @@ def test_crash_shows_the_writes_that_its_step_never_made():
 def never(clean, failed, *, waits=False, reached=2, ended_ms=1e9):
     """The keys of "never" after a crash at FIRST. The restart is at 15, and step 2 begins at 20."""
     steps = [StepBegin(10, frozenset()), StepBegin(20, frozenset(), waits)]
-    run = run_of([FIRST, *failed], starts=[(15, "app")])
+    run = run_of([FIRST, *failed], kind=FaultResult, starts=[(15, "app")])
     usual = run_of([FIRST, *clean], ended_ms=ended_ms)
     run.steps, usual.steps = steps[:reached], steps
     target = target_of("crash at app put bank/a")
@@ -171,7 +173,9 @@ def test_fault_at_a_step_has_no_record():
 def test_earlier_step_that_was_repeated_is_named():
     retries = [Retry(1, "exit code 22: a\nstatus 500"), Retry(2, "exit code 1")]
 
-    finding = finding_of("lost at app put bank/a", CLEAN, retries=retries)
+    finding = finding_of(
+        "lost at app put bank/a", CLEAN, symptom=FAILS._replace(step=2), retries=retries
+    )
 
     assert finding.detail == ("step 1 was retried after: status 500", *FAILS.detail)
 

@@ -14,12 +14,13 @@ import pytest
 from conclave.cluster.model.point import Point
 from conclave.tools.explore.model.observation import UNDO, Observation, Trouble
 from conclave.tools.explore.model.properties import Remark, read_properties
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import PropertyResult
 from conclave.tools.explore.objects.children import unmet
 from conclave.tools.explore.objects.snapshot import A_TIME
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.schema.fields import Edit, Field
+from conclave.tools.explore.report.view.reasons import output_lines
 from conclave.tools.explore.run.kinds import Creation, PropertyTest, Wait
 from conclave.tools.explore.verdict.change import Change
 from conclave.tools.explore.verdict.confirm import Rules
@@ -46,8 +47,8 @@ class World:
     def perform(self, kind):
         self.runs.append(kind)
         if isinstance(kind, Creation):
-            return RunResult(observations=[[self.seen(kind.desired["spec"], None)]])
-        return RunResult(observations=[list(self.change(kind, case)) for case in kind.cases])
+            return PropertyResult(observations=[[self.seen(kind.desired["spec"], None)]])
+        return PropertyResult(observations=[list(self.change(kind, case)) for case in kind.cases])
 
     def seen(self, spec, old, **fields):
         spec = self.sample | spec
@@ -86,7 +87,11 @@ def case_of(name):
 
 
 def failed(verdicts):
-    return {name: it.note for name, it in verdicts.items() if it.outcome != "passed"}
+    return {
+        name: it.symptom and it.symptom.text
+        for name, it in verdicts.items()
+        if it.outcome != "passed"
+    }
 
 
 def test_fields_of_a_correct_controller_share_their_runs():
@@ -225,7 +230,7 @@ def test_change_of_a_list_does_not_hide_another_one_from_the_creation(items, cre
         rule = creations.explain(changes)
         seen.append(next(rule).kind.desired["users"])
         with suppress(StopIteration):
-            rule.send(RunResult(observations=[[first]]))
+            rule.send(PropertyResult(observations=[[first]]))
 
     assert seen[:0:-1] == created
 
@@ -426,7 +431,7 @@ def test_trouble_never_makes_a_wrong_child_pass_or_a_right_one_fail(trouble, rea
 def test_unclear_result_has_the_child_both_values_and_the_next_step_and_can_be_accepted():
     controller = troubled(ignoring("a"), USUAL)
 
-    assert World(controller).search("a")["a"].output == (
+    assert output_lines(World(controller).search("a")["a"]) == (
         f"{CHILD}: data.a",
         "  is absent, but test-a-1 if the Queue is created that way",
         "It may not be a bug: it cannot connect",
@@ -456,7 +461,7 @@ def test_made_up_name_that_stops_a_creation_is_skipped_without_any_log():
 def test_failed_request_of_conclave_is_not_a_pass():
     class Refusing(World):
         def perform(self, kind):
-            refused = RunResult(observations=[[Observation(remark=Remark("rejected", "no"))]])
+            refused = PropertyResult(observations=[[Observation(remark=Remark("rejected", "no"))]])
             return refused if isinstance(kind, Creation) else super().perform(kind)
 
     verdict = Refusing(correct).search("a")["a"]

@@ -1,11 +1,13 @@
 """Scripted results go in, and verdicts come out. The cases follow "Phases" in searches.md."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from conclave.tools.explore.model.result import (
     FailedRetry,
+    FaultResult,
     Inconclusive,
     Injection,
     LongLeases,
@@ -16,6 +18,7 @@ from conclave.tools.explore.model.result import (
 from conclave.tools.explore.model.waits import IDLE_MARGIN_S
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.report.outcome import search_outcome
+from conclave.tools.explore.report.view.reasons import reason_text
 from conclave.tools.explore.run.kinds import (
     Idle,
     IdleAfterResync,
@@ -38,35 +41,38 @@ EXISTS = FailedRetry(1, "exit code 1: already exists", frozenset())
 REVOKED = LongLeases(revoked=["conclave revoked the lease of a"])
 
 
+faulted = partial(run_of, [], kind=FaultResult)
+
+
 def wrong_objects(field, *others, **more):
     found = tuple(Difference("wrong", "Secret a", it, "1", "2") for it in (field, *others))
     text = f"Secret a has a wrong {field}"
     symptom = Symptom("objects", text, (field,), found[0].identity, **more)
-    return run_of([], injection=INJECTED, symptom=symptom, mismatch=Mismatch(1, found, 70))
+    return faulted(injection=INJECTED, symptom=symptom, mismatch=Mismatch(1, found, 70))
 
 
 RESULTS = {
-    "passes": run_of([], injection=INJECTED),
-    "recovers-late": run_of([], injection=INJECTED, recovery_s=25),
-    "fails": run_of([], injection=INJECTED, symptom=FAILS),
-    "race-fails": run_of([], injection=INJECTED, symptom=FAILS._replace(fault="race")),
-    "fails-revoked": run_of([], injection=INJECTED, symptom=FAILS, leases=REVOKED),
-    "retries-fail": run_of([], injection=INJECTED, symptom=FAILS, failed_retries=[EXISTS]),
-    "no-webhook": run_of([], injection=replace(INJECTED, lacked_webhook=True)),
-    "says-webhook": run_of([], injection=INJECTED, retries=[Retry(1, "webhook-config not found")]),
+    "passes": faulted(injection=INJECTED),
+    "recovers-late": faulted(injection=INJECTED, recovery_s=25),
+    "fails": faulted(injection=INJECTED, symptom=FAILS),
+    "race-fails": faulted(injection=INJECTED, symptom=FAILS._replace(fault="race")),
+    "fails-revoked": faulted(injection=INJECTED, symptom=FAILS, leases=REVOKED),
+    "retries-fail": faulted(injection=INJECTED, symptom=FAILS, failed_retries=[EXISTS]),
+    "no-webhook": faulted(injection=replace(INJECTED, lacked_webhook=True)),
+    "says-webhook": faulted(injection=INJECTED, retries=[Retry(1, "webhook-config not found")]),
     "unrepeatable": run_of([], failed_retries=[EXISTS]),
-    "expect-2": run_of([], injection=INJECTED, symptom=Symptom("fails", "2", ("expect: a",))),
-    "expect-4": run_of([], injection=INJECTED, symptom=Symptom("fails", "4", ("expect: a",))),
-    "hangs": run_of([], injection=INJECTED, symptom=HANGS),
-    "gave-up": run_of([], injection=INJECTED, symptom=HANGS, gave_up_early=True),
-    "unknown": run_of([], injection=INJECTED, symptom=UNKNOWN),
-    "other-write": run_of([], injection=replace(INJECTED, missed="it hit another write")),
+    "expect-2": faulted(injection=INJECTED, symptom=Symptom("fails", "2", ("expect: a",))),
+    "expect-4": faulted(injection=INJECTED, symptom=Symptom("fails", "4", ("expect: a",))),
+    "hangs": faulted(injection=INJECTED, symptom=HANGS),
+    "gave-up": faulted(injection=INJECTED, symptom=HANGS, gave_up_early=True),
+    "unknown": faulted(injection=INJECTED, symptom=UNKNOWN),
+    "other-write": faulted(injection=replace(INJECTED, missed="it hit another write")),
     "wrong-a": wrong_objects("a"),
     "wrong-b": wrong_objects("b"),
     "weak": wrong_objects("status.a", is_weak=True),
     "wrong-both": wrong_objects("a", "b"),
-    "no-fault": run_of([]),
-    "no-fault-fails": run_of([], symptom=FAILS),
+    "no-fault": faulted(),
+    "no-fault-fails": faulted(symptom=FAILS),
     "no-fault-revoked": run_of([], symptom=FAILS, leases=REVOKED),
 }
 CONFIRMED = "fails fails fails no-fault"
@@ -142,7 +148,9 @@ def asked_in(script):
     ],
 )
 def test_results_decide_the_outcome_of_a_run(script, outcome, note):
-    assert verdict_of(script)[:2] == (outcome, note)
+    verdict = verdict_of(script)
+
+    assert (verdict.outcome, reason_text(verdict, is_of_property=False)) == (outcome, note)
 
 
 def test_confirmation_waits_long_once_and_idles_as_long_as_the_fault():

@@ -17,7 +17,7 @@ import pytest
 from conclave.cluster.model.point import Point
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import PROPERTIES
-from conclave.tools.explore.model.result import RunResult, Symptom
+from conclave.tools.explore.model.result import PropertyResult, Symptom
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.run.kinds import Creation, FaultRun, PropertyTest, Sweep, is_long
@@ -90,7 +90,7 @@ class Timed:
             run, took_s = self._world.perform(kind), CREATION_S
         elif isinstance(kind, PropertyTest):
             cases = kind.cases[: max(1, min(CASES_PER_RUN, int(kind.for_s / self._case_s)))]
-            run = RunResult(observations=[[Observation()]] * len(cases))
+            run = PropertyResult(observations=[[Observation()]] * len(cases))
             took_s = 10 + len(cases) * self._case_s
             if order.task.share == "updates":
                 run = self._world.perform(replace(kind, cases=cases))

@@ -7,12 +7,14 @@ import pytest
 
 from conclave.tools.explore.faults.cut import BrokenConnection, Cut
 from conclave.tools.explore.faults.late import Late
+from conclave.tools.explore.report.view.reasons import reason_text
 from conclave.tools.explore.run.kinds import FaultRun, Wait
 from conclave.tools.explore.verdict.confirm import Rules
+from conclave.tools.explore.verdict.reasons import Unrepeated
 from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Task
 from tests.tools.explore.recorded import target_of
-from tests.tools.explore.verdict.test_confirm import RESULTS, SURVEY
+from tests.tools.explore.verdict.test_confirm import FAILS, RESULTS, SURVEY
 
 RUN_S = 10.0
 
@@ -225,7 +227,7 @@ def test_note_of_a_flaky_run_counts_its_runs_beside_others_too():
 
     played.finish()
 
-    assert played.verdicts[-1].note == "step 1 fails in 2 of 4 runs: total 90"
+    assert played.verdicts[-1].reason == Unrepeated(FAILS, 2, 4)
 
 
 @pytest.mark.parametrize(
@@ -241,7 +243,8 @@ def test_note_of_a_flaky_run_counts_its_runs_beside_others_too():
 def test_run_passes_only_if_each_form_of_its_fault_does(script, runs, outcome, note):
     played = Played(a=script, faults={"a": [Cut, BrokenConnection]})
 
-    assert (played.finish(), *played.verdicts[-1][:2]) == (runs, outcome, note)
+    assert (played.finish(), played.verdicts[-1].outcome) == (runs, outcome)
+    assert reason_text(played.verdicts[-1], is_of_property=False) == note
 
 
 @pytest.mark.parametrize("is_parallel", [False, True])

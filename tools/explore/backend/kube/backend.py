@@ -20,7 +20,7 @@ from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
 from conclave.tools.explore.backend.runners import uses_envtest
 from conclave.tools.explore.backend.workspace import Workspace
-from conclave.tools.explore.model.result import Mismatch, RunResult
+from conclave.tools.explore.model.result import CleanResult, Mismatch
 from conclave.tools.explore.model.scenario import ONE_NODE, Function, Scenario
 from conclave.tools.explore.objects.expected import Mask, OwnValues
 from conclave.tools.explore.properties.cases import CleanObjects
@@ -162,7 +162,7 @@ class KubeBackend(Backend):
     def clean_objects(self) -> CleanObjects:
         return self._clean_runs.clean_objects()
 
-    def notes(self, clean: RunResult) -> Iterator[str]:
+    def notes(self, clean: CleanResult) -> Iterator[str]:
         yield from self._install_notes
         yield from list(self._stand_in_notes)  # a job may be adding one
         yield from self._clean_runs.notes(clean)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, LACKS_RULE, Record
 from conclave.tools.explore.model.records import LOOP_MIN, grouped, is_routine, real_changes
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.waits import CLEAN_S, LEARN_QUIET_S, UNFINISHED_QUIET_S
 from conclave.tools.explore.model.words import LISTED_MAX
@@ -170,7 +170,7 @@ class CleanRuns:
 
     # The notes.
 
-    def notes(self, first: RunResult) -> Iterator[str]:
+    def notes(self, first: CleanResult) -> Iterator[str]:
         """Yield the notes of the report."""
         scenario = self._scenario
         for name in self.failing_webhooks:
@@ -181,7 +181,7 @@ class CleanRuns:
             yield from _notes_on_requests(first.records)
             yield from self._notes_on_objects(first)
 
-    def _notes_on_objects(self, first: RunResult) -> Iterator[str]:
+    def _notes_on_objects(self, first: CleanResult) -> Iterator[str]:
         scenario = self._scenario
         if self._early and not self._final_splits():
             yield (
@@ -214,7 +214,7 @@ class CleanRuns:
         yield from self.objects.ambiguous_entries()
 
 
-def loops_in(scenario: Scenario, first: RunResult) -> dict[str, str]:
+def loops_in(scenario: Scenario, first: CleanResult) -> dict[str, str]:
     """Return a clause for each key whose writes outlast a step. Other steps end after a silence."""
     ends_ms = [*(each.time_ms for each in first.steps), first.ended_ms]
     changes = (each for each in real_changes(first.records) if each.time_ms < first.ended_ms)

@@ -119,7 +119,7 @@ def _omitted(report: SearchReport, mask_lines: int, notes: int) -> Iterator[str]
     if len(report.masks) > mask_lines:
         count = counted(len(report.masks), "ignored value")
         yield f"the full list of {count}" if mask_lines else count
-    slow = [row for row in report.runs if row.outcome == "passed" and row.note]
+    slow = [row for row in report.runs if row.outcome == "passed" and row.reason]
     if report.findings and slow:
         yield counted(len(slow), "slow run")
     if len(report.notes) > notes:
@@ -136,18 +136,17 @@ def _run_lines(report: SearchReport, outcome: str, paint: Paint) -> Iterator[str
     """Runs with one subject, or with the same output, share a line."""
     groups = defaultdict[str, list[RunRow]](list)
     for row in report.runs:
-        if row.outcome == outcome and row.note:
+        if row.outcome == outcome and row.reason:
             groups[row.subject or without_numbers("\n".join(row.output)) or row.title].append(row)
     for row, *others in list(groups.values())[:LISTED_MAX]:
-        reason, _, command = row.note.partition("\n")
         also = f" and {counted(len(others), 'similar run')}" if others else ""
-        yield from _labelled(WORDS[outcome], f"{row.title}{also}: {reason}", paint)
+        yield from _labelled(WORDS[outcome], f"{row.title}{also}: {row.reason}", paint)
         if row.planned.is_of_property:
             yield from _case_lines(row.output, paint)
         else:
             yield from _failure_lines(row.output, (), "", paint)
-        if command:
-            yield f"  {printable(command)}"
+        if row.command:
+            yield f"  {printable(row.command)}"
     if more := sum(map(len, list(groups.values())[LISTED_MAX:])):
         yield from _labelled(WORDS[outcome], f"and {more} more", paint)
 

@@ -70,14 +70,14 @@ def _run_case(report: SearchReport, row: RunRow) -> Case:
             message = finding.title
             text = "\n".join(finding_lines(finding))
             if finding.run != row.name:
-                message = f"{row.note}, as with '{finding.run}'"
+                message = f"{row.reason}, as with '{finding.run}'"
                 text = f"{NOT_REPEATED}\n{text}"
             return case._replace(result="failure", message=message, text=text)
         case "injected-error":
             message = "the test shows only the injected error"
             return case._replace(result="skipped", message=message, text="\n".join(row.output))
         case _:
-            reason, _, command = (row.note or "the search ended before this run").partition("\n")
+            reason = row.reason or "the search ended before this run"
             word = row.outcome.replace("-", " ")
-            text = "\n".join([*row.output, command])
+            text = "\n".join([*row.output, row.command])
             return case._replace(result="skipped", message=f"{word}: {reason}", text=text)

@@ -313,9 +313,9 @@ def _runs(rows: Iterable[RunRow]) -> Html:
 
 
 def _run_cells(row: RunRow) -> list[object]:
-    reason, _, command = row.note.partition("\n")
-    remarks = [join([printable(it)]) for it in (clipped(reason), command, origin_text(row)) if it]
-    if row.remark and not row.note:
+    texts = clipped(row.reason), row.command, origin_text(row)
+    remarks = [join([printable(each)]) for each in texts if each]
+    if row.remark and not row.reason:
         remarks.append(join([printable(f"{row.remark.kind} {row.remark.text}".strip())]))
     if row.finding:
         remarks.append(element("a", f"finding {row.finding}", href=f"#{_anchor(row.finding)}"))

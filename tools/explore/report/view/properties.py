@@ -7,13 +7,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 from typing import Final
 
-from conclave.tools.explore.model.properties import PROPERTIES
+from conclave.tools.explore.model.properties import PROPERTIES, Remark
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.properties.updates import Updates
 from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.view.extent import about
+from conclave.tools.explore.report.view.reasons import waited_text
 
 WORDS: Final[Mapping[str, str]] = {
     "failed": "failed",
@@ -50,13 +51,14 @@ def property_lines(report: SearchReport) -> Iterator[str]:
 
 def choice_texts(report: SearchReport) -> Iterator[str]:
     """Yield a line for each kind of choice."""
-    children = defaultdict[str, dict[str, None]](dict)
-    for row in report.runs:
-        if row.outcome == "choice":
-            kind, _, child = row.note.partition(": ")
-            children[kind][child] = None
-    for kind, (first, *others) in children.items():
-        yield f"{kind}: {first}" + (f" and {len(others)} more" if others else "")
+    by_kind = defaultdict[str, dict[str, Remark]](dict)
+    for remark in (row.remark for row in report.runs if row.outcome == "choice" and row.remark):
+        by_kind[remark.choice or remark.text].setdefault(remark.child, remark)
+    for remarks in by_kind.values():
+        first, *others = remarks.values()
+        more = f" and {len(others)} more" if others else ""
+        waited = f" {waited_text(first.waited_ms / 1e3)}" if first.waited_ms else ""
+        yield f"{first.text}{more}{waited}"
 
 
 def same_symptom_lines(report: SearchReport) -> Iterator[str]:

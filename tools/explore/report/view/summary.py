@@ -22,7 +22,7 @@ MORE: Final = "more in -v"
 def last_lines(
     report: SearchReport, paint: Paint = PLAIN, next_steps: Sequence[str] = ()
 ) -> list[str]:
-    """Return the summary. A topic without content has no line.
+    """Return the summary. A topic without content leaves its line to `not tested`, the longest.
 
     Args:
         next_steps: forms of the next command. The first one that fits is shown.
@@ -37,9 +37,9 @@ def last_lines(
         "next": steps[:1] or next_steps[-1:],
     }
     topics = {label: parts for label, parts in topics.items() if parts}
-    lines, spare = list[str](), LINES_MAX - len(topics)
+    lines, longest = list[str](), {"not tested": 1 + LINES_MAX - len(topics)}
     for label, parts in topics.items():
-        first, *others = _topic_lines(label, parts, columns, 1 + spare * (label == "not tested"))
+        first, *others = _topic_lines(label, parts, columns, longest.get(label, 1))
         lines += (first.replace(label, paint(label, "bold"), 1), *others)
     return lines
 

@@ -20,7 +20,7 @@ from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.properties.alive import Alive
-from conclave.tools.explore.report.document import ExcerptLine, Finding, RunRow, SearchReport
+from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, has_log
 from conclave.tools.explore.report.view.extent import (
@@ -34,6 +34,7 @@ from conclave.tools.explore.report.view.fit import TAB
 from conclave.tools.explore.report.view.masks import grouped_mask_lines, mask_lines
 from conclave.tools.explore.report.view.progress import step_texts, stuck_clause, stuck_lines
 from conclave.tools.explore.report.view.properties import choice_texts, property_lines
+from conclave.tools.explore.report.view.reasons import waited_text
 from conclave.tools.scenario.plan.drill import AcceptEntry
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, row_lines
@@ -119,7 +120,8 @@ def evidence(finding: Finding) -> str:
         return "It failed once. The search repeats it before it counts as a finding."
     with_fault = f"{finding.failed_runs} of {finding.fault_runs or finding.failed_runs}"
     if finding.property:
-        return f"It failed in {with_fault} runs, without any fault."
+        waited = f" {waited_text(finding.waited_ms / 1e3)}" if finding.differences else ""
+        return f"It failed in {with_fault} runs, without any fault{waited}."
     without = f"{finding.failed_clean_runs} of {finding.clean_runs}"
     return f"It failed in {with_fault} runs with the fault, and in {without} without."
 
@@ -139,10 +141,12 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = T
     lines += panic_lines(report, paint, whole=whole)
     lines += accept_lines(report, paint)
     for outcome, word in WORDS.items():
-        rows = [row for row in report.runs if row.outcome == outcome and row.note]
-        for text in first_few(list(map(_run_text, rows))):
-            first, *others = map(printable, text.split("\n"))
-            lines += [f"{paint(word, 'yellow')}  {first}", *(f"  {each}" for each in others)]
+        rows = [row for row in report.runs if row.outcome == outcome and row.reason]
+        for row in rows[:LISTED_MAX]:
+            lines.append(f"{paint(word, 'yellow')}  {printable(f'{row.title}: {row.reason}')}")
+            lines += indented([*row.output, *filter(None, [row.command])])
+        if others := rows[LISTED_MAX:]:
+            lines.append(f"{paint(word, 'yellow')}  and {len(others)} more")
     lines += (f"{paint('CHOICE', 'yellow')}  {printable(it)}" for it in choice_texts(report))
     if whole and (errors := [row for row in report.runs if row.outcome == "injected-error"]):
         lines.append(f"{counted(len(errors), 'run')} showed only the injected error:")
@@ -169,11 +173,6 @@ def summary_lines(report: SearchReport, paint: Paint = PLAIN, *, whole: bool = T
     lines += property_lines(report)
     lines += (*untried_lines(report.untried_faults), *filter(None, [first_pass_text(report)]))
     return [*lines, count_line(report)]
-
-
-def _run_text(row: RunRow) -> str:
-    reason, *command = row.note.split("\n")
-    return "\n".join([f"{row.title}: {reason}", *indented(row.output, ""), *command])
 
 
 def indented(output: Iterable[str], prefix: str = "  ") -> list[str]:

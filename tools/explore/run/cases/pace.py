@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from conclave.cluster.model.trace import WATCH
 from conclave.tools.explore.model.records import is_change, is_routine
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.waits import (
     CLEAN_S,
     LEARN_QUIET_S,
@@ -37,7 +37,7 @@ class Pace(NamedTuple):
         return Pace(max(self.quiet_s, LEARN_QUIET_S), max(self.unfinished_s, UNFINISHED_QUIET_S))
 
 
-def pace_of(clean: RunResult, *, reports_progress: bool, has_programs: bool) -> Pace:
+def pace_of(clean: CleanResult, *, reports_progress: bool, has_programs: bool) -> Pace:
     """Return the pace of the survey: a silence has to outlast the controller's usual pauses.
 
     Args:
@@ -51,7 +51,7 @@ def pace_of(clean: RunResult, *, reports_progress: bool, has_programs: bool) -> 
     return Pace(quiet_s, max(pause_s, UNFINISHED_QUIET_S if has_programs else PENDING_S))
 
 
-def _longest_pause_s(clean: RunResult) -> float:
+def _longest_pause_s(clean: CleanResult) -> float:
     """Return the longest silence within a step after which a service has changed something."""
     changes = [each for each in clean.records if is_change(each) and clean.step_at(each.time_ms)]
     ends_ms = {clean.action_at(each.time_ms): each.time_ms for each in changes}

@@ -15,13 +15,13 @@ from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
 from conclave.tools.explore.guesses.errors import CONFLICT, STALE_CACHE, is_of_network
 from conclave.tools.explore.guesses.status import DECLINES, reports_success, reports_trouble
 from conclave.tools.explore.model.observation import Trouble
+from conclave.tools.explore.model.progress import Sign
 from conclave.tools.explore.model.records import is_event_object, is_routine, without_numbers
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.objects.health import HEALTHY, Health
 from conclave.tools.explore.run.stuck.connections import connection_signs
-from conclave.tools.explore.run.stuck.facts import StepEnd
+from conclave.tools.explore.run.stuck.facts import LoggedError, StepEnd
 from conclave.tools.explore.run.stuck.pods import pod_signs
-from conclave.tools.explore.run.stuck.signs import KEEPS_LOGGING, LOGS
 
 REFUSALS: Final = ("400", "403", "422")
 OF_EVENT: Final = re.compile(r'\b(?:reason|message|note)="([^"]*)')
@@ -38,10 +38,10 @@ class Troubles:
         of_clean: the objects of the first clean run after that step.
     """
 
-    def __init__(self, clean: RunResult, after: int, before: StepEnd, of_clean: Health) -> None:
+    def __init__(self, clean: CleanResult, after: int, before: StepEnd, of_clean: Health) -> None:
         stuck = (it.text for it in clean.stuck if 0 < it.step <= after and it.kind in OF_WORK)
         self._usual = next(chain(stuck, _connections(before), _activities(of_clean)), "")
-        known = [each.text.replace(KEEPS_LOGGING, LOGS, 1) for each in clean.stuck]
+        known = [_logged(each) if each.kind == "error" else each.text for each in clean.stuck]
         known += (*_refusals(clean.records), *_warnings([*clean.records, *before.records]))
         known += (*_pods(before), *_connections(before), *_errors(before))
         for health in (before.health, of_clean):
@@ -105,7 +105,11 @@ def _errors(end: StepEnd) -> Iterator[str]:
     for error in end.errors:
         is_passing = STALE_CACHE.search(error.message) and not error.is_unresolved
         if not (is_passing or CONFLICT.search(error.message)):
-            yield f"{error.replica} {LOGS} {error.message}"
+            yield _logged(error)
+
+
+def _logged(error: LoggedError | Sign) -> str:
+    return f"{error.replica} logs {error.message}"
 
 
 def _reports(health: Health) -> Iterator[str]:

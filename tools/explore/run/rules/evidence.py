@@ -9,11 +9,7 @@ from typing import Final, NamedTuple
 from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, WATCH, Record
 from conclave.tools.explore.faults.fault import Fault
 from conclave.tools.explore.model.records import WRITES, is_change
-from conclave.tools.explore.model.result import (
-    Injection,
-    PassedTest,
-    RunResult,
-)
+from conclave.tools.explore.model.result import CleanResult, Injection, PassedTest
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.waits import BACKOFF_S
 from conclave.tools.explore.output.messages import Message, Role
@@ -52,7 +48,7 @@ class Faulted(NamedTuple):
     target: Target
     injection: Injection
     records: Sequence[Record]
-    clean: RunResult
+    clean: CleanResult
 
     @property
     def over_ms(self) -> float:

@@ -12,20 +12,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from conclave.tools.explore.model.result import (
-    PassedTest,
-    Symptom,
-    SymptomKind,
-)
+from conclave.tools.explore.model.result import PassedTest, Symptom, SymptomKind
 from conclave.tools.explore.model.scenario import Scenario, text_of
 from conclave.tools.explore.output.doubts import Reading, is_failure, reports_skip, review
 from conclave.tools.explore.output.lines import printed_lines
 from conclave.tools.explore.output.messages import count_failed, messages_in
 from conclave.tools.explore.output.reading import Decision, Reaction, Shows, decide
-from conclave.tools.explore.output.spellings import (
-    DEADLINE,
-    SERVER_ERROR,
-)
+from conclave.tools.explore.output.spellings import DEADLINE, SERVER_ERROR
 from conclave.tools.explore.run.rules.evidence import (
     FailedTest,
     Faulted,
@@ -71,6 +64,7 @@ def symptom_of(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> S
         tuple(filter(None, (command, error.ending, *lines))),
         summary,
         facts="\n".join([error.ending, *lines]),
+        step=test.step,
         generated=_generated_names(fault) if fault else (),
     )
 

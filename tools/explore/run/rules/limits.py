@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 
 from conclave.tools.explore.model.records import longest_ttl_s
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import Function, Scenario, given_timeout_ms
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import (
@@ -26,7 +26,7 @@ from conclave.tools.settings.stand_in import READY_MS
 class Limits:
     """The limits of one run, in seconds. One that the user has set replaces the usual one."""
 
-    def __init__(self, scenario: Scenario, clean: RunResult, wait: Wait) -> None:
+    def __init__(self, scenario: Scenario, clean: CleanResult, wait: Wait) -> None:
         self._scenario = scenario
         self._clean = clean
         self.wait = wait

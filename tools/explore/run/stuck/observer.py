@@ -1,4 +1,4 @@
-"""Collects the facts at the end of each step of the first clean run."""
+"""Reads the objects, the requests, the logged errors and the failed connections after a step."""
 
 from __future__ import annotations
 

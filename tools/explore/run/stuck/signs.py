@@ -21,8 +21,6 @@ from conclave.tools.explore.run.stuck.pods import images_hint, pod_signs
 
 REPEATED_MIN: Final = 3
 ERRORS_MAX: Final = 2
-LOGS: Final = "logs"
-KEEPS_LOGGING: Final = "keeps logging"
 
 
 def signs_of(ends: Sequence[StepEnd], panics: Sequence[tuple[Panic, str]]) -> list[Sign]:
@@ -135,8 +133,8 @@ def _lasting_errors(end: StepEnd, *, has_other_sign: bool) -> Iterator[Sign]:
 
     errors = sorted(filter(counts, end.errors), key=lambda it: not SERIOUS_ERROR.search(it.message))
     for error in errors[:ERRORS_MAX]:
-        verb = KEEPS_LOGGING if error.times > 1 else LOGS
-        yield Sign("error", end.step, f"{error.replica} {verb} {error.message}", _usual_hint(end))
+        text = f"{error.replica} {'keeps logging' if error.times > 1 else 'logs'} {error.message}"
+        yield Sign("error", end.step, text, _usual_hint(end), None, error.replica, error.message)
 
 
 def _ignored_resources(end: StepEnd) -> Iterator[Sign]:

@@ -15,7 +15,7 @@ from math import ceil
 from statistics import fmean, median
 from typing import Final
 
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import PropertyResult
 from conclave.tools.explore.model.waits import BATCH_S
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.properties.cases import Case
@@ -87,7 +87,7 @@ class Batches:
         self._survey.give_up(map(_case_of, order.tasks))
         self._hand_over()
 
-    def take(self, order: Order, run: RunResult) -> None:
+    def take(self, order: Order, run: PropertyResult) -> None:
         """Pass a result to its rule. A case that a batch has not reached waits for another."""
         if (rule := self._under_way.pop(order, None)) is None:
             return
@@ -101,7 +101,7 @@ class Batches:
         else:
             self._under_way[Order(self, order.tasks, kind, Purpose.FOLLOW_UP)] = rule
 
-    def _note_times(self, order: Order, run: RunResult) -> None:
+    def _note_times(self, order: Order, run: PropertyResult) -> None:
         served = order.tasks
         if isinstance(order.kind, Creation):
             self._creation_times_s.append(run.took_s)

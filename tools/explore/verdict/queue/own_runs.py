@@ -14,7 +14,7 @@ from itertools import chain, count
 from math import inf
 from typing import Any, TypeAlias, cast
 
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult, FaultResult, RunResult
 from conclave.tools.explore.run.kinds import Idle, Reference
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.idle import is_alike
@@ -69,12 +69,12 @@ class OwnRuns:
             return
         self._orders[task].remove(order)
         task.spent_s += run.took_s
-        if run.injection and not isinstance(order.kind, Reference):
+        if isinstance(run, FaultResult) and run.injection and not isinstance(order.kind, Reference):
             task.panics = task.panics or run.panics
         if not order.confirms:
             self.survey_times_s.append(run.took_s)
         if order.purpose is Purpose.EARLY_IDLE:
-            self._rules.take_idle(cast("Idle", order.kind), run)
+            self._rules.take_idle(cast("Idle", order.kind), cast("CleanResult", run))
         else:
             self._advance(task, run)
         self.advance_suspects()
@@ -179,4 +179,5 @@ def _of_both_forms(earlier: RunVerdict | None, later: RunVerdict) -> RunVerdict:
         return later
     if earlier.outcome != "passed":
         return earlier
-    return later._replace(note=later.note or earlier.note, passed=(*earlier.passed, *later.passed))
+    passed = *earlier.passed, *later.passed
+    return later._replace(reason=later.reason or earlier.reason, passed=passed)

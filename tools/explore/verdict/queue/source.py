@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
-from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.run.kinds import Creation, FaultRun, PropertyTest, RunKind, Sweep
 from conclave.tools.explore.verdict.task import Task
 
@@ -89,8 +88,8 @@ class Source(Protocol):
     def begin(self, order: Order) -> None:
         """Note that a run of the last `orders` begins."""
 
-    def take(self, order: Order, run: RunResult) -> None:
-        """Take the result of a run, unless the source no longer needs it."""
+    def take(self, order: Order, run: Any) -> None:
+        """Take the `RunResult` of a run, unless the source no longer needs it."""
 
     def drop(self, order: Order) -> None:
         """Give up begun work, because the time is up."""

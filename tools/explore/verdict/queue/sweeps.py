@@ -17,7 +17,7 @@ from math import inf
 from typing import Final
 
 from conclave.tools.explore.model.records import is_change, resource_of
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import FaultResult
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.importance import by_importance
 from conclave.tools.explore.run.kinds import Sweep, Target
@@ -73,7 +73,7 @@ class Sweeps:
         """Forget a sweep."""
         self._under_way.remove(order)
 
-    def take(self, order: Order, run: RunResult) -> None:
+    def take(self, order: Order, run: FaultResult) -> None:
         """Mark the tasks whose fault the sweep has injected. They are leads if it has failed."""
         if order not in self._under_way:
             return
@@ -125,7 +125,7 @@ def _sweep_of(tasks: Sequence[Task]) -> Sweep:
     return Sweep(clean=first.survey.clean, target=first.target, targets=dict(targets))
 
 
-def _most_likely_first(swept: list[Task], planned: Iterable[Task], run: RunResult) -> list[Task]:
+def _most_likely_first(swept: list[Task], planned: Iterable[Task], run: FaultResult) -> list[Task]:
     """A wrong object points to the crash after which its write is missing, or else to a fault at
     its write. Otherwise the last fault is the most likely, because earlier steps have passed."""
     wrong = by_importance(run.mismatch.differences) if run.mismatch else []

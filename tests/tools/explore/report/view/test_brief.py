@@ -70,7 +70,7 @@ def test_long_requests_keep_their_result_and_the_effect_of_the_fault():
 def test_finding_is_first_and_the_rest_is_counted():
     report = found()
     panics = (Panic("bank", "panics", PANIC),)
-    runs = replace(report.runs[0], panics=panics, note="slow"), *report.runs[1:]
+    runs = replace(report.runs[0].explained("slow"), panics=panics), *report.runs[1:]
 
     shown = text_of(replace(report, runs=runs, masks=masks_of(CERTIFICATES)))
 
