@@ -104,6 +104,9 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     finalized: bool = False
     """The write has removed the last finalizer of a terminating object. Its `revision` may then be
     that of the object's previous version."""
+    holder: str | None = None
+    """The response or the event has a lock of leader election with this holder; "" = it is free.
+    Such a lock is a Lease, or has the annotation of client-go's older locks."""
     undecoded: bool = False
     """The proxy could not decode the request, its response, or the event."""
     changes: str = ""

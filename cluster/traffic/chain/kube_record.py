@@ -89,11 +89,9 @@ class KubeRecording(Recorder):
         elif isinstance(content, Event) and content.type == ERROR:
             self._watch_error = describe_status(self._request, content.object)
         elif isinstance(content, Event):
-            key, version = (
-                describe_key(self._request.key_of(content.object)),
-                content.object.version,
-            )
-            self._add(at_ms, "ok", EVENT, key, response=describe_event(content), revision=version)
+            found, text = content.object, describe_event(content)
+            key, version = describe_key(self._request.key_of(found)), found.version
+            self._add(at_ms, "ok", EVENT, key, response=text, revision=version, holder=found.holder)
 
     def _on_unread(self, at_ms: float) -> None:
         """One record stands for all unreadable frames of a watch. It is not an event, because a
@@ -131,6 +129,7 @@ class KubeRecording(Recorder):
                 revision=version,
                 unchanged=self._call.is_unchanged(self._found),
                 finalized=self._has_finalized(),
+                holder=self._found.holder if self._found else None,
                 undecoded=self._is_undecoded(),
             )
         elif injected and not self._call.remark:

@@ -1,8 +1,9 @@
-"""Reads names and versions from objects, lists, tables and watch events, in JSON and protobuf.
+"""Reads names, versions and leaders from objects, lists, tables and events, in JSON or protobuf.
 
 Nothing else of an object is decoded, so the content of a Secret cannot reach a trace from here.
 
-Source of the field numbers: k8s.io/apimachinery, pkg/apis/meta/v1/generated.proto.
+Source of the field numbers: k8s.io/apimachinery, pkg/apis/meta/v1/generated.proto, and
+k8s.io/api, coordination/v1/generated.proto.
 """
 
 from __future__ import annotations
@@ -23,9 +24,12 @@ READ_BYTES_MAX: Final = 8 << 20
 LENGTH_BYTES: Final = 4
 """In protobuf, each event follows its length."""
 STATUS: Final = "Status"
+LEASE: Final = "Lease"
 CHANGES: Final = frozenset({"ADDED", "MODIFIED", "DELETED"})
 ERROR: Final = "ERROR"
 VERSION_DIGITS_MAX: Final = 18
+LEADER: Final = "control-plane.alpha.kubernetes.io/leader"
+"""In this annotation, client-go's older locks keep a Lease's spec as JSON."""
 UNREADABLE: Final = (ValueError, RecursionError)
 
 
@@ -48,6 +52,8 @@ class Summary(NamedTuple):
     reason: str = ""
     message: str = ""
     has_finalizers: bool = False
+    holder: str | None = None
+    """As in `Record`."""
 
 
 class Event(NamedTuple):
@@ -64,6 +70,7 @@ class _Metadata(msgspec.Struct, rename="camel"):
     resource_version: str | None = None
     deletion_timestamp: str | None = None
     finalizers: Any = None
+    annotations: msgspec.Raw = msgspec.Raw(b"null")
     next_page: str | None = msgspec.field(default=None, name="continue")
 
 
@@ -72,6 +79,7 @@ class _Object(msgspec.Struct):
 
     kind: str | None = None
     metadata: _Metadata | None = None
+    spec: msgspec.Raw = msgspec.Raw(b"null")
     items: msgspec.Raw = msgspec.Raw(b"null")
     rows: msgspec.Raw = msgspec.Raw(b"null")
     code: Any = None
@@ -192,7 +200,23 @@ def _from_json(found: _Object, *, is_list: bool) -> Summary:
         version=version or version_of(metadata.resource_version),
         deleting=bool(metadata.deletion_timestamp),
         has_finalizers=bool(metadata.finalizers),
+        holder=_holder_in(found.spec if found.kind == LEASE else _annotation(metadata)),
     )
+
+
+def _annotation(metadata: _Metadata) -> str | None:
+    """Annotations can be large, so they are decoded only if they may have `LEADER`."""
+    if LEADER.encode() in bytes(metadata.annotations):
+        with suppress(*UNREADABLE):
+            return msgspec.json.decode(metadata.annotations, type=dict[str, str]).get(LEADER)
+    return None
+
+
+def _holder_in(spec: msgspec.Raw | str | None) -> str | None:
+    if spec is not None:
+        with suppress(*UNREADABLE):
+            return str(msgspec.json.decode(spec, type=dict).get("holderIdentity") or "")
+    return None
 
 
 def _from_protobuf(wire: bytes | memoryview, *, is_list: bool) -> Summary:
@@ -203,6 +227,8 @@ def _from_protobuf(wire: bytes | memoryview, *, is_list: bool) -> Summary:
     if is_list:
         version = version_of(metadata.text(2))
         return Summary(version=version, items=fields.count(2), continues=bool(metadata.text(3)))
+    entries = map(Fields, metadata.items(12) if LEADER.encode() in bytes(fields.raw(1)) else ())
+    annotation = next((each.text(2) for each in entries if each.text(1) == LEADER), None)
     return Summary(
         name=metadata.text(1),
         generate_name=metadata.text(2),
@@ -210,4 +236,5 @@ def _from_protobuf(wire: bytes | memoryview, *, is_list: bool) -> Summary:
         version=version_of(metadata.text(6)),
         deleting=bool(metadata.raw(9)),
         has_finalizers=bool(metadata.count(14)),
+        holder=fields.message(2).text(1) if kind == LEASE else _holder_in(annotation),
     )

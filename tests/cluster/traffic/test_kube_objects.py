@@ -8,6 +8,7 @@ import pytest
 from conclave.cluster.traffic.kubernetes.frames import Frames
 from conclave.cluster.traffic.kubernetes.objects import (
     JSON,
+    LEADER,
     PROTOBUF,
     READ_BYTES_MAX,
     Event,
@@ -36,6 +37,19 @@ def frame(encoding, content):
 def test_object_has_its_name_and_version():
     assert read({"metadata": METADATA}) == DB
     assert read_body(PROTOBUF, wrap("v1", "Secret", MESSAGE)) == DB
+
+
+@pytest.mark.parametrize("holder", ["a", ""])
+def test_lock_of_leader_election_has_its_holder(holder):
+    spec = {"holderIdentity": holder}
+    annotations = {"other": "x", LEADER: json.dumps(spec)}
+    entries = b"".join(encode({12: encode({1: k, 2: v})}) for k, v in annotations.items())
+
+    assert read({"kind": "Lease", "spec": spec}).holder == holder
+    assert read({"kind": "Queue", "spec": spec}).holder is None
+    assert read({"kind": "ConfigMap", "metadata": {"annotations": annotations}}).holder == holder
+    for kind, message in (("Lease", {2: encode({1: holder})}), ("ConfigMap", {1: entries})):
+        assert read_body(PROTOBUF, wrap("v1", kind, encode(message))).holder == holder
 
 
 @pytest.mark.parametrize("kind", ["Status", "Table", "AllowList"])

@@ -37,8 +37,6 @@ ROUTINE: Final = frozenset({CONNECT, DISCONNECT, KEEP_ALIVE, PROGRESS})
 """Verbs of records that come with time, and say little about what a program does."""
 NOT_REQUESTS: Final = frozenset({CONNECT, DISCONNECT, END, DROPPED})
 DISCOVERY: Final = frozenset({HTTP, "health", "status", "alarm", "member-list"})
-OLD_ELECTION: Final = "control-plane.alpha.kubernetes.io/leader"
-"""Older controllers renew their leadership in this annotation of a ConfigMap."""
 LOOP_MIN: Final = 8
 """So many changes of one object, in a wait that does not end, are a loop."""
 RULES_MAX: Final = 5
@@ -56,8 +54,9 @@ def resource_of(record: Record) -> str:
 
 
 def is_lease(record: Record) -> bool:
-    """Whether a record concerns the Lease objects of Kubernetes."""
-    return (record.group, resource_of(record)) == ("coordination.k8s.io", "leases")
+    """Whether a record concerns the Leases of Kubernetes, or another lock of leader election."""
+    is_of_leases = (record.group, resource_of(record)) == ("coordination.k8s.io", "leases")
+    return is_of_leases or record.holder is not None
 
 
 def is_event_object(record: Record) -> bool:
@@ -82,7 +81,7 @@ def real_changes(records: Iterable[Record], revision: int = 0) -> list[Record]:
     found, seen = list[Record](), set[int]()
     for each in filter(is_change, records):
         is_new = each.revision > revision and each.revision not in seen
-        if (is_new or each.verb == "delete") and OLD_ELECTION not in each.request + each.changes:
+        if is_new or each.verb == "delete":
             found.append(each)
             seen.add(each.revision)
     return found

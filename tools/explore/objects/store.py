@@ -33,7 +33,7 @@ class Store:
         self._days = {str(today + timedelta(it)) for it in range(-NEAR_DAYS, NEAR_DAYS + 1)}
         self._seen = {_for_secrets(key, value) for key, value in first.items()}
         """The key of each object so far, and each version of each Secret and definition."""
-        read = ((key, _object_in(value)) for key, value in first.items())
+        read = ((key, read_stored(value)) for key, value in first.items())
         self._present = {key: stored for key, stored in read if stored}
         self._created = deque[Stored](maxlen=HISTORY_MAX)
         self._deleted = deque[Stored](maxlen=HISTORY_MAX)
@@ -89,7 +89,7 @@ class Store:
 
     def apply(self, key: bytes, value: bytes | None, revision: int) -> None:
         """Take a change of etcd; None = a deletion."""
-        stored = _object_in(value) if value else None
+        stored = read_stored(value) if value else None
         with self._lock:
             self.revision = revision
             before = self._present.pop(key, None)
@@ -109,8 +109,3 @@ class Store:
 
 def _for_secrets(key: bytes, value: bytes) -> tuple[bytes, bytes]:
     return key, value if key.startswith((SECRETS, DEFINITIONS)) else b""
-
-
-def _object_in(value: bytes) -> Stored | None:
-    stored = read_stored(value)
-    return None if stored is None or stored.is_never_compared else stored

@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from conclave.cluster.traffic.kubernetes.objects import LEADER
 from conclave.tools.explore.objects.helm import release_prefix
 from conclave.tools.explore.objects.kinds import (
     CLAIM,
@@ -64,11 +65,6 @@ class Stored(NamedTuple):
     """The type of each condition, and whether it is true."""
 
     @property
-    def is_never_compared(self) -> bool:
-        """Whether objects of its kind differ in every run, as Events do."""
-        return self.kind in NEVER_COMPARED
-
-    @property
     def document(self) -> dict[str, Any]:
         """Its JSON as values."""
         return msgspec.json.decode(self.text, type=dict[str, Any])
@@ -93,10 +89,12 @@ class Stored(NamedTuple):
 
 @lru_cache(maxsize=8_192)
 def read_stored(value: bytes) -> Stored | None:
-    """Return the object in a value of etcd; None = it has none."""
+    """Return the object in a value of etcd; None = it has none, or one that changes with time."""
     with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
         document = msgspec.json.decode(value)
         kind, metadata = group_kind_of(document), document["metadata"]
+        if kind in NEVER_COMPARED or LEADER in (metadata.get("annotations") or ()):
+            return None
         name, prefix = metadata["name"], metadata.get("generateName", "")[:PREFIX_MAX]
         is_generated = name.startswith(prefix) and len(name) == len(prefix) + SUFFIX_LENGTH
         return Stored(
@@ -120,8 +118,7 @@ def _is_compared(kind: GroupKind, metadata: dict[str, Any]) -> bool:
     owners = {group_kind_of(each) for each in metadata.get("ownerReferences") or ()}
     is_stateful = kind == CLAIM or (kind == POD and STATEFUL_SET in owners)
     is_orphan = kind in OWNED and not owners
-    by_others = not _is_of_kubernetes(metadata)
-    return kind not in NEVER_COMPARED and (by_others or is_stateful or is_orphan)
+    return is_stateful or is_orphan or not _is_of_kubernetes(metadata)
 
 
 def _is_of_kubernetes(metadata: dict[str, Any]) -> bool:

@@ -6,6 +6,7 @@ from uuid import uuid4
 
 import pytest
 
+from conclave.cluster.traffic.kubernetes.objects import LEADER
 from conclave.tools.explore.objects.expected import Expected, Mask
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import read_stored
@@ -51,11 +52,12 @@ def generated(kind, prefix, **more):
 def taught(*runs, ignore=()):
     expected = Expected(ignore)
     for each in runs:
-        expected.learn(1, Snapshot(each, days=DAYS))
+        expected.learn(1, Snapshot([*filter(None, each)], days=DAYS))
     return expected
 
 
 def differences(expected, *present, deleted=()):
+    present = [*filter(None, present)]
     return [str(each) for each in expected.differences(1, Snapshot(present, deleted, days=DAYS))]
 
 
@@ -358,8 +360,9 @@ def test_fixed_mask_covers_only_the_built_in_kind(kind, part, key):
 def test_only_built_in_kinds_are_definitions_or_never_compared():
     assert thing("CustomResourceDefinition", "a").is_definition
     assert not thing("CustomResourceDefinition", "a", api=CUSTOM).is_definition
-    assert thing("Event", "a", api="events.k8s.io/v1").is_never_compared
-    assert not thing("Event", "a", api=CUSTOM).is_never_compared
+    assert thing("Event", "a", api="events.k8s.io/v1") is None
+    assert thing("Event", "a", api=CUSTOM) is not None
+    assert thing("ConfigMap", "lock", metadata={"annotations": {LEADER: "{}"}}) is None
 
 
 @pytest.mark.parametrize(("api", "is_compared"), [("apps/v1", True), (CUSTOM, False)])

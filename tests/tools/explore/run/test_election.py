@@ -2,20 +2,19 @@
 
 import pytest
 
-from conclave.tools.explore.model.records import OLD_ELECTION
 from conclave.tools.explore.run.rules.election import has_lost_lease
 from tests.tools.explore.recorded import record
 
 LEASE = {"key": "leases/a/b", "group": "coordination.k8s.io", "verb": "update"}
 MAP = {"key": "configmaps/a/b", "verb": "update"}
 REQUESTS = {
-    "acquire": LEASE | {"changes": 'spec.holderIdentity="a"'},
-    "release": LEASE | {"changes": 'spec.holderIdentity=""'},
-    "renew": LEASE,
+    "acquire": LEASE | {"holder": "a"},
+    "release": LEASE | {"holder": ""},
+    "renew": LEASE | {"holder": "a"},
     "read": LEASE | {"verb": "get"},
     "fail": LEASE | {"outcome": "error"},
     "wait": LEASE | {"took_ms": 2_000},
-    "annotate-map": MAP | {"changes": OLD_ELECTION},
+    "annotate-map": MAP | {"holder": "a"},
     "write-map": MAP,
     "fail-map": MAP | {"outcome": "error"},
 }

@@ -18,12 +18,13 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of, text_after
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.trace import KUBERNETES, Record
+from conclave.cluster.traffic.kubernetes.objects import LEADER
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane
 from conclave.tools.explore.backend.kube.user import User
-from conclave.tools.explore.backend.kube.writes import leases_of
+from conclave.tools.explore.backend.kube.writes import locks_of
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.waits import TTL_MAX_S
 from conclave.tools.explore.objects.expected import OwnValues
@@ -78,6 +79,7 @@ class KubeCluster(RunCluster):
         self._plane = plane
         self._kv = KeyValues(client)
         self._store: Store | None = None
+        self._first_keys = set[bytes]()
         self._watch_error: ClusterError | None = None
 
     def set_up(self, perform: Callable[[Step], None]) -> None:
@@ -92,13 +94,14 @@ class KubeCluster(RunCluster):
         """The proxy does that, because the API server keeps its history in a cache."""
 
     def end_elections(self, replica: str, *, at_once: bool) -> float:
-        """Deleting a dead controller's Leases saves their 15 s."""
+        """Deleting a dead controller's locks saves their 15 s. One from `setup` has to expire."""
         remaining_s = 0.0
-        for key in leases_of(replica, self.records()):
-            if at_once:
-                self._kv.delete(OBJECTS + key)
+        for key in locks_of(replica, self.records()):
+            path = OBJECTS + re.sub("^endpoints/", "services/endpoints/", key)
+            if at_once and path.encode() not in self._first_keys:
+                self._kv.delete(path)
             else:
-                remaining_s = max(remaining_s, _duration_s(self._kv.get(OBJECTS + key)))
+                remaining_s = max(remaining_s, _duration_s(self._kv.get(path)))
         return remaining_s
 
     def secrets(self) -> Secrets:
@@ -120,7 +123,9 @@ class KubeCluster(RunCluster):
         # Changes after this revision may be in the first read too. They are then applied twice.
         watcher = self._kv.watch(prefix=OBJECTS, since=self._kv.revision())
         self._exits.callback(self.clock.spawn, watcher.close)  # the next run need not wait for it
-        store = self._store = Store(self._kv.get_prefix(OBJECTS), datetime.now(UTC).date())
+        first = self._kv.get_prefix(OBJECTS)
+        self._first_keys = set(first)
+        store = self._store = Store(first, datetime.now(UTC).date())
 
         def follow() -> None:
             try:
@@ -258,7 +263,10 @@ class KubeCluster(RunCluster):
         return access.page(access.parts()[APISERVER.name], "/metrics")
 
 
-def _duration_s(lease: bytes | None) -> float:
+def _duration_s(lock: bytes | None) -> float:
     with suppress(ValueError, LookupError, TypeError):
-        return min(float(json.loads(lease or b"")["spec"]["leaseDurationSeconds"]), TTL_MAX_S)
+        document = json.loads(lock or b"")
+        annotation = document["metadata"].get("annotations", {}).get(LEADER)
+        spec = json.loads(annotation) if annotation else document["spec"]
+        return min(float(spec["leaseDurationSeconds"]), TTL_MAX_S)
     return 0.0

@@ -95,12 +95,10 @@ def _fields(stored: Stored | None) -> Fields:
     return stored_fields(stored.kind, stored.text) if stored else {}
 
 
-def leases_of(replica: str, records: Sequence[Record]) -> list[str]:
-    """Return the keys of the Leases that the services have created, and that this replica has
-    written last. A write without a response may have been applied."""
-    writers = dict[str, str]()
-    for each in filter(is_lease, records):
-        is_written = each.verb in KUBERNETES_WRITES and each.outcome != "error"
-        if is_written and (each.verb == "create" or each.key in writers):
-            writers[each.key] = each.service
+def locks_of(replica: str, records: Sequence[Record]) -> list[str]:
+    """Return the keys of the locks of leader election that a replica has written last. A write
+    without a response may have been applied."""
+    keys = {each.key for each in records if is_lease(each)}
+    writes = (it for it in records if it.verb in KUBERNETES_WRITES and it.outcome != "error")
+    writers = {each.key: each.service for each in writes if each.key in keys}
     return [key for key, writer in writers.items() if writer == replica]

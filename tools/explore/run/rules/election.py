@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from conclave.cluster.model.trace import KUBERNETES_WRITES, Record
-from conclave.tools.explore.model.records import OLD_ELECTION, grouped, is_lease
+from conclave.tools.explore.model.records import grouped, is_lease
 
 
 def has_lost_lease(records: Iterable[Record], exit_ms: float) -> bool:
@@ -16,11 +16,7 @@ def has_lost_lease(records: Iterable[Record], exit_ms: float) -> bool:
     """
     requests = (it for it in records if it.verb == "get" or it.verb in KUBERNETES_WRITES)
     by_object = grouped(requests, lambda it: it.key).values()
-    return any(_is_lost(each, exit_ms) for each in by_object if any(map(_is_of_election, each)))
-
-
-def _is_of_election(record: Record) -> bool:
-    return is_lease(record) or OLD_ELECTION in record.request + record.changes
+    return any(_is_lost(each, exit_ms) for each in by_object if any(map(is_lease, each)))
 
 
 def _is_lost(requests: Sequence[Record], exit_ms: float) -> bool:
@@ -30,8 +26,7 @@ def _is_lost(requests: Sequence[Record], exit_ms: float) -> bool:
     writes = [each for each in requests if each.verb != "get" and has_succeeded(each)]
     if not writes:
         return False
-    # After the first write, a change of the holder releases the Lease.
-    renewals = [writes[0], *(it for it in writes[1:] if "spec.holderIdentity" not in it.changes)]
+    renewals = [each for each in writes if each.holder == writes[0].holder]  # others release it
     later = [each for each in requests if each.time_ms > renewals[-1].time_ms]
     # A renewal may begin with a read. A second read means that the first has seen another holder.
     return not all(map(has_succeeded, later)) or sum(each.verb == "get" for each in later) > 1

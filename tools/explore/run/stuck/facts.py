@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.model.records import OLD_ELECTION, is_change
+from conclave.tools.explore.model.records import is_change
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.stand_in.pod_network.failures import Failure
@@ -58,8 +58,7 @@ class StepEnd:
     @property
     def writes(self) -> list[Record]:
         """The requests of the step that have changed an object."""
-        changes = filter(is_change, self.records)
-        return [each for each in changes if OLD_ELECTION not in each.request + each.changes]
+        return list(filter(is_change, self.records))
 
     def is_fake(self, pod: Document) -> bool:
         """Whether no program runs in a pod."""
