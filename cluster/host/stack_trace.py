@@ -46,6 +46,11 @@ GROUP_MARGIN: Final = re.compile(r"^ +\| ")
 """Precedes each line of a Python ExceptionGroup."""
 FILLER: Final = " \t|^~"
 """A line with only these characters is blank, or underlines Python code."""
+LOCATION: Final = re.compile(r'\S+\.(?:go|rs):\d+|File ".+", line \d+|(?<=\sat )[^\s(]+\(.*\)')
+LIBRARY: Final = re.compile(
+    rf"{PYTHON_LIBRARY.pattern}|@v\d|/vendor/|/\.cargo/|/rustc/|^(?:java|jdk|io\.fabric8)\."
+    r"|^io\.javaoperatorsdk\."
+)
 NUMBER: Final = re.compile(r"\b[0-9a-f-]{8,}\b|0x\w+|\d+")
 
 
@@ -84,6 +89,17 @@ def log_excerpt(
             found += [] if GAP in (lines[before], lines[at]) else [GAP]
         found.append(lines[at])
     return found
+
+
+def crash_location(output: Sequence[str]) -> str | None:
+    """Return the program's own innermost frame in the last stack trace that has frames. A bug has
+    this line whatever its input and its callers are."""
+    lines = unescaped_lines(output[-SEARCHED_LINES_MAX:])
+    for shown in reversed(list(stack_traces(lines))):
+        frames = (lines[at] for at in shown if lines[at][:1].isspace() or RUST.search(lines[at]))
+        if found := [match[0] for match in map(LOCATION.search, frames) if match]:
+            return next((each for each in found if not LIBRARY.search(each)), found[0])
+    return None
 
 
 def unescaped_lines(output: Iterable[str]) -> list[str]:

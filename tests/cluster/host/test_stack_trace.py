@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from conclave.cluster.host.log_file import failure_lines
-from conclave.cluster.host.stack_trace import GAP, log_excerpt
+from conclave.cluster.host.stack_trace import GAP, crash_location, log_excerpt
 
 pytestmark = pytest.mark.timeout(600)
 NOISE = [f"request {number}" for number in range(100)]
@@ -131,6 +131,7 @@ def test_go_panic_in_the_logs_of_controller_runtime(output_of):
 
     assert_shown(zap, "the reason", "\nmain.culprit")
     assert_shown(klog, "the reason", "main.culprit")
+    assert crash_location(zap) == crash_location(klog) is not None
 
 
 @pytest.mark.slow
@@ -161,6 +162,33 @@ def test_python(output_of, kind, outer):
 
     for log in (output, as_json(output)):
         assert_shown(log, "JSONDecodeError: Expecting value", "in culprit", "in raw_decode", outer)
+
+
+@pytest.mark.parametrize("kind", ["plain", "chain"])
+def test_crash_location_is_the_innermost_line_of_the_program(output_of, kind):
+    output = output_of("main.py", PYTHON, sys.executable, "main.py", kind)
+
+    assert crash_location(log_excerpt([*output, *NOISE], 8)).endswith('main.py", line 2')
+
+
+def test_crash_location_does_not_depend_on_the_input_or_the_callers():
+    def log(value, caller):
+        return [
+            f"panic: cannot parse '{value}'",
+            "goroutine 7 [running]:",
+            "k8s.io/apimachinery/pkg/api/resource.MustParse({0x1})",
+            "\t/go/pkg/mod/k8s.io/apimachinery@v0.30.0/pkg/api/resource/quantity.go:139 +0x17",
+            "main.size({0xc0})",
+            "\t/src/size.go:12 +0x2c",
+            f"main.{caller}()",
+            f"\t/src/{caller}.go:40 +0x3",
+            "ERROR Reconciler error: panic: cannot parse [recovered]",
+        ]
+
+    assert {crash_location(log("a", "create")), crash_location(log("b", "update"))} == {
+        "/src/size.go:12"
+    }
+    assert crash_location(NOISE) is None
 
 
 def test_output_without_a_stack_trace_keeps_only_its_end():

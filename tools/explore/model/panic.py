@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from conclave.cluster.host.log_errors import error_excerpt
-from conclave.cluster.host.stack_trace import GO, RUST, log_excerpt
+from conclave.cluster.host.stack_trace import GO, RUST, crash_location, log_excerpt
 from conclave.tools.explore.model.records import without_numbers
 
 
@@ -19,9 +19,9 @@ class Panic(msgspec.Struct, frozen=True):
 
     @property
     def identity(self) -> str:
-        """The same for those with the same stack trace, or else the same last line."""
-        cause = log_excerpt(self.log, 0) or self.log[-1:]
-        return f"{self.text}: {without_numbers(' '.join(cause))}"
+        """The same for those in one line of the program, or else with the same last message."""
+        cause = log_excerpt(self.log, 0)[-1:] or self.log[-1:]
+        return crash_location(self.log) or f"{self.text}: {without_numbers(' '.join(cause))}"
 
     @property
     def message(self) -> str:

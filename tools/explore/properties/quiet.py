@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from conclave.tools.explore.model.observation import Observation
+from conclave.tools.explore.model.records import resource_of
 from conclave.tools.explore.model.result import CleanResult, Symptom
 from conclave.tools.explore.model.waits import NO_WRITE_S
 from conclave.tools.explore.objects.children import kind_in
@@ -51,7 +52,10 @@ class Quiet(Property):
             f"the last write: {write.verb} {hide(write.changes or write.request)}",
             f"the writes did not end in {seen.waited_s:.0f} s",
         )
-        return Symptom(self.name, f"{text} {hide(seen.when)}", detail, group=text)
+        group = (
+            f"{write.service} keeps writing {resource_of(write)}"  # a loop may have several keys
+        )
+        return Symptom(self.name, f"{text} {hide(seen.when)}", detail, group=group)
 
     def words(self, case: Case, seen: Observation, first: Difference) -> Words:
         return Words(

@@ -8,7 +8,8 @@ becomes a finding if it fails twice more, each time as the only case of its run.
 2. The case fails with the long wait. So a controller that is only slow passes.
 3. It fails a third time.
 
-A suspect with the symptom of a finding needs only the first two, and has the short wait.
+A panic or a loop of writes joins a finding with its cause at once. A wrong child with the symptom
+of a finding needs only the first two steps, with the short wait: each field may have its own bug.
 A repetition that fails with a doubt (`doubts`) is unclear. A choice is not repeated.
 """
 
@@ -83,6 +84,8 @@ class CaseRules:
     def confirm(self, suspect: Suspect[PropertyTest]) -> Rule[Decision]:
         """Decide the outcome of a suspect."""
         test, first = suspect.kind, suspect.evidence.symptom
+        if known := self.joined(suspect):
+            return known
         if BY_NAME[first.kind].needs_creations:
             again = yield from self._comparisons.create_again(test)
             if isinstance(again, Remark):
@@ -106,6 +109,11 @@ class CaseRules:
     def confirmation_s(self, suspect: Suspect[PropertyTest]) -> float:
         """Estimate the time that one job needs to confirm a suspect."""
         return self._long_wait_s + RUNS * SHORT_WAIT_S
+
+    def joined(self, suspect: Suspect[PropertyTest]) -> RunVerdict | None:
+        """Return the verdict of a suspect that needs no run, because its cause is a finding."""
+        symptom = suspect.evidence.symptom
+        return None if BY_NAME[symptom.kind].needs_reaction else self._findings.known(symptom)
 
     def _is_known(self, decision: Decision) -> bool:
         """Whether it is a verdict, or has the symptom of a finding."""

@@ -89,7 +89,7 @@ class Suspects:
         for task, suspect in waiting:
             is_early = awaits_news or task.share in early_shares
             waits = is_early and (suspect.is_weak or suspect.subject in self._reported_subjects)
-            joins = not task.planned.is_of_property and self._rules.joined(suspect)
+            joins = self._rules.of(task.survey).joined(suspect)
             if task.is_urgent or not waits or joins:
                 self._confirming.add(task)
                 # The exit code must not depend on the case at which the time is up.
