@@ -33,7 +33,7 @@ def next_steps(report: SearchReport, file: str | None, options: Mapping[str, Any
     words = f"repeat the search {change}"
     if file is None or options["test"]:  # a program's arguments may have a secret
         return [words]
-    return [command_line(file, (), options, *more, *_given(options, "jobs")), words]
+    return [command_line(file, (), options, *more, *_given(options, "min_coverage", "jobs")), words]
 
 
 def _for_the_rest(report: SearchReport, options: Mapping[str, Any]) -> tuple[list[str], str]:
@@ -54,7 +54,6 @@ def _given(options: Mapping[str, Any], *keys: str) -> list[str]:
     for key in keys:
         values = options[key] if isinstance(options[key], tuple | list) else [options[key]]
         for value in (each for each in values if each is not None):
-            words += (
-                ("--for", DURATION.write(value)) if key == "period" else (f"--{key}", str(value))
-            )
+            own = f"--{key.replace('_', '-')}", str(value)
+            words += ("--for", DURATION.write(value)) if key == "period" else own
     return words

@@ -34,7 +34,7 @@ from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.plan.choice import Choice, read_choice, with_properties
 from conclave.tools.explore.plan.scenario import with_entries, with_texts
 from conclave.tools.explore.report.document import Finding, SearchReport
-from conclave.tools.explore.report.outcome import LIST
+from conclave.tools.explore.report.outcome import LIST, MinCoverage, with_min_coverage
 from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.report.unfinished import with_earlier_results
@@ -143,7 +143,7 @@ def explore(
     Raises:
         Failure: it has found a bug, or is inconclusive.
     """
-    choice = choice_of(options)
+    choice, least = choice_of(options), min_coverage_of(options["min_coverage"] or "0")
     for_s = inf if options["period"] is None else options["period"] / 1e3
     bar = ProgressBar("explore", shown=session.draws, most_s=for_s)
     with open_workspace() as workspace:
@@ -183,6 +183,7 @@ def explore(
             report = ended_by(error, terminal.completed(search.report))
             publish(session, report, file, options, in_text=bool(report.runs))
             raise
+    report = with_min_coverage(report, least)
     if report.hint == LIST:
         report = replace(report, hint=command_line(file, program, options, "--list"))
     publish(session, report, file, options)
@@ -226,6 +227,19 @@ def choice_of(options: Mapping[str, Any]) -> Choice:
         raise click.BadParameter("use K/N with K from 1 to N, such as 2/4", param_hint="--shard")
     choice = read_choice(options["only"], options["faults"], (int(found[1]), int(found[2])))
     return dataclasses.replace(choice, is_shared=len(set(options["test"])) > 1)
+
+
+def min_coverage_of(text: str) -> MinCoverage:
+    """Read a number or a percentage.
+
+    Raises:
+        click.BadParameter: it is neither.
+    """
+    found = re.fullmatch(r"([0-9]{1,6})|(100|[0-9]{1,2})%", text)
+    if found is None:
+        message = "use a number of runs or a percentage, such as 10 or 25%"
+        raise click.BadParameter(message, param_hint="--min-coverage")
+    return MinCoverage(int(found[1] or found[2]), is_percent=bool(found[2]))
 
 
 def ended_by(error: BaseException, report: SearchReport) -> SearchReport:

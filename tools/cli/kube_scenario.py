@@ -99,7 +99,8 @@ def scenario_command(
         *(f"note: {each}" for each in draft.notes),
         *step_texts(clean.progress),
     ]
-    last = f"wrote {file}; next: conclave explore {shell_word(as_argument(str(file)))} --for 5m"
+    search = f"conclave explore {shell_word(as_argument(str(file)))} --for 5m --min-coverage 10"
+    last = f"wrote {file}; next: {search}"
     stuck = stuck_lines(clean.stuck, session.out, whole=session.verbosity >= STEPS)
     document = {
         "schema": "conclave/kube-scenario.v1",

@@ -10,6 +10,7 @@ import traceback
 from contextlib import contextmanager
 from copy import deepcopy
 from functools import partial
+from math import inf
 from uuid import uuid4
 
 from conclave.cluster.model.trace import Record
@@ -24,6 +25,7 @@ KINDS = {
     "configmaps": ("v1", "ConfigMap"),
     "secrets": ("v1", "Secret"),
     "persistentvolumeclaims": ("v1", "PersistentVolumeClaim"),
+    "pods": ("v1", "Pod"),
     "deployments": ("apps/v1", "Deployment"),
     "rolebindings": ("rbac.authorization.k8s.io/v1", "RoleBinding"),
     "queues": ("example.com/v1", "Queue"),
@@ -112,9 +114,10 @@ class Objects:
 class Client:
     """The traced requests of one process. An injected error raises `ConnectionError`."""
 
-    def __init__(self, objects, send, sleep, time):
-        self._objects, self._send, self.sleep, self.time = objects, send, sleep, time
-        self.watched, self.has_event = [], True
+    def __init__(self, objects, send, sleep, time, log):
+        self._objects, self._send = objects, send
+        self.sleep, self.time, self.log = sleep, time, log
+        self.watched, self.has_event, self.timer_s = [], True, inf
 
     def get(self, resource, name):
         self._request("get", key := f"{resource}/default/{name}")
@@ -155,6 +158,8 @@ class Client:
                 self.has_event = False
                 reconcile()
             self.sleep(TICK_S / 2)
+            if self.time() >= self.timer_s:
+                self.has_event, self.timer_s = True, inf
 
     def _request(self, verb, key, *apply):
         if not self._send(verb, key, *apply):
@@ -182,6 +187,12 @@ class MemoryKube(ScriptedKube):
 
     errors_of = log_of
 
+    def log_sizes(self):
+        return {name: len(each.output) for name, each in self._replicas.items()}
+
+    def log_between(self, replica, begin, end):
+        return self._replicas[replica].output[begin:end]
+
     def secrets(self):
         return self._store.secrets()
 
@@ -194,7 +205,7 @@ class MemoryKube(ScriptedKube):
 
     def _run_program(self, replica, ended):
         send, sleep = partial(self._send, replica, ended), partial(self._sleep, ended)
-        self._api = api = Client(self.user, send, sleep, self.clock.now_s)
+        self._api = api = Client(self.user, send, sleep, self.clock.now_s, replica.output.append)
         sleep(REQUEST_S)
         self._act(replica, ended, ["ready"])
         try:

@@ -166,6 +166,12 @@ def _completed(incomplete: str, names: Iterable[str]) -> list[CompletionItem]:
     help="Time limit. The first runs, earlier failures and confirmations can outlast it.",
 )
 @click.option(
+    "--min-coverage",
+    metavar="N|N%",
+    help="Exit with 12 instead of 0 if fewer than N fields and faults were tried, unless that is "
+    "all of them. Results of the same build from --resume count.",
+)
+@click.option(
     "--jobs",
     metavar="N|auto",
     help="Perform up to N runs side by side, each with its own cluster, ports and $TMPDIR. 'auto' "

@@ -7,6 +7,7 @@ from typing import Final
 
 FAILED_PHASE: Final = re.compile(r"(?i)fail|error|invalid|degraded|unhealthy")
 BUSY_PHASE: Final = re.compile(r"(?i)pending|waiting|(creat|provision|initiali[sz]|reconcil)ing")
+FINISHED: Final = re.compile(r"(?i)succeeded|completed?|finished")
 BAD_IF_TRUE: Final = re.compile(
     r"(?<!No)(?:Progress|Reconciling|Degraded|Stalled|Fail|Error|Pending|Blocked|Invalid|Warning)"
 )

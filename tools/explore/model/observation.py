@@ -19,7 +19,7 @@ UNDO: Final = -1
 class Trouble(NamedTuple):
     """What may have kept a controller from its work. Each text is a clause, or is empty.
 
-    All but `usual` have come with the action. `complaints` and `usual` may be guesses.
+    All but the last two have come with the action. The last three may be guesses.
     """
 
     pods: str = ""
@@ -35,6 +35,8 @@ class Trouble(NamedTuple):
     """Errors in the log, warning Events, and other parts of a status that may report trouble."""
     usual: str = ""
     """The controller is stuck without the action too."""
+    finished: str = ""
+    """The sample describes a job that has ended. Its controller may rightly ignore it."""
 
     @property
     def has_stopped(self) -> bool:

@@ -321,7 +321,8 @@ class CleanResult(RunResult):
     """The revisions at which a terminating object has changed or gone."""
     progress: list[StepProgress] = field(default_factory=list)
     stuck: list[Sign] = field(default_factory=list)
-    """Both only of a `FirstRun`."""
+    free_updates: list[Record] = field(default_factory=list)
+    """The updates that a controller sends before it gets stuck. All three only of a `FirstRun`."""
 
     def step_seconds(self, number: int) -> float:
         """Return how long a step took."""

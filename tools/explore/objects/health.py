@@ -8,7 +8,12 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from conclave.tools.explore.guesses.status import BUSY_PHASE, FAILED_PHASE, reports_success
+from conclave.tools.explore.guesses.status import (
+    BUSY_PHASE,
+    FAILED_PHASE,
+    FINISHED,
+    reports_success,
+)
 from conclave.tools.explore.objects.kinds import POD, STATEFUL_SET, GroupKind
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
@@ -85,6 +90,12 @@ class Resource(NamedTuple):
         """Whether its phase reports a failure."""
         return bool(FAILED_PHASE.search(self.phase))
 
+    @property
+    def has_finished(self) -> bool:
+        """Whether its phase or a condition says that it has run to completion."""
+        true = (str(each.get("type")) for each in self.conditions() if _is_true(each))
+        return any(map(FINISHED.fullmatch, (self.phase, *true)))
+
     def activity(self) -> str | None:
         """Return the condition or the phase which says that its controller is at work."""
         for condition in filter(_is_true, self.conditions(BUSY)):
@@ -140,6 +151,18 @@ class Health:
         """Whether a custom resource says that it is ready, and none says the opposite."""
         has_condition = any(each.conditions(HEALTHY) for each in self.resources)
         return has_condition and not any(each.false_conditions() for each in self.resources)
+
+    def finished_pod(self) -> str | None:
+        """Return the title of a pod that has run to completion, if the work has ended with it."""
+        pods = (
+            it.document
+            for it in (*self._snapshot.present, *self._snapshot.deleted)
+            if it.kind == POD
+        )
+        ended = (it for it in pods if it.get("status", {}).get("phase") in TERMINAL)
+        pod = next((it for it in ended if it["spec"].get("restartPolicy") != "Always"), None)
+        is_over = not self.new_pods or any(each.has_finished for each in self.resources)
+        return title_of(pod) if pod and is_over else None
 
     def unready_workloads(self) -> Iterator[str]:
         """Yield the titles of the run's Deployments and StatefulSets that lack a ready pod."""

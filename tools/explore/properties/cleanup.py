@@ -16,20 +16,11 @@ from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.kinds import CLAIM
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import Stored
-from conclave.tools.explore.properties.cases import (
-    Case,
-    CleanObjects,
-    is_named_in,
-)
+from conclave.tools.explore.properties.cases import Case, CleanObjects, is_named_in
 from conclave.tools.explore.properties.commands import delete_command
 from conclave.tools.explore.properties.desired import copy_of
 from conclave.tools.explore.properties.kept import kept_after_deletion, remains, shared_with_copy
-from conclave.tools.explore.properties.property import (
-    Actions,
-    NotApplied,
-    Property,
-    Words,
-)
+from conclave.tools.explore.properties.property import Actions, NotApplied, Property, Words
 
 
 class Cleanup(Property):
@@ -71,6 +62,7 @@ class Cleanup(Property):
         yield replace(seen, commands=commands, remark=remark)
 
     def check(self, case: Case, seen: Observation) -> Observation:
+        seen = replace(seen, trouble=seen.trouble._replace(finished=""))  # it excuses no leftover
         if terminating := [each for each in seen.wrong if each.object == case.title]:
             return replace(seen, when="after it is deleted", wrong=terminating, reached=())
         # The order of the creations says nothing about that of the deletions. Only a controller

@@ -127,6 +127,11 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
         return replace(row, outcome="left", output=(), remark=None, panics=(), duration_ms=0.0)
 
     @property
+    def is_covered(self) -> bool:
+        """Whether it has tried its fault or its case with this program."""
+        return self.outcome not in ("left", "not-reached", "skipped") and not self.is_outdated
+
+    @property
     def is_decided(self) -> bool:
         """Whether it shows what the fault does to the program, or settles its property."""
         is_final = self.remark is not None and self.remark.kind not in ("stuck", "not-performed")
@@ -316,6 +321,17 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     def main_notes(self) -> list[str]:
         """The notes that the user can act on."""
         return [each for each in self.notes if each not in self.minor_notes]
+
+    @property
+    def fields_and_faults(self) -> list[RunRow]:
+        """The runs that find most bugs. The few others say little by themselves."""
+        return [it for it in self.runs if it.fault == "updates" or not it.planned.is_of_property]
+
+    @property
+    def has_tried_nothing(self) -> bool:
+        """Whether it has planned fields or faults, and has tried none of them."""
+        rows = self.fields_and_faults
+        return bool(rows) and not any(row.is_covered for row in rows)
 
     def without_outdated(self) -> SearchReport:
         """Return the report as its views show it. Only JSON keeps another program's results."""

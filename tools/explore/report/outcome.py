@@ -1,18 +1,19 @@
-"""Decides whether a search has tested what the user has asked for: the runs of `--only`, and the
-failures of earlier searches."""
+"""Decides whether a search has tested what the user has asked for: the runs of `--only`, the
+failures of earlier searches, and `--min-coverage`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
-from typing import Final
+from math import ceil
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.model.result import Inconclusive, NothingToTest
 from conclave.tools.explore.model.words import counted, first_few
-from conclave.tools.explore.report.document import RunRow, SearchOutcome
+from conclave.tools.explore.report.document import EXIT_CODES, RunRow, SearchOutcome, SearchReport
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.tally import Tally
 from conclave.tools.explore.report.view.extent import change_text
@@ -29,6 +30,7 @@ DECIDE: Final = (
 SETTLE: Final = (
     "follow the lines under UNCLEAR; if a result is intended, add the 'accept' entry from -v"
 )
+MORE_TIME: Final = "raise --for, or go on with --report FILE --resume FILE"
 INDEPENDENT: Final = "make the runs independent: keep files in $TMPDIR, or reset them in 'always'"
 
 
@@ -104,6 +106,29 @@ def outcome_of(tally: Tally, verdicts: Mapping[str, RunVerdict], notes: Notes) -
                 "if the bug is fixed, start a new search without --resume",
             )
     return outcome
+
+
+class MinCoverage(NamedTuple):
+    """The value of `--min-coverage`."""
+
+    number: int
+    is_percent: bool = False
+
+
+def with_min_coverage(report: SearchReport, least: MinCoverage) -> SearchReport:
+    """Return a report that has passed only if it has tried so many fields and faults, or all. A
+    field whose change Kubernetes rejects cannot be tried."""
+    rows = [
+        it for it in report.fields_and_faults if not (it.outcome == "skipped" and it.is_decided)
+    ]
+    tried = sum(row.is_covered for row in rows)
+    due = ceil(least.number * len(rows) / 100) if least.is_percent else min(least.number, len(rows))
+    due = max(due, min(least.number, report.has_tried_nothing))
+    if report.outcome != "passed" or tried >= due:
+        return report
+    reason = f"{tried} of {len(rows)} fields and faults were tried, but --min-coverage needs {due}"
+    code = EXIT_CODES["inconclusive"]
+    return replace(report, outcome="inconclusive", exit_code=code, reason=reason, hint=MORE_TIME)
 
 
 def _gone(row: RunRow, now: str) -> str:

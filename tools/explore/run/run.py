@@ -46,6 +46,7 @@ from conclave.tools.explore.model.waits import LINGER_S, NOTICE_S
 from conclave.tools.explore.properties.alive import Alive, panic_symptom
 from conclave.tools.explore.run.cases.reactions import Reactions
 from conclave.tools.explore.run.cases.tester import Tester
+from conclave.tools.explore.run.cases.troubles import updates_before_calls
 from conclave.tools.explore.run.comparison import Comparison
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.injector import Injector
@@ -428,6 +429,7 @@ class Run:
         else:  # the result is complete, so no request of this becomes a point
             observer.resync(self._timeline.sleep)
         result.progress, result.stuck = observer.progress(), observer.signs(result.panics)
+        result.free_updates = list(updates_before_calls(observer.ends))
 
     def _marks(self) -> list[Mark]:
         scenario = self._scenario

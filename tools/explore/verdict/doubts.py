@@ -3,8 +3,8 @@
     the controller reacts to nothing                       unclear
     the API server refuses the controller's own write      a finding
     the action brings new trouble                          unclear
-    the clean runs have trouble too                        unclear, unless the controller has
-                                                           got past the wrong child
+    the clean runs have trouble too,                       unclear, unless the controller has
+    or the sample is a job that has finished               got past the wrong child
 
 A doubt may be a guess. So it never makes a case pass.
 """
@@ -36,9 +36,9 @@ def with_certain_differences(seen: Observation) -> Observation:
     have to call it before they remove a member, and go on with the other children meanwhile.
     """
     certain = [it for it in seen.wrong if it.object in seen.reached and not _is_scale_down(it)]
-    if not (certain and seen.trouble.usual):
+    if not (certain and (seen.trouble.usual or seen.trouble.finished)):
         return seen
-    return replace(seen, wrong=certain, trouble=seen.trouble._replace(usual=""))
+    return replace(seen, wrong=certain, trouble=seen.trouble._replace(usual="", finished=""))
 
 
 def doubt_about(case: Case, seen: Observation) -> Doubt | None:
@@ -52,6 +52,8 @@ def doubt_about(case: Case, seen: Observation) -> Doubt | None:
         )
     if trouble.refusal and not trouble.usual:
         return None
+    if trouble.finished:
+        return Doubt(trouble.finished, "finished")
     calls = filter(errors.is_of_network, trouble.complaints)
     if obstacle := trouble.connection or trouble.pods or next(calls, ""):
         return Doubt(obstacle, "obstacle")

@@ -12,6 +12,11 @@ BUG selects planted bugs, separated by commas. None of them needs a fault.
     no-repair       it creates the settings only for a queue without a status
     no-watch        it does not watch its children, so only a restart brings one back
     stuck           it reports that it is not ready, and updates nothing
+    long-texts      it exits in one line if spec.comment, spec.group or spec.owner is too long
+    calls-last      not a bug: it cannot connect to its application after it has written all
+    calls-first     not a bug: it updates the settings only after that call
+    runs-job        not a bug: it creates a pod that finishes, and then ignores the queue
+    resyncs         not a bug: only a resync after 30 s brings deleted settings back
     protects        not a bug: a finalizer keeps the queue `mine` while there is another one
     slow            not a bug: it waits 3 s before it updates the settings
 
@@ -40,6 +45,8 @@ class QueueController:
         self._password = b64encode(secrets.token_hex(8).encode()).decode()
 
     def run(self):
+        if "resyncs" in self._bugs:
+            self._resync_s = self._api.timer_s = self._api.time() + 30
         children = () if "no-watch" in self._bugs else CHILDREN
         self._api.follow(["queues", *children], self._reconcile_all)
 
@@ -54,12 +61,22 @@ class QueueController:
         api, bugs = self._api, self._bugs
         if "exits" in bugs:
             raise ValueError("cannot handle a queue")
+        if "runs-job" in bugs and api.get("pods", "job"):
+            return
+        for key in ("comment", "group", "owner") if "long-texts" in bugs else ():
+            if len(queue["spec"].get(key, "")) > len("shop"):
+                raise KeyError(key)
         needed = queue["spec"].get("secretName")
         is_ready = not needed or api.get("secrets", needed) is not None
         if is_ready:
             self._ensure_settings(queue)
             self._ensure_password(queue)
             self._ensure_binding(queue)
+        if "runs-job" in bugs:
+            job = {"spec": {"restartPolicy": "Never"}, "status": {"phase": "Succeeded"}}
+            api.create("pods", {"metadata": metadata_for(queue) | {"name": "job"}, **job})
+        if {"calls-last", "calls-first"} & set(bugs):
+            api.log("ERROR dial tcp: connection refused")
         status = {
             "observedGeneration": queue["metadata"]["generation"],
             "conditions": [{"type": "Ready", "status": str(is_ready and "stuck" not in bugs)}],
@@ -78,12 +95,13 @@ class QueueController:
             int(spec.get("comment", 0))
         found = api.get("configmaps", metadata["name"])
         if found is None:
-            if not ("no-repair" in bugs and "status" in queue):
+            is_early = "resyncs" in bugs and api.time() < self._resync_s
+            if not (("no-repair" in bugs or is_early) and "status" in queue):
                 api.create("configmaps", {"metadata": metadata, "data": data})
             return
         old = found["data"]
         is_current = old["size"] == data["size"] if "ignores-owner" in bugs else old == data
-        if not (is_current or "stuck" in bugs):
+        if not (is_current or "stuck" in bugs or "calls-first" in bugs):
             api.sleep(3 if "slow" in bugs else 0)
             api.update("configmaps", {"metadata": metadata, "data": data})
 

@@ -10,6 +10,8 @@ import yaml
 from conclave.tools.explore.report.view import brief
 from conclave.tools.explore.report.view.junit import junit_xml
 from conclave.tools.explore.report.view.page import html_page
+from conclave.tools.explore.run.kinds import Creation, confirms
+from conclave.tools.explore.run.run import Run
 from tests.support.explored.kube.queue_controller import QueueController
 from tests.support.explored_plane import EXPLORED, only_finding, outcomes_of, remarks_of, summary_of
 from tests.tools.explore.memory_plane import search_in_memory
@@ -116,6 +118,56 @@ def test_stuck_controller_is_not_accused(search):
         '  is "1", but "2" if the Queue is created that way',
         "It may not be a bug: Queue default/mine stays Ready=False",
     )
+
+
+def resize(objects):
+    objects.patch(QUEUE, {"spec": {"size": 2}})
+
+
+@pytest.mark.parametrize(
+    ("bugs", "steps", "outcome"),
+    [
+        ("calls-last,ignores-owner,stale-url", (create, resize), "failed"),
+        ("calls-last,ignores-owner,stale-url", (create,), "unclear"),
+        ("calls-first,stale-url", (create, resize), "unclear"),
+        ("calls-last", (create, resize), "passed"),
+    ],
+)
+def test_stuck_controller_is_accused_if_a_step_shows_that_it_calls_last(
+    search, bugs, steps, outcome
+):
+    report = search(bugs, steps, only=[OWNER], recovery=SHORT)
+
+    assert outcomes_of(report) == {OWNER: outcome}, summary_of(report)
+
+
+def test_controller_may_ignore_a_job_that_has_finished(search):
+    (row,) = search("runs-job", only=[OWNER], recovery=SHORT).runs
+
+    assert row.outcome == "unclear"
+    assert "the job has finished, because Pod default/job has exited" in row.output[-2]
+    assert "conclave/exit-after" in row.output[-1]
+
+
+def test_child_that_is_not_restored_has_the_time_that_the_search_has_waited(search):
+    only = ["repair of ConfigMap default/mine"]
+
+    choice = search("resyncs", faults=["none"], properties=["standard"], recovery=SHORT)
+    hasty, patient = search("resyncs", only=only, recovery="5s"), search("resyncs", only=only)
+
+    assert "is not restored: ConfigMap default/mine (the search waited 2 s)" in summary_of(choice)
+    assert "without any fault (the search waited 5 s)" in summary_of(hasty)
+    assert patient.outcome == "passed"
+
+
+def test_exit_in_one_line_gets_one_confirmation_and_one_finding(search, monkeypatch):
+    kinds, perform = [], Run.perform
+    monkeypatch.setattr(Run, "perform", lambda run: kinds.append(run._kind) or perform(run))
+
+    report = search("long-texts", faults=["none"], properties=["alive", "updates"])
+
+    assert len(only_finding(report).also) == 2
+    assert sum(confirms(each) and not isinstance(each, Creation) for each in kinds) == 1
 
 
 def test_slow_update_passes_and_a_repair_by_a_restart_is_a_note(search):

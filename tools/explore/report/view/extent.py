@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
 
 from conclave.tools.explore.faults.table import FaultName
 from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.plan.order import FIRST_PASS_FAULTS
 from conclave.tools.explore.report.document import CoveredRuns, RunRow, SearchReport
+
+NOTHING_TRIED: Final = "no field and no fault was tried"
 
 
 def partial_text(report: SearchReport) -> str | None:
@@ -17,6 +20,8 @@ def partial_text(report: SearchReport) -> str | None:
     whole = sum(it.runs for it in report.covered)
     if left := sum(each.outcome == "left" for each in report.tests):
         return f"partial search, {left} of {len(report.tests)} tests not started"
+    if report.has_tried_nothing:
+        return f"partial search, {done} of {whole} runs; {NOTHING_TRIED}"
     if done == whole:
         return None
     lacking = [it for it in report.covered if it.performed < it.runs]

@@ -8,8 +8,8 @@ from typing import Final
 
 from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.properties.updates import Updates
-from conclave.tools.explore.report.document import RunRow, SearchReport
-from conclave.tools.explore.report.view.extent import untouched_parts
+from conclave.tools.explore.report.document import SearchReport
+from conclave.tools.explore.report.view.extent import NOTHING_TRIED, untouched_parts
 from conclave.tools.explore.report.view.fit import clipped, columns_of
 from conclave.tools.explore.report.view.progress import stuck_clause
 from conclave.tools.terminal.view.colour import PLAIN, Paint
@@ -61,6 +61,8 @@ def _bugs(report: SearchReport) -> Iterator[str]:
     if report.findings:
         failed = counted(report.count("failed"), "run")
         yield f"{counted(len(report.findings), 'finding')} in {failed}"
+    elif report.has_tried_nothing:
+        yield f"unknown, because {NOTHING_TRIED}"
     else:
         yield "none found" if report.outcome == "passed" else "none confirmed"
     if report.outcome in ("inconclusive", "interrupted"):
@@ -81,12 +83,8 @@ def _unclear(report: SearchReport) -> Iterator[str]:
     yield from (counted(count, noun) for noun, count in counts.items() if count)
 
 
-def _is_covered(row: RunRow) -> bool:
-    return row.outcome not in ("left", "not-reached", "skipped")
-
-
 def _covered(report: SearchReport) -> Iterator[str]:
-    rows, whole = list(filter(_is_covered, report.runs)), Counter[str]()
+    rows, whole = [row for row in report.runs if row.is_covered], Counter[str]()
     for each in report.covered:
         whole[each.fault] += each.runs
     runs = counted(max(whole.total(), len(report.runs)), "run")

@@ -24,7 +24,7 @@ def reached_objects(
     Args:
         created: the run's objects by title, in the order of their creation.
         of_user: the titles of the objects that are not children.
-        records: the requests since the action.
+        records: the requests since the action, and those after another change of the sample.
     """
     keys = {each.key for each in records if _is_write_of_spec(each)}
     owners = list[set[str]]()

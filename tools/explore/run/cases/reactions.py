@@ -221,7 +221,7 @@ class Reactions:
         title_of = self.titles(snapshot)
         created = {title_of(each): each for each in snapshot.created if not each.is_of_kubernetes}
         of_user = {title_of(each) for step in self._clean.steps for each in step.of_user}
-        return set(reached_objects(created, of_user, records))
+        return set(reached_objects(created, of_user, [*records, *self.kind.clean.free_updates]))
 
     # The waits.
 

@@ -50,7 +50,7 @@ class Troubles:
 
     def of(self, end: StepEnd) -> Trouble:
         """Return the trouble since the last action."""
-        calls = chain(_connections(end), filter(is_of_network, _errors(end)))
+        pod = end.health.finished_pod()
         return Trouble(
             pods=next(self._new(_pods(end)), ""),
             condition=next(self._new(_conditions(end.health)), ""),
@@ -59,11 +59,25 @@ class Troubles:
             complaints=tuple(
                 self._new(chain(_errors(end), _reports(end.health), _warnings(end.records)))
             ),
-            usual=self._usual or next(calls, ""),
+            usual=self._usual or next(_failed_calls(end), ""),
+            finished=f"the job has finished, because {pod} has exited" if pod else "",
         )
 
     def _new(self, texts: Iterable[str]) -> Iterator[str]:
         return (each for each in texts if without_numbers(each) not in self._known)
+
+
+def updates_before_calls(ends: Iterable[StepEnd]) -> Iterator[Record]:
+    """Yield the updates with which the controller has followed a change of a sample, in a step in
+    which a call to its application fails. So these children do not depend on that call."""
+    for end in filter(lambda it: any(_failed_calls(it)), ends):
+        changed = (it for it in end.health.changed_resources() if not end.health.is_new_in_step(it))
+        if any("deletionTimestamp" not in each.document["metadata"] for each in changed):
+            yield from (each for each in end.writes if each.verb in ("update", "patch"))
+
+
+def _failed_calls(end: StepEnd) -> Iterator[str]:
+    return chain(_connections(end), filter(is_of_network, _errors(end)))
 
 
 # Evidence.

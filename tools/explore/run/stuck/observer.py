@@ -27,7 +27,7 @@ class Observer:
     def __init__(self, cluster: KubeCluster) -> None:
         self._cluster = cluster
         self._scenario = cluster.scenario
-        self._ends: list[StepEnd] = []
+        self.ends: list[StepEnd] = []
         self._began_ms = self._changed_ms = 0.0
         self._began_at = dict.fromkeys(self._scenario.owners, 0)
         self._changed_at = dict(self._began_at)
@@ -44,9 +44,9 @@ class Observer:
         steps, action = self._scenario.drill.steps, number
         while action and is_wait(steps[action - 1]):
             action -= 1
-        if not self._ends or self._ends[-1].step < action:
+        if not self.ends or self.ends[-1].step < action:
             is_checked = any(map(is_check, steps[action:number]))
-            self._ends.append(
+            self.ends.append(
                 replace(self.facts(action), has_passed=has_passed, is_checked=is_checked)
             )
 
@@ -55,7 +55,7 @@ class Observer:
 
         Some operators turn to their pods only at their next periodic resync, which no run awaits.
         """
-        cluster, last = self._cluster, self._ends[-1]
+        cluster, last = self._cluster, self.ends[-1]
         if not last.health.new_pods or last.health.is_confirmed or self.signs(()):
             return
         cluster.store.begin_step(cluster.store.snapshot())
@@ -67,16 +67,16 @@ class Observer:
             known, requests = requests, {(it.verb, it.key) for it in new if not is_routine(it)}
             if requests == known:
                 break
-        self._ends.append(replace(self.facts(last.step), is_resync=True))
+        self.ends.append(replace(self.facts(last.step), is_resync=True))
 
     def progress(self) -> list[StepProgress]:
         """Return a line for each step."""
-        ends = (each for each in self._ends if each.step and not each.is_resync)
+        ends = (each for each in self.ends if each.step and not each.is_resync)
         return [StepProgress(each.step, summary_of(each)) for each in ends]
 
     def signs(self, panics: Sequence[Panic]) -> list[Sign]:
         """Return the signs that a service is stuck."""
-        return signs_of(self._ends, [(it, "".join(error_excerpt(it.log)[:1])) for it in panics])
+        return signs_of(self.ends, [(it, "".join(error_excerpt(it.log)[:1])) for it in panics])
 
     def facts(self, step: int) -> StepEnd:
         """Return the facts since the last call."""

@@ -7,9 +7,15 @@ from msgspec.structs import replace
 
 from conclave.tools.cli.commands.explore import explore_command
 from conclave.tools.cli.explore_next import next_steps
+from conclave.tools.cli.explore_run import min_coverage_of
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.progress import Sign
+from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.report.document import CoveredRuns, SearchedTest
+from conclave.tools.explore.report.outcome import with_min_coverage
+from conclave.tools.explore.report.view.github import job_summary
+from conclave.tools.explore.report.view.junit import junit_xml
+from conclave.tools.explore.report.view.page import html_page
 from conclave.tools.explore.report.view.summary import last_lines
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import width
@@ -95,6 +101,46 @@ def test_next_command_tests_more(scripted, faults, last):
     arguments = " ".join(f"--faults {each}" for each in faults)
 
     assert summary_of(scripted(faults=faults), arguments)[-1] == last
+
+
+def with_rows(*outcomes):
+    """The first run is that of `alive`, and the others are fields."""
+    first = found().runs[0]
+    rows = [replace(first, fault="alive"), *(replace(first, fault="updates") for _ in outcomes)]
+    for place, outcome in enumerate(outcomes, 1):
+        remark = Remark(outcome) if outcome in ("rejected", "stuck") else None
+        rows[place] = replace(rows[place], outcome="skipped" if remark else outcome, remark=remark)
+    return replace(found(), outcome="passed", exit_code=0, findings=(), runs=tuple(rows))
+
+
+@pytest.mark.parametrize("outcome", ["left", "stuck", "not-reached"])
+def test_search_without_a_field_or_a_fault_does_not_say_that_it_found_no_bug(outcome):
+    report = with_rows(outcome)
+
+    assert summary_of(report)[0] == "bugs: unknown, because no field and no fault was tried"
+    assert all("no field and no fault" in view(report) for view in (junit_xml, job_summary))
+    assert "NO FINDING" not in html_page(report)
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "least", "code"),
+    [
+        ("left", "0", 0),
+        ("left", "1", 12),
+        ("rejected", "1", 12),
+        ("passed left left", "2", 12),
+        ("passed choice left", "2", 0),
+        ("passed rejected", "10", 0),
+        ("passed stuck", "100%", 12),
+        ("passed left left", "33%", 0),
+        ("passed left left", "34%", 12),
+        ("", "10", 0),
+    ],
+)
+def test_min_coverage_decides_the_exit_code(outcomes, least, code):
+    report = with_min_coverage(with_rows(*outcomes.split()), min_coverage_of(least))
+
+    assert report.exit_code == code
 
 
 def test_results_of_another_build_are_not_covered(scripted):
