@@ -3,6 +3,9 @@
 Three runs without a fault show the program's requests. The search then checks the properties,
 performs one run for each fault at each request, and repeats those that fail. `schedule` orders
 these runs, and `jobs/` performs them.
+
+With a time limit, the fields get a head start: they need only the creation of their sample. Its
+results count after the clean runs have passed, and are discarded if those show other children.
 """
 
 from __future__ import annotations
@@ -25,6 +28,7 @@ from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.jobs.pool import Perform, Pool
 from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.model.clock import Clock
+from conclave.tools.explore.model.properties import PropertyName
 from conclave.tools.explore.model.records import CHANGES
 from conclave.tools.explore.model.result import (
     CleanResult,
@@ -45,6 +49,7 @@ from conclave.tools.explore.plan.property_runs import property_runs
 from conclave.tools.explore.plan.selector import selection_text
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.properties.cases import Case
+from conclave.tools.explore.properties.updates import Updates
 from conclave.tools.explore.report.document import EXIT_CODES, SearchOutcome, SearchReport
 from conclave.tools.explore.report.hints import clean_run_hint
 from conclave.tools.explore.report.logs import without_log
@@ -54,10 +59,18 @@ from conclave.tools.explore.report.resume import FRESH, Origin, hidden_row
 from conclave.tools.explore.report.tally import Listener, Tally
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.hidden import hidden_run
-from conclave.tools.explore.run.kinds import CleanRun, PropertyTest, RunKind, Survey, Target
+from conclave.tools.explore.run.kinds import (
+    CleanRun,
+    FirstRun,
+    PropertyTest,
+    RunKind,
+    Survey,
+    Target,
+)
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
 from conclave.tools.explore.verdict.confirm import Rules, run_without_fault
+from conclave.tools.explore.verdict.queue.batches import fits_batch
 from conclave.tools.explore.verdict.queue.shares import fraction_of_faults
 from conclave.tools.explore.verdict.queue.source import Order
 from conclave.tools.explore.verdict.rule import Rule, RunVerdict
@@ -118,7 +131,10 @@ class Search:
         self._secrets = secrets_of(scenario.drill)
         self._perform = perform
         self._clock = Clock()
-        self._began_s = self._clock.now_s()
+        self._began_s = self._ready_s = self._clock.now_s()
+        """The beginning of the search, and that of its schedule."""
+        self._for_s = inf
+        self._allows_head_start = False
         self._clean = CleanResult()
         self._command_for = command_for
         self._origin = origin or Origin()
@@ -128,14 +144,16 @@ class Search:
         """The values of `--only` that it has left to the searches of other tests."""
         self._overruns = set[str]()
         self._tally: Tally | None = None
-        """None until the clean runs have passed."""
+        self._planned: SearchReport | None = None
+        """Both None until the clean runs have passed."""
         extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
         self._rules = Rules(
             backend.count_masked, extra_wait_s, self._accept_reason, scenario.selection
         )
         self._pool = Pool(backend, self._perform_hidden, machine or Machine())
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
-        self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes)
+        self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes, self._left_s)
+        self._schedule = Schedule(self._rules, self._take, is_parallel=False)
         self._head = SearchReport(
             name=scenario.drill.name,
             engine=backend.config.engine,
@@ -172,6 +190,9 @@ class Search:
         """
         if only_list and for_s < inf:
             self._notes.add("--for has no effect with --list")
+        self._for_s, choice = for_s, self._choice
+        is_of_fields = Updates.name in choice.properties and not choice.selections
+        self._allows_head_start = is_of_fields and for_s < inf
         if only_list or self._backend.jobs_obstacle:
             self._dispatcher.use_one_job(self._backend.jobs_obstacle)
         self._listener.changed(self.report)
@@ -185,7 +206,7 @@ class Search:
                     self._end("found")
                     return self.report
                 self._listener.planned(self.report)
-                verdicts = {} if only_list else self._try_all(tally, for_s)
+                verdicts = {} if only_list else self._try_all(tally)
             self._end("listed" if only_list else outcome_of(tally, verdicts, self._notes))
         except Inconclusive as error:
             self.has_nothing_to_test = isinstance(error, NothingToTest)
@@ -277,7 +298,7 @@ class Search:
         if not points.seen:
             raise self._unseen(" in all clean runs")
         catalog = Catalog(
-            self._scenario, runs, points, self._choice, self._property_runs(self._choice)
+            self._scenario, runs, points, self._choice, self._property_runs(self._clean)
         )
         unmatched = catalog.unmatched() if self._choice.is_shared else []
         if 0 < len(unmatched) < len(self._choice.selections):
@@ -296,10 +317,11 @@ class Search:
             raise NothingToTest("the selected faults do not apply to any request or step", LIST)
         return tally
 
-    def _property_runs(self, choice: Choice) -> dict[PlannedRun, Case]:
-        if not choice.properties or (objects := self._backend.clean_objects()) is None:
+    def _property_runs(self, clean: CleanResult, *only: PropertyName) -> dict[PlannedRun, Case]:
+        names = only or self._choice.properties
+        if not names or (objects := self._backend.clean_objects()) is None:
             return {}
-        return property_runs(self._clean, objects, choice.properties, self._secrets.hide_in_name)
+        return property_runs(clean, objects, names, self._secrets.hide_in_name)
 
     def _begin_tally(self, catalog: Catalog) -> Tally:
         self._tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
@@ -307,9 +329,12 @@ class Search:
 
     def _confirms_panic(self, clean: CleanResult) -> bool:
         """A clean run has failed with a panic. Return whether that is a finding of `alive`."""
+        self._for_s = inf
         self._clean, choice = clean, Choice(has_faults=False, properties=[Alive.name])
-        catalog = Catalog(self._scenario, [clean], Points(), choice, self._property_runs(choice))
-        verdicts = self._try_all(self._begin_tally(catalog), inf)
+        catalog = Catalog(
+            self._scenario, [clean], Points(), choice, self._property_runs(clean, Alive.name)
+        )
+        verdicts = self._try_all(self._begin_tally(catalog))
         self._notes.add("no other run was planned, because a clean run has failed")
         return any(each.finding for each in verdicts.values())
 
@@ -335,75 +360,128 @@ class Search:
         needed = next(rule)
         while True:
             self._listener.running(0, None, title)
-            run = self._dispatcher.perform_clean(needed.kind, prepares=not self._choice.only)
+            run = self._perform_clean(needed.kind)
             try:
                 needed = rule.send(run)
             except StopIteration as end:
                 return cast("Some", end.value)
 
-    # The runs with a fault.
+    def _perform_clean(self, kind: RunKind) -> CleanResult:
+        """A failure counts only if the head start cannot have caused it."""
+        dispatcher, on_step = self._dispatcher, None
+        if isinstance(kind, FirstRun):  # it replaces the objects that other runs depend on
+            dispatcher.pause_head_start()
+            on_step = self._begin_early if self._allows_head_start else None
+        run = dispatcher.perform_clean(kind, on_step, prepares=not self._choice.only)
+        if run.symptom and dispatcher.used:
+            self._allows_head_start = False
+            self._begin_schedule(is_parallel=False)
+            return self._perform_clean(kind)
+        return run
 
-    def _try_all(self, tally: Tally, for_s: float) -> dict[str, RunVerdict]:
+    # The head start.
+
+    def _begin_early(self, so_far: CleanResult) -> None:
+        """Plan the fields of the samples that the first clean run has created so far."""
+        cases = self._property_runs(so_far, Updates.name)
+        catalog = Catalog(self._scenario, [so_far], Points(), self._choice, cases)
+        tally = Tally(catalog, self._origin, self._notes, self._command_for, Listener())
+        tasks = list(filter(fits_batch, self._tasks_of(tally)))
+        if tasks and not self._keeps_head_start(so_far, tasks):
+            self._begin_schedule(is_parallel=True)
+        if tasks and self._dispatcher.shares_nothing(so_far):
+            self._schedule.add(tasks, so_far.took_s, is_early=True)
+            self._dispatcher.head_start = self._schedule
+
+    def _keeps_head_start(self, clean: CleanResult, tasks: Sequence[Task]) -> bool:
+        """A later step or run may give a sample other children, or use a shared port or file."""
+        is_planned = bool(self._schedule.tasks) and self._schedule.can_add(tasks)
+        return is_planned and self._dispatcher.shares_nothing(clean)
+
+    def _begin_schedule(self, *, is_parallel: bool) -> None:
+        """Begin with no task, and without any result of a head start."""
+        self._dispatcher.pause_head_start()
+        self._dispatcher.used.clear()
+        self._rules.forget_cases()
+        self._ready_s = self._clock.now_s()
+        self._schedule = Schedule(self._rules, self._take, self._grace_s, is_parallel=is_parallel)
+
+    # The runs of the plan.
+
+    def _try_all(self, tally: Tally) -> dict[str, RunVerdict]:
         """Return the verdicts of the runs that were performed, by name."""
-        began_s, end_s = self._clock.now_s(), self._began_s + for_s
-        runs = tally.earlier.due(rfc3339(datetime.now(UTC) - FRESH) if for_s < inf else None)
-        planned = self.report  # masks and notes cannot be read while jobs run
-        self._listener.changed(planned)
-        tasks = [self._task_of(place, each, tally) for place, each in enumerate(runs)]
+        began_s, tasks = self._clock.now_s(), self._tasks_of(tally)
+        self._planned = self.report  # masks and notes cannot be read while jobs learn them
+        self._listener.changed(self._planned)
         writes = [it.point for it in tally.catalog.points.seen if it.point.verb in CHANGES]
         trial = Trial(self._pool, self._clean, writes)
-        is_parallel = self._can_use_jobs(trial, len(runs), end_s)
-        ready_s = self._clock.now_s()
-        grace_s = GRACE_FRACTION * for_s if for_s < inf else 0.0
-
-        def take(changed: Sequence[Task]) -> None:
-            lacked_first_pass = tally.lacks_first_pass
-            for task in changed:
-                tally.take(task)
-            pace_s = schedule.pace_s(self._clock.now_s() - ready_s)
-            self._head = replace(self._head, pace_ms=round(1e3 * pace_s))
-            report = self._with_results(replace(planned, pace_ms=self._head.pace_ms))
-            self._listener.changed(report)
-            if lacked_first_pass and not tally.lacks_first_pass:
-                self._listener.passed_first(report)
+        if not self._keeps_head_start(self._clean, tasks):
+            self._dispatcher.pause_head_start()
+            self._begin_schedule(is_parallel=self._can_use_jobs(trial, len(tasks)))
+        elif early := [it for it in self._schedule.tasks if it.result or it.suspect]:
+            self._take(early)
+        self._schedule.add(tasks, self._dispatcher.run_s, sweeps=self._needs_sweeps(tasks))
+        tasks = self._schedule.tasks
 
         def announce(order: Order) -> None:
             done = sum(each.verdict is not None for each in tasks)
-            self._listener.running(done, len(runs), order.title)
+            self._listener.running(done, len(tasks), order.title)
 
-        def left_s() -> float:
-            if self._clock.now_s() > end_s + grace_s:
-                self._note_overrun(schedule, began_late=ready_s > end_s)
-            return end_s - self._clock.now_s()
-
-        schedule = Schedule(
-            self._rules,
-            tasks,
-            take,
-            is_parallel=is_parallel,
-            sweeps=self._needs_sweeps(tasks, end_s - ready_s),
-            grace_s=grace_s,
-            run_s=self._dispatcher.run_s,
-        )
-        self._dispatcher.perform_all(schedule, trial, left_s, announce)
+        self._dispatcher.perform_all(self._schedule, trial, announce)
         self._notes.take_failed_sweeps(tasks)
-        if runs and not (self._scenario.drill.jobs or self._backend.jobs_obstacle):
+        if tasks and not (self._scenario.drill.jobs or self._backend.jobs_obstacle):
             longest_s = max(each.spent_s for each in tasks)
             saving_s = self._capacity.saving_s(self._clock.now_s() - began_s, longest_s)
             self._head = replace(self._head, jobs_saving_ms=round(1e3 * saving_s))
         return {str(each.planned): each.result for each in tasks if each.result}
+
+    def _take(self, changed: Sequence[Task]) -> None:
+        """Report the results of some tasks, unless the clean runs are still under way."""
+        if (tally := self._tally) is None or self._planned is None:
+            return
+        lacked_first_pass = tally.lacks_first_pass
+        for task in changed:
+            tally.take(task)
+        pace_s = self._schedule.pace_s(self._clock.now_s() - self._ready_s)
+        self._head = replace(self._head, pace_ms=round(1e3 * pace_s))
+        report = self._with_results(replace(self._planned, pace_ms=self._head.pace_ms))
+        self._listener.changed(report)
+        if lacked_first_pass and not tally.lacks_first_pass:
+            self._listener.passed_first(report)
+
+    @property
+    def _grace_s(self) -> float:
+        return GRACE_FRACTION * self._for_s if self._for_s < inf else 0.0
+
+    def _left_s(self) -> float:
+        """Return the remaining time, and say once for each reason why the search outlasts it."""
+        end_s = self._began_s + self._for_s
+        left_s = end_s - self._clock.now_s()
+        if left_s + self._grace_s < 0 and self._schedule.tasks:
+            reasons = [OVERRUN.format(each.planned) for each in self._schedule.outlasting()]
+            for text in set(reasons or [LATE_BEGIN] * (self._ready_s > end_s)) - self._overruns:
+                self._overruns.add(text)
+                self._notes.add(text)
+                self._listener.overruns(text)
+        return left_s
+
+    def _tasks_of(self, tally: Tally) -> list[Task]:
+        old_before = rfc3339(datetime.now(UTC) - FRESH) if self._for_s < inf else None
+        return [self._task_of(*each, tally) for each in enumerate(tally.earlier.due(old_before))]
 
     def _task_of(self, place: int, planned: PlannedRun, tally: Tally) -> Task:
         catalog, row = tally.catalog, tally.rows[planned]
         is_urgent = place < len(tally.earlier.urgent)
         is_new = not is_urgent and place < len(tally.earlier.urgent) + len(tally.earlier.new)
         if case := catalog.cases.get(planned):
-            test = PropertyTest(clean=self._clean, planned=planned, cases=[case])
+            test = PropertyTest(clean=catalog.clean, planned=planned, cases=[case])
             return Task(place, test, is_urgent=is_urgent, is_new=is_new)
         record, match = catalog.record_of(planned), catalog.points.match(planned.point)
-        forms = FAULTS[read_fault(planned.fault)].forms(self._scenario.server, self._clean, record)
+        forms = FAULTS[read_fault(planned.fault)].forms(
+            self._scenario.server, catalog.clean, record
+        )
         first, *later = (
-            Survey(clean=self._clean, target=Target(planned, it, record, match)) for it in forms
+            Survey(clean=catalog.clean, target=Target(planned, it, record, match)) for it in forms
         )
         return Task(
             place,
@@ -417,24 +495,15 @@ class Search:
             lead=Lead(row.sweep_subject) if row.sweep_subject else None,
         )
 
-    def _needs_sweeps(self, tasks: Sequence[Task], left_s: float) -> bool:
+    def _needs_sweeps(self, tasks: Sequence[Task]) -> bool:
         """Only a comparison of the objects shows the step in which a sweep has failed."""
         if not self._scenario.compares_objects:
             return False
         first_pass_s = self._dispatcher.run_s * sum(each.is_first_pass for each in tasks)
-        return first_pass_s > min(SWEEPS_FROM_S, left_s * fraction_of_faults(tasks))
+        return first_pass_s > min(SWEEPS_FROM_S, self._left_s() * fraction_of_faults(tasks))
 
-    def _note_overrun(self, schedule: Schedule, *, began_late: bool) -> None:
-        """Say why the search goes on after its time limit, once for each reason."""
-        reasons = [OVERRUN.format(each.planned) for each in schedule.outlasting()]
-        for text in reasons or [LATE_BEGIN] * began_late:
-            if text not in self._overruns:
-                self._overruns.add(text)
-                self._notes.add(text)
-                self._listener.overruns(text)
-
-    def _can_use_jobs(self, trial: Trial, runs: int, end_s: float) -> bool:
-        has_time = end_s - self._clock.now_s() > TRIAL_RUNS * self._dispatcher.run_s
+    def _can_use_jobs(self, trial: Trial, runs: int) -> bool:
+        has_time = self._left_s() > TRIAL_RUNS * self._dispatcher.run_s
         if min(runs, self._capacity.jobs_max) <= 1 or not has_time:
             self._dispatcher.use_one_job()
             return False

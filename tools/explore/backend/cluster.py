@@ -152,6 +152,7 @@ class RunCluster:
         """Return the services' ports and files that another run could use too."""
         owners, rows = self.scenario.owners, self.rows()
         ports = {rows[replica]["port"] for replica in owners}
+        ports.update(it["listen"] for name in owners for it in rows[name].get("ports", {}).values())
         own = self._client.status()["directory"], self._variables["TMPDIR"]
         return set(held_outside(self.pids(owners), ports, [Path(it).resolve() for it in own]))
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from threading import Barrier, Event
+from threading import Event
 from typing import Any, TypeAlias, TypeVar
 
 from conclave.tools.explore.backend.backend import Backend
@@ -36,6 +36,8 @@ class Job:
     control: RunControl = field(default_factory=RunControl)
     is_admitted: bool = False
     """Whether it may perform runs with a fault."""
+    is_doubted: bool = False
+    """A run with `checks_job` has failed in it, so it has to be admitted for all runs."""
 
     @property
     def is_busy(self) -> bool:
@@ -68,9 +70,13 @@ class Pool:
         job.work = self._spawn(backend.start)
         return job
 
-    def submit(self, job: Job, kind: RunKind, lockstep: Barrier | None = None) -> Future[Any]:
-        """Begin a run in a job that is not busy. The future gets the `RunResult` of its kind."""
-        job.control = control = RunControl(load=self.machine.load, lockstep=lockstep)
+    def submit(self, job: Job, kind: RunKind, **means: Any) -> Future[Any]:
+        """Begin a run in a job that is not busy. The future gets the `RunResult` of its kind.
+
+        Args:
+            means: those of `RunControl`.
+        """
+        job.control = control = RunControl(load=self.machine.load, **means)
         job.work = work = self._spawn(lambda: self._perform(job.backend, kind, control))
         work.add_done_callback(lambda _: control.end())
         return work

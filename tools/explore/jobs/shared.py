@@ -40,13 +40,17 @@ class SharedFiles:
 
     def look(self) -> None:
         """A clean run has ended."""
+        self._sizes.append(self.changed())
+
+    def changed(self) -> dict[str, int]:
+        """Return the size of each file that was written since the first clean run began."""
         sizes = {}
         for path in {*self._named, *nearest_entries(os.getcwd())}:
             with suppress(OSError):
                 status = os.stat(path)
                 if stat.S_ISREG(status.st_mode) and status.st_ctime > self._began_s:
                     sizes[path] = status.st_size
-        self._sizes.append(sizes)
+        return sizes
 
     def written(self) -> list[str]:
         """Return the files. One that grows with each run is a log, and not the state of a run."""

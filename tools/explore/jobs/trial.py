@@ -97,7 +97,7 @@ class Trial:
 
     def _together(self, first: Job, second: Job) -> list[CleanResult]:
         lockstep = Barrier(2, timeout=LOCKSTEP_S)
-        works = [self._pool.submit(job, self.kind, lockstep) for job in (first, second)]
+        works = [self._pool.submit(job, self.kind, lockstep=lockstep) for job in (first, second)]
         runs = [self._pool.result(each) for each in works]
         for run in runs:
             self._held.update(run.held)

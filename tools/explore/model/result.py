@@ -314,7 +314,7 @@ class CleanResult(RunResult):
     longer_starts: dict[str, Start] = field(default_factory=dict)
     """Of a `StartTest`: the starts that are longer than was known."""
     held: set[str] = field(default_factory=set)
-    """Of a run in lockstep: the services' ports and files that another run could use too."""
+    """The services' ports and files that another run could use too, if a `RunControl` asks."""
     live_updates: set[int] = field(default_factory=set)
     """The revisions at which an object that is not being deleted has changed."""
     deletions: dict[int, Deletion] = field(default_factory=dict)

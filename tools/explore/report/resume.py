@@ -9,7 +9,8 @@ It performs its runs in this order, and takes over the results of all others:
 4. Runs without a result.
 5. Runs that were flaky, unclear or not reached, and accepted runs of another program, the oldest
    first.
-6. With a time limit: runs whose result is old or from another program, the oldest first.
+6. With a time limit: runs whose result is old or from another program, the oldest first. Of one
+   day's results, the fields without a visible effect come last.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.alive import Alive
@@ -97,7 +99,10 @@ class EarlierResults:
         Args:
             old_before: earlier results are old; None = the search has no time limit.
         """
-        by_age = sorted(self.rows, key=lambda row: row.performed)
+        idle = Remark("no-effect")
+        by_age = sorted(
+            self.rows, key=lambda it: (it.performed[:10], it.remark == idle, it.performed)
+        )
         unclear, old = list[RunRow](), list[RunRow]()
         for row in by_age:
             if not row.is_decided or (row.outcome == "accepted" and row.program_changed):

@@ -42,6 +42,7 @@ from conclave.tools.explore.objects.store import Write
 from conclave.tools.explore.objects.unclear.conditions import perhaps_failures, perhaps_harmless
 from conclave.tools.explore.objects.whole import whole_text
 from conclave.tools.explore.properties.cases import StepObjects
+from conclave.tools.explore.properties.differences import is_metadata
 from conclave.tools.explore.run.activity import Activity
 from conclave.tools.explore.run.kinds import (
     CleanRun,
@@ -158,7 +159,7 @@ class Comparison:
             case JobCheck():
                 accepted = self._check_job(step, self._kind)
             case PropertyTest():
-                accepted = self._await_rest(step).snapshot
+                accepted = self._check_creation(step, self._kind)
             case _:
                 accepted = self._learn(step)
         if self.observer:
@@ -195,8 +196,8 @@ class Comparison:
                 for earlier in seen.last_states:
                     clean.objects.learn(step, earlier)
             clean.objects.secrets |= secrets
-        clean.watches[step] = clean.watches.get(step, seen.watches) & seen.watches
-        clean.took_s[step] = max(clean.took_s.get(step, 0.0), seen.active_s - seen.began_s)
+            clean.watches[step] = clean.watches.get(step, seen.watches) & seen.watches
+            clean.took_s[step] = max(clean.took_s.get(step, 0.0), seen.active_s - seen.began_s)
         clean.written.setdefault(step, []).append(self._written())
         if isinstance(self._kind, FirstRun):
             self._keep_objects(step, seen.snapshot)
@@ -227,6 +228,16 @@ class Comparison:
         self._record_end(step, seen)  # not of a failure, which another job may have caused
         if remaining:
             self._mismatch = Mismatch(step, tuple(remaining), seen.waited_s)
+        return seen.snapshot
+
+    def _check_creation(self, step: int, kind: PropertyTest) -> Snapshot:
+        """A value that differs is random or the job's own. The properties then leave it out."""
+        seen = self._await_rest(step)
+        found = [it for it in _certain(seen.differences) if kind.checks_job and not is_weak(it)]
+        has_both = (it for it in found if it.field and it.found and it.clean)
+        if others := {it for it in found if not is_metadata(it.place)}.difference(has_both):
+            raise self._failure(step, sorted(others), seen.waited_s)
+        self._clean.job_fields.update((step, *each.place) for each in found)
         return seen.snapshot
 
     def _await_end(self, step: int) -> Activity:

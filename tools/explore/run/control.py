@@ -7,6 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from threading import Barrier, BrokenBarrierError, Event
 
+from conclave.tools.explore.model.result import CleanResult
+
 
 @dataclass(frozen=True, kw_only=True)
 class RunControl:
@@ -18,6 +20,8 @@ class RunControl:
     """As `Machine.load`."""
     lockstep: Barrier | None = None
     """Keeps runs at the same step, so that they use a shared port or file at the same time."""
+    on_step: Callable[[CleanResult], None] | None = None
+    """Gets the result so far of a `FirstRun`, whenever it has the objects of a step."""
 
     def keep_step(self) -> None:
         """Wait for the other runs, unless one of them has ended."""

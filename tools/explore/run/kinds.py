@@ -166,6 +166,8 @@ class PropertyTest(RunKind):
     """It begins no further case this long after the first."""
     may_take_shortcut: bool = False
     """Of `updates`: see `run.cases.shortcut`."""
+    checks_job: bool = False
+    """Its job has had no `JobCheck`. It fails if its steps do not create the usual objects."""
 
     @property
     def rules(self) -> Property:

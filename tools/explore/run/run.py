@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import dropwhile
-from typing import Any
+from typing import Any, cast
 
 from conclave.cluster.host.log_errors import error_excerpt
 from conclave.cluster.model.errors import ClusterError
@@ -70,6 +70,7 @@ from conclave.tools.explore.run.rules.limits import Limits
 from conclave.tools.explore.run.services import Services
 from conclave.tools.explore.run.starts import Starts
 from conclave.tools.explore.run.steps import Steps
+from conclave.tools.explore.run.stuck.observer import Observer
 from conclave.tools.explore.run.sweeper import Sweeper
 from conclave.tools.kube.errors import BadManifest
 from conclave.tools.scenario.plan.step import Expect, Restart, Sleep, Step, Stop
@@ -126,7 +127,10 @@ class Run:
     def perform(self) -> RunResult:
         """Return what the run has shown."""
         try:
-            return self._result(self._symptom())
+            result = self._result(self._symptom())
+            if isinstance(result, CleanResult):
+                self._add_progress(result)
+            return result
         finally:
             self._timeline.ended.set()
             self._clean_up()
@@ -227,7 +231,17 @@ class Run:
             self._idle(self._kind)
         if self._objects:
             self._objects.after_step(number)
+            self._report_step(self._objects.observer, number)
         self._keep_step()
+
+    def _report_step(self, observer: Observer | None, number: int) -> None:
+        if observer and self._control.on_step and number and self._scenario.compares_after(number):
+            self._clean.held.update(self._cluster.held())
+            result = cast("CleanResult", self._result(None))
+            result.steps, result.stuck = list(result.steps), observer.signs(result.panics)
+            result.ended_ms = self._clock.now_ms()
+            result.took_s = (result.ended_ms - min(result.starts)[0]) / 1e3
+            self._control.on_step(result)
 
     def _idle(self, kind: Idle) -> None:
         if self._objects and isinstance(kind, IdleAfterResync):
@@ -401,7 +415,6 @@ class Run:
         if isinstance(result, CleanResult):
             result.other_records, result.tests = self._cluster.other_records(), self._steps.tests
             result.ready_s = self._services.ready_s
-            self._add_progress(result)
         result.marks = self._marks()
         return self._with_logs(result)
 

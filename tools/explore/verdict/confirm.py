@@ -89,7 +89,8 @@ class Rules:
         self._count_masked = count_masked
         self._extra_wait_s = extra_wait_s
         self._findings = Findings(accept_reason)
-        self.of_cases = CaseRules(self._findings, properties, SHORT_WAIT_S + extra_wait_s)
+        self._properties = properties
+        self.forget_cases()
         self._idle_runs = IdleRuns()
         self._references: dict[tuple[str, int], FaultResult] = {}
         """By service and step."""
@@ -101,6 +102,11 @@ class Rules:
         self._without_fault: list[Symptom | None] = []
         self._with_fault = defaultdict[Target, list[Symptom | None]](list)
         """The result of each run that has tested a fault, even if its confirmation began again."""
+
+    def forget_cases(self) -> None:
+        """Discard what the runs of properties have shown."""
+        long_s = SHORT_WAIT_S + self._extra_wait_s
+        self.of_cases = CaseRules(self._findings, self._properties, long_s)
 
     def of(self, survey: Survey | PropertyTest) -> TaskRules:
         """Return the rules for the task that begins with this run."""

@@ -15,7 +15,7 @@ from math import inf
 from statistics import fmean, median
 from typing import Final
 
-from conclave.tools.explore.model.result import RunResult
+from conclave.tools.explore.model.result import CleanResult, RunResult
 from conclave.tools.explore.run.kinds import FaultRun, RunKind, is_long
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.queue import postponed
@@ -37,43 +37,64 @@ class Schedule:
 
     Args:
         on_change: is called with tasks that are swept, are suspects, or have a result.
-        sweeps: whether the first pass begins with sweeps.
         grace_s: runs that have begun may go on for this long after the time limit.
-        run_s: the duration of a clean run.
     """
 
     def __init__(
         self,
         rules: Rules,
-        tasks: Sequence[Task],
         on_change: Callable[[Sequence[Task]], None],
+        grace_s: float = 0.0,
         *,
         is_parallel: bool,
-        sweeps: bool = False,
-        grace_s: float = 0.0,
-        run_s: float = 0.0,
     ) -> None:
-        self.tasks = tasks
+        self.tasks: list[Task] = []
         self.lacks_job = False
         """A long wait of `wanted` is postponed, because it would take the survey's last job."""
         self._rules = rules
+        self._on_change = on_change
         self._postponed = postponed.with_jobs if is_parallel else postponed.with_one_job
         self._grace_s = grace_s
-        self._run_s = run_s
-        self._confirmations_s = self._busy_s = 0.0
-        self._first = next((it for it in tasks if not it.is_urgent), None)
+        self._clean = CleanResult()
+        """That of the last plan. An early task knows only a part of the first clean run."""
+        self._run_s = self._confirmations_s = self._busy_s = 0.0
+        self._first: Task | None = None
         self._shares = Shares()
-        self._suspects = Suspects(rules, tasks, is_parallel=is_parallel)
-        single = [it for it in tasks if not fits_batch(it)]
-        self._own = OwnRuns(rules, single, self._suspects, on_change, is_parallel=is_parallel)
-        to_sweep = [it for it in tasks if sweeps and fits_sweep(it) and it is not self._first]
-        self._sweeps = Sweeps(to_sweep, on_change)
-        batches = (
-            Batches(rules.of_cases.new_survey(), alike, self._own.take_decisions)
-            for alike in alike_tasks(tasks)
-        )
-        self._sources: Sequence[Source] = self._own, self._sweeps, *batches
+        self._suspects = Suspects(rules, self.tasks, is_parallel=is_parallel)
+        self._own = OwnRuns(rules, self._suspects, on_change, is_parallel=is_parallel)
+        self._sweeps = Sweeps([], on_change)
+        self._batches: list[Batches] = []
         self._wanted: dict[object, list[Order]] = {}
+
+    def can_add(self, tasks: Sequence[Task]) -> bool:
+        """Whether a later plan has all its tasks."""
+        return {it.identity for it in self.tasks} <= {it.identity for it in tasks}
+
+    def add(
+        self, tasks: Sequence[Task], run_s: float, *, sweeps: bool = False, is_early: bool = False
+    ) -> None:
+        """Take a plan. The tasks of an earlier one stay as they are.
+
+        Args:
+            run_s: the duration of a clean run.
+            sweeps: whether the first pass begins with sweeps.
+            is_early: the clean runs have not passed yet, so suspects have to wait.
+        """
+        known = {each.planned: each for each in self.tasks}
+        for task in tasks:
+            self._clean = task.survey.clean
+            if earlier := known.get(task.planned):
+                earlier.place = task.place
+        new = [each for each in tasks if each.planned not in known]
+        self.tasks += new
+        self._first = self._first or next((it for it in new if not it.is_urgent), None)
+        to_sweep = [it for it in new if sweeps and fits_sweep(it) and it is not self._first]
+        self._sweeps = Sweeps(to_sweep, self._on_change)
+        for alike in alike_tasks(new):
+            survey = self._rules.of_cases.new_survey()
+            self._batches.append(Batches(survey, alike, self._own.take_decisions))
+        self._run_s, self._wanted, self._suspects.are_held = run_s, {}, is_early
+        self._own.add(each for each in new if not fits_batch(each))
 
     def wanted(self, left_s: float, jobs: int = 1) -> list[Order]:
         """Return the runs that still lack a result, the most urgent first; [] = the search is over.
@@ -100,7 +121,7 @@ class Schedule:
             order.source.begin(order)
         if isinstance(order.kind, FaultRun):
             return replace(order.kind, unrepeatable=self._rules.unrepeatable)
-        return order.kind
+        return replace(order.kind, clean=self._clean)
 
     def take(self, order: Order, run: RunResult) -> None:
         """Take the result of an order, unless it is no longer wanted."""
@@ -144,8 +165,9 @@ class Schedule:
 
     def _due(self, room: Room, facts: Facts) -> dict[Order, int]:
         """Return the runs that the time limit allows, each with its row."""
+        sources: Sequence[Source] = self._own, self._sweeps, *self._batches
         while True:
-            rows = {it: row_of(it, facts) for each in self._sources for it in each.orders(room)}
+            rows = {it: row_of(it, facts) for each in sources for it in each.orders(room)}
             due = {it: row for it, row in rows.items() if TABLE[row].limit.allows(it, room)}
             begun = (it for it in rows if it.has_begun or it.purpose is not Purpose.SURVEY)
             if not (room.is_up and (dropped := [it for it in begun if it not in due])):

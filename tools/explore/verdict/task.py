@@ -67,6 +67,12 @@ class Task:
         return self.survey.planned
 
     @property
+    def identity(self) -> object:
+        """Equal in two plans if the task follows the same step, and has the same children."""
+        cases = self.survey.cases if isinstance(self.survey, PropertyTest) else ()
+        return self.planned, *((each.after, frozenset(each.own)) for each in cases)
+
+    @property
     def target(self) -> Target:
         """Its fault. The task of a property has none."""
         assert isinstance(self.survey, Survey)

@@ -74,10 +74,16 @@ class World:
     def search(self, names=NAMES):
         """Return the verdicts by field."""
         tasks = [Task(place, case_of(name)) for place, name in enumerate(names)]
-        schedule = Schedule(self.rules, tasks, lambda _: None, is_parallel=False)
+        schedule = schedule_of(self.rules, tasks)
         while wanted := schedule.wanted(inf):
             schedule.take(wanted[0], self.perform(schedule.start(wanted[0])))
         return {name: task.verdict for name, task in zip(names, tasks, strict=True)}
+
+
+def schedule_of(rules, tasks, on_change=lambda _: None, run_s=0.0, sweeps=False, **options):
+    schedule = Schedule(rules, on_change, **{"is_parallel": False, **options})
+    schedule.add(tasks, run_s, sweeps=sweeps)
+    return schedule
 
 
 def case_of(name):
@@ -369,7 +375,7 @@ def test_second_try_with_the_same_effects_needs_no_further_creation():
 def test_failure_after_the_shortcut_is_confirmed_if_the_time_is_up_before_its_second_try():
     world = Hasty(ignoring("e"), ignoring("e"))
     tasks = [Task(place, case_of(name)) for place, name in enumerate(NAMES)]
-    schedule, left_s = Schedule(world.rules, tasks, lambda _: None, is_parallel=False), inf
+    schedule, left_s = schedule_of(world.rules, tasks), inf
 
     while wanted := schedule.wanted(left_s):
         if left_s > 0 and world.runs and not isinstance(wanted[0].kind, Creation):

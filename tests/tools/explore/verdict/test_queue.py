@@ -23,10 +23,9 @@ from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.run.kinds import Creation, FaultRun, PropertyTest, Sweep, is_long
 from conclave.tools.explore.verdict.queue.shares import WEIGHTS
 from conclave.tools.explore.verdict.queue.source import Purpose
-from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import OF_FAULTS, Task
 from tests.tools.explore.recorded import record, target_of
-from tests.tools.explore.verdict.test_cases import World, case_of, ignoring
+from tests.tools.explore.verdict.test_cases import World, case_of, ignoring, schedule_of
 from tests.tools.explore.verdict.test_confirm import RESULTS, SURVEY
 
 RUN_S, SWEEP_S, LONG_S, CREATION_S, GRACE_S = 15, 50, 85, 10, 15
@@ -65,7 +64,7 @@ class Timed:
         self._world = World(ignoring([it[:-1] for it in words if it[-1] == "!"]))
         self.tasks = [task_of(*each) for each in enumerate(words)]
         options = {"is_parallel": jobs > 1, "sweeps": sweeps, "grace_s": GRACE_S, "run_s": RUN_S}
-        schedule = Schedule(self._world.rules, self.tasks, lambda _: None, **options)
+        schedule = schedule_of(self._world.rules, self.tasks, **options)
         self.now_s, self.runs, active = 0, {}, {}
         while wanted := schedule.wanted(for_s - self.now_s, jobs):
             order = next((it for it in wanted if not it.has_begun), None)
@@ -229,7 +228,7 @@ def test_fields_get_most_of_a_time_limit():
     used_s = Counter()
     for order, (began_s, ended_s) in runs.items():
         used_s[order.task.share] += ended_s - began_s
-    assert 2.5 < used_s["updates"] / used_s[OF_FAULTS] < 3.5
+    assert 4 < used_s["updates"] / used_s[OF_FAULTS] < 6
 
 
 def test_crashes_of_the_first_step_may_exceed_the_share_of_the_faults():

@@ -11,9 +11,9 @@ from conclave.tools.explore.report.view.reasons import reason_text
 from conclave.tools.explore.run.kinds import FaultRun, Wait
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.reasons import Unrepeated
-from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Task
 from tests.tools.explore.recorded import target_of
+from tests.tools.explore.verdict.test_cases import schedule_of
 from tests.tools.explore.verdict.test_confirm import FAILS, RESULTS, SURVEY
 
 RUN_S = 10.0
@@ -32,7 +32,7 @@ class Played:
             first, *later = (replace(SURVEY, target=target._replace(fault=it)) for it in forms)
             tasks.append(Task(place, first, later, is_first_pass=key in first_pass))
         self.verdicts = []
-        self.schedule = Schedule(
+        self.schedule = schedule_of(
             Rules(lambda _: 0),
             tasks,
             lambda changed: self.verdicts.extend(it.verdict for it in changed),

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from threading import RLock
 from typing import Final, NamedTuple, TypeAlias
 
@@ -95,15 +95,20 @@ class CleanRuns:
 
     def is_masked(self, title: str, field: str) -> bool:
         """Whether a field is not compared after some step; "" = the whole object."""
-        is_of_job = any((step, title, field) in self.job_fields for step in self.took_s)
-        objects = self.objects
-        varies = objects.varies(title, field) or objects.varies(title, "")
-        return is_of_job or varies or objects.is_ignored(title, field)
+        with self.lock:
+            is_of_job = any((step, title, field) in self.job_fields for step in self.took_s)
+            varies = self.objects.varies(title, field) or self.objects.varies(title, "")
+            return is_of_job or varies or self.objects.is_ignored(title, field)
+
+    def titles(self, snapshot: Snapshot) -> Callable[[Stored], str]:
+        """Return the function that names the objects of a snapshot."""
+        with self.lock:
+            return self.objects.titles(snapshot)
 
     def clean_objects(self) -> CleanObjects:
-        """Return the objects for the properties. No run may be active."""
+        """Return the objects for the properties, as far as the first run has got."""
         last_step = len(self._scenario.drill.steps)
-        return CleanObjects(last_step, self.steps, self.objects.titles, self.is_masked)
+        return CleanObjects(last_step, list(self.steps), self.titles, self.is_masked)
 
     def health_after(self, step: int) -> Health:
         """Return the state of the first run after a step."""
@@ -145,7 +150,8 @@ class CleanRuns:
     @property
     def masks(self) -> list[Mask]:
         """The learned masks, without the fields of `different_ends`."""
-        split, masks = self._final_splits(), self.objects.masks
+        with self.lock:
+            split, masks = self._final_splits(), self.objects.masks
         return [it for it in masks if (*map(for_any_member, (it.object, it.field)),) not in split]
 
     def _states(self, snapshot: Snapshot) -> States:
@@ -179,7 +185,9 @@ class CleanRuns:
             yield "requests to etcd are not explored in a search on Kubernetes"
         if not scenario.has_test:  # a test may want a write to fail, and no objects are compared
             yield from _notes_on_requests(first.records)
-            yield from self._notes_on_objects(first)
+            with self.lock:
+                notes = list(self._notes_on_objects(first))
+            yield from notes
 
     def _notes_on_objects(self, first: CleanResult) -> Iterator[str]:
         scenario = self._scenario

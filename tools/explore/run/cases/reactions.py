@@ -168,8 +168,7 @@ class Reactions:
 
     def titles(self, snapshot: Snapshot) -> Callable[[Stored], str]:
         """Return the function that names the objects of a snapshot."""
-        with self._clean.lock:
-            return self._clean.objects.titles(snapshot)
+        return self._clean.titles(snapshot)
 
     def find(self, title: str) -> Stored:
         """Return the present object with a title.

@@ -82,8 +82,7 @@ class Tester:
         """A controller with a cache sends no request if it overlooks a change, and neither does
         one whose worker is blocked. Only the first reacts to a copy of the sample."""
         run, cluster = self._run, self._run.cluster
-        with cluster.clean_runs.lock:
-            samples = [case.sample] if case.sample else cluster.clean_runs.clean_objects().samples
+        samples = [case.sample] if case.sample else cluster.clean_runs.clean_objects().samples
         created_ms = cluster.clock.now_ms()
         groups = list[str]()
         for sample in (each for each in samples if each.origin.end <= case.after):

@@ -11,10 +11,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate
 from math import ceil
 from statistics import fmean, median
 from typing import Final
 
+from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.result import PropertyResult
 from conclave.tools.explore.model.waits import BATCH_S
 from conclave.tools.explore.properties.alive import Alive
@@ -67,6 +69,8 @@ class Batches:
         self._under_way: dict[Order, Rule[None]] = {}
         self._creation_times_s: list[float] = []
         self._case_times_s: list[float] = []
+        self._has_effect = defaultdict[str, bool](bool)
+        """By the parent of decided fields: whether any of them has reached a child."""
         self._case_s = SLOW_S
         """The usual time for a case in the last batch."""
 
@@ -118,6 +122,9 @@ class Batches:
         decided = self._survey.pop_decided()
         decisions = {self._undecided.pop(case): it for case, it in decided.items()}
         for task, decision in decisions.items():
+            remark = None if isinstance(decision, Suspect) else decision.remark
+            for parent in () if remark and remark.skips else _parents_of(task):
+                self._has_effect[parent] |= remark != Remark("no-effect")
             if isinstance(decision, Suspect) and decision.evidence.symptom.kind == Alive.name:
                 task.panics = decision.evidence.run.panics
         self._on_decided(decisions)
@@ -139,19 +146,25 @@ class Batches:
         """A batch leaves some cases for the other jobs, and time for the creations."""
         per_job = ceil(len(self._waiting) / max(1, room.jobs - len(self._under_way)))
         size = max(min(per_job, int(BATCH_S / self._case_s)), CASES_MIN)
-        tasks, extra_s = _by_place(self._waiting)[:size], self._case_s
+        tasks = sorted(self._waiting, key=lambda it: (self._seems_unused(it), it.place))[:size]
+        # Its own steps take as long as a creation. A mere guess of that prevents no batch.
+        run_s = median(self._creation_times_s or [min(room.run_s, max(0.0, room.left_s) / 8)])
+        needs_s = room.run_s + self._case_s
         if _test_of(tasks[0]).rules.needs_creations:
-            extra_s += self._creations_s(room, due_creations)
-        for_s = min(BATCH_S, room.left_s - room.run_s - extra_s)
-        rule = self._survey.batch(list(map(_test_of, tasks)), for_s)
-        return Order(self, tasks, next(rule).kind, extra_s=extra_s), rule
+            needs_s = self._case_s + run_s * (1 + VALUES + due_creations / max(1, room.jobs))
+        rule = self._survey.batch(list(map(_test_of, tasks)), min(BATCH_S, room.left_s - needs_s))
+        return Order(self, tasks, next(rule).kind, needs_s=needs_s), rule
 
-    def _creations_s(self, room: Room, due: int) -> float:
-        """Estimate the time for the creations after a batch. A mere guess prevents no batch."""
-        rounds = VALUES + due / max(1, room.jobs)
-        if self._creation_times_s:
-            return rounds * median(self._creation_times_s)
-        return min(rounds * room.run_s, max(0.0, room.left_s - room.run_s) / 2)
+    def _seems_unused(self, task: Task) -> bool:
+        """Whether no tried field near this one has had an effect. Their feature is probably off."""
+        known = (self._has_effect.get(each) for each in reversed(_parents_of(task)))
+        return next((not each for each in known if each is not None), False)
+
+
+def _parents_of(task: Task) -> list[str]:
+    """Return `spec` and `spec.exporter` for the field `spec.exporter.port`."""
+    field = _case_of(task).field
+    return list(accumulate(field.name.split(".")[:-1], "{}.{}".format)) if field else []
 
 
 def _by_place(tasks: Iterable[Task]) -> list[Task]:

@@ -27,16 +27,11 @@ Decision: TypeAlias = RunVerdict | Suspect[Any]
 
 
 class OwnRuns:
-    """A `Source` that follows the rule of each task.
-
-    Args:
-        tasks: the tasks that begin with a run of their own. The others enter by `take_decisions`.
-    """
+    """A `Source` that follows the rule of each task."""
 
     def __init__(
         self,
         rules: Rules,
-        tasks: Iterable[Task],
         suspects: Suspects,
         on_change: Callable[[Sequence[Task]], None],
         *,
@@ -49,8 +44,12 @@ class OwnRuns:
         self._orders: dict[Task, list[Order]] = {}
         self._turns = count()
         self.survey_times_s: list[float] = []
+
+    def add(self, tasks: Iterable[Task]) -> None:
+        """Take tasks that begin with a run of their own. The others enter by `take_decisions`."""
         for task in tasks:
             self._begin_survey(task)
+        self.advance_suspects()
 
     def orders(self, room: Room) -> Iterable[Order]:
         """Return the next run of each rule, and the early idle runs."""

@@ -17,11 +17,11 @@ from conclave.tools.explore.verdict.task import OF_FAULTS, Task
 WEIGHTS: Final[Mapping[str, int]] = {
     **{name: 1 for name, each in BY_NAME.items() if not each.shares_runs},  # they have few cases
     OF_FAULTS: 5,
-    "updates": 15,  # it has the most cases, and finds the most bugs of real operators
+    "updates": 25,  # it has the most cases, and finds the most bugs of real operators
     "repair": 1,
 }
 """In the order of their first runs."""
-PRESSING_WEIGHT: Final = 30
+PRESSING_WEIGHT: Final = 50
 """Replaces the weight for a run that `ranks` calls pressing. Its share repays that time later."""
 
 

@@ -49,8 +49,8 @@ class Order:
     purpose: Purpose = Purpose.SURVEY
     alone: bool = False
     """No other run may be active."""
-    extra_s: float = 0.0
-    """The result takes at least this much longer than a usual run."""
+    needs_s: float = 0.0
+    """The least time until its result; 0 = that of a usual run."""
     has_begun: bool = False
 
     @property
@@ -65,7 +65,7 @@ class Order:
 
     def fits(self, room: Room) -> bool:
         """Whether its result is likely to come before the time limit."""
-        return room.left_s > room.run_s + self.extra_s
+        return room.left_s > (self.needs_s or room.run_s)
 
     @property
     def title(self) -> str:

@@ -46,7 +46,7 @@ class Suspects:
         self._confirming = set[Task]()
         self._reported_subjects = set[str]()
         """Of the findings, and of the properties that are unclear."""
-        self.has_finding = False
+        self.has_finding = self.are_held = False
         self._confirms_rare = False
 
     def __iter__(self) -> Iterator[tuple[Task, Suspect[Any]]]:
@@ -80,7 +80,7 @@ class Suspects:
 
     def pop(self) -> tuple[Task, Suspect[Any], Next] | None:
         """Return a waiting suspect that can go on. The caller has to begin its rule."""
-        if not (waiting := list(self._waiting())):
+        if self.are_held or not (waiting := list(self._waiting())):
             return None
         left = (it for it in self._tasks if not it.has_begun)
         early_shares = {it.share for it in left if it.is_first_pass or it.share != OF_FAULTS}

@@ -57,7 +57,7 @@ class Sweeps:
         """Return the sweeps that are under way, and the next one. It takes about two runs' time."""
         if len(tasks := self._next_tasks()) <= 1:
             return self._under_way
-        return [*self._under_way, Order(self, tasks, _sweep_of(tasks), extra_s=room.run_s)]
+        return [*self._under_way, Order(self, tasks, _sweep_of(tasks), needs_s=2 * room.run_s)]
 
     def covered(self) -> set[Task]:
         """Return the tasks whose fault a sweep has injected, or is about to."""
