@@ -13,8 +13,8 @@ import shlex
 import pytest
 import yaml
 
-from conclave.tools.explore import search
 from conclave.tools.explore.objects.compare import Difference
+from conclave.tools.explore.verdict.queue import sweeps
 from tests.support.control_plane import NEEDS_ALL, needs
 from tests.support.explored_plane import (
     EXPLORED,
@@ -280,7 +280,7 @@ def test_watch_that_survives_only_a_regular_end_is_found(kube):
 @pytest.mark.long
 @NEEDS_KOPF
 def test_sweep_leads_to_the_crash_that_loses_a_write(kube, monkeypatch):
-    monkeypatch.setattr(search, "SWEEPS_FROM_S", 0.0)
+    monkeypatch.setattr(sweeps, "SWEEPS_FROM_S", 0.0)
     program = f"{ROOT}/.cache/kopf-1.42.2/bin/python parts.py"
     steps = ["kubectl create -f database.yaml"]
     crd = "kopf-crd.yaml"  # without a status subresource, so the search awaits no status

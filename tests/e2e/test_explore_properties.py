@@ -5,6 +5,10 @@
 
 from __future__ import annotations
 
+import shutil
+import subprocess
+import sys
+
 import pytest
 
 from tests.support.control_plane import NEEDS_ALL
@@ -67,6 +71,35 @@ def test_exit_after_a_change_is_found_with_its_log(kube):
 
     assert finding.title == "app exits (exit code 1) after spec.comment is set"
     assert "invalid literal for int()" in "\n".join(finding.log)
+
+
+@pytest.mark.long
+def test_second_job_tries_the_fields_during_a_slow_clean_run(kube, tmp_path, monkeypatch):
+    for name in ("queues.py", "queue_controller.py", "queue.yaml", "queue-crd.yaml"):
+        shutil.copy(name, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
+    (tmp_path / "slow.yaml").write_text(
+        "kubernetes: {install: [queue-crd.yaml]}\n"
+        f"services: {{operator: {{run: {CONTROLLER}}}}}\n"
+        f"steps: [exec: {CREATE}, exec: sleep 30]\n"
+    )
+    options = "--faults none --properties updates --jobs 2 --for 90s --min-coverage 3 --json"
+    command = [f"{sys.prefix}/bin/conclave", "explore", "slow.yaml", *options.split()]
+
+    search = subprocess.run(command, capture_output=True, text=True)
+
+    assert search.returncode == 0, search.stdout + search.stderr
+
+
+@pytest.mark.long
+def test_lock_in_a_config_map_ends_with_its_holder(kube):
+    only = "crash at app create configmaps/default/mine"
+
+    report = search(kube, "old-lock", only=only)
+
+    assert [(it.outcome, it.reason) for it in report.runs] == [("passed", "")], summary_of(report)
+    assert not [each for each in report.masks if "lock" in each.object]
 
 
 @pytest.mark.long

@@ -21,7 +21,6 @@ from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
 from conclave.tools.explore.backend.backend import Backend
-from conclave.tools.explore.faults.table import FAULTS, read_fault
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
 from conclave.tools.explore.jobs.machine import Machine
@@ -38,7 +37,7 @@ from conclave.tools.explore.model.result import (
     Symptom,
 )
 from conclave.tools.explore.model.start import common_starts
-from conclave.tools.explore.model.waits import GRACE_FRACTION, SHORT_WAIT_S, SWEEPS_FROM_S
+from conclave.tools.explore.model.waits import GRACE_FRACTION, SHORT_WAIT_S
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import Choice
@@ -55,27 +54,20 @@ from conclave.tools.explore.report.hints import clean_run_hint
 from conclave.tools.explore.report.logs import without_log
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.outcome import LIST, outcome_of, require_selections
-from conclave.tools.explore.report.resume import FRESH, Origin, hidden_row
+from conclave.tools.explore.report.resume import Origin, hidden_row
 from conclave.tools.explore.report.tally import Listener, Tally
 from conclave.tools.explore.run.control import RunControl
 from conclave.tools.explore.run.hidden import hidden_run
-from conclave.tools.explore.run.kinds import (
-    CleanRun,
-    FirstRun,
-    PropertyTest,
-    RunKind,
-    Survey,
-    Target,
-)
+from conclave.tools.explore.run.kinds import CleanRun, FirstRun, RunKind
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
 from conclave.tools.explore.verdict.confirm import Rules, run_without_fault
 from conclave.tools.explore.verdict.queue.batches import fits_batch
-from conclave.tools.explore.verdict.queue.shares import fraction_of_faults
 from conclave.tools.explore.verdict.queue.source import Order
+from conclave.tools.explore.verdict.queue.sweeps import needs_sweeps
 from conclave.tools.explore.verdict.rule import Rule, RunVerdict
 from conclave.tools.explore.verdict.schedule import Schedule
-from conclave.tools.explore.verdict.task import Lead, Task
+from conclave.tools.explore.verdict.task import Task
 from conclave.tools.scenario.run.secret import secrets_of
 
 CLEAN_RUNS: Final = 3
@@ -148,7 +140,7 @@ class Search:
         """Both None until the clean runs have passed."""
         extra_wait_s = 0.0 if scenario.recovery_s else scenario.server.long_wait_s - SHORT_WAIT_S
         self._rules = Rules(
-            backend.count_masked, extra_wait_s, self._accept_reason, scenario.selection
+            backend.clean_runs.count_masked, extra_wait_s, self._accept_reason, scenario.selection
         )
         self._pool = Pool(backend, self._perform_hidden, machine or Machine())
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
@@ -172,7 +164,7 @@ class Search:
         notes = self._notes.collected(self._clean, report.runs)
         return replace(
             report,
-            masks=tuple(self._backend.masks),
+            masks=tuple(self._backend.clean_runs.masks),
             notes=tuple(each.text for each in notes),
             minor_notes=tuple(each.text for each in notes if each.is_minor),
         )
@@ -220,7 +212,7 @@ class Search:
 
     def _report_different_ends(self) -> None:
         """A search whose clean runs disagree does not pass. Any other outcome stays."""
-        ends = first_few(list(self._backend.different_ends()))
+        ends = first_few(self._backend.clean_runs.different_ends())
         if ends and self._head.outcome == "passed":
             self._end("inconclusive", reason=DIFFERENT_ENDS, hint=ENDS_HINT, detail=tuple(ends))
         else:
@@ -285,7 +277,7 @@ class Search:
 
     def _plan(self) -> Tally:
         runs = self._clean_runs()
-        if self._backend.review_clean_runs():
+        if self._backend.clean_runs.review():
             self._head = replace(self._head, clean_runs=0)
             runs = self._clean_runs()
         points = find_points(runs, self._scenario.owners, self._secrets.hide_in_name)
@@ -318,9 +310,7 @@ class Search:
         return tally
 
     def _property_runs(self, clean: CleanResult, *only: PropertyName) -> dict[PlannedRun, Case]:
-        names = only or self._choice.properties
-        if not names or (objects := self._backend.clean_objects()) is None:
-            return {}
+        names, objects = only or self._choice.properties, self._backend.clean_runs.clean_objects()
         return property_runs(clean, objects, names, self._secrets.hide_in_name)
 
     def _begin_tally(self, catalog: Catalog) -> Tally:
@@ -386,7 +376,7 @@ class Search:
         cases = self._property_runs(so_far, Updates.name)
         catalog = Catalog(self._scenario, [so_far], Points(), self._choice, cases)
         tally = Tally(catalog, self._origin, self._notes, self._command_for, Listener())
-        tasks = list(filter(fits_batch, self._tasks_of(tally)))
+        tasks = list(filter(fits_batch, tally.tasks(has_limit=True)))
         if tasks and not self._keeps_head_start(so_far, tasks):
             self._begin_schedule(is_parallel=True)
         if tasks and self._dispatcher.shares_nothing(so_far):
@@ -404,23 +394,27 @@ class Search:
         self._dispatcher.used.clear()
         self._rules.forget_cases()
         self._ready_s = self._clock.now_s()
-        self._schedule = Schedule(self._rules, self._take, self._grace_s, is_parallel=is_parallel)
+        grace_s = GRACE_FRACTION * self._for_s if self._for_s < inf else 0.0
+        self._schedule = Schedule(self._rules, self._take, grace_s, is_parallel=is_parallel)
 
     # The runs of the plan.
 
     def _try_all(self, tally: Tally) -> dict[str, RunVerdict]:
         """Return the verdicts of the runs that were performed, by name."""
-        began_s, tasks = self._clock.now_s(), self._tasks_of(tally)
+        began_s, tasks = self._clock.now_s(), tally.tasks(has_limit=self._for_s < inf)
         self._planned = self.report  # masks and notes cannot be read while jobs learn them
         self._listener.changed(self._planned)
         writes = [it.point for it in tally.catalog.points.seen if it.point.verb in CHANGES]
         trial = Trial(self._pool, self._clean, writes)
         if not self._keeps_head_start(self._clean, tasks):
-            self._dispatcher.pause_head_start()
+            self._dispatcher.pause_head_start()  # the trial needs its jobs
             self._begin_schedule(is_parallel=self._can_use_jobs(trial, len(tasks)))
         elif early := [it for it in self._schedule.tasks if it.result or it.suspect]:
             self._take(early)
-        self._schedule.add(tasks, self._dispatcher.run_s, sweeps=self._needs_sweeps(tasks))
+        run_s = self._dispatcher.run_s
+        # Only a comparison of the objects shows the step in which a sweep has failed.
+        sweeps = self._scenario.compares_objects and needs_sweeps(tasks, run_s, self._left_s())
+        self._schedule.add(tasks, run_s, sweeps=sweeps)
         tasks = self._schedule.tasks
 
         def announce(order: Order) -> None:
@@ -449,58 +443,17 @@ class Search:
         if lacked_first_pass and not tally.lacks_first_pass:
             self._listener.passed_first(report)
 
-    @property
-    def _grace_s(self) -> float:
-        return GRACE_FRACTION * self._for_s if self._for_s < inf else 0.0
-
     def _left_s(self) -> float:
         """Return the remaining time, and say once for each reason why the search outlasts it."""
         end_s = self._began_s + self._for_s
         left_s = end_s - self._clock.now_s()
-        if left_s + self._grace_s < 0 and self._schedule.tasks:
+        if left_s + self._schedule.grace_s < 0 and self._schedule.tasks:
             reasons = [OVERRUN.format(each.planned) for each in self._schedule.outlasting()]
             for text in set(reasons or [LATE_BEGIN] * (self._ready_s > end_s)) - self._overruns:
                 self._overruns.add(text)
                 self._notes.add(text)
                 self._listener.overruns(text)
         return left_s
-
-    def _tasks_of(self, tally: Tally) -> list[Task]:
-        old_before = rfc3339(datetime.now(UTC) - FRESH) if self._for_s < inf else None
-        return [self._task_of(*each, tally) for each in enumerate(tally.earlier.due(old_before))]
-
-    def _task_of(self, place: int, planned: PlannedRun, tally: Tally) -> Task:
-        catalog, row = tally.catalog, tally.rows[planned]
-        is_urgent = place < len(tally.earlier.urgent)
-        is_new = not is_urgent and place < len(tally.earlier.urgent) + len(tally.earlier.new)
-        if case := catalog.cases.get(planned):
-            test = PropertyTest(clean=catalog.clean, planned=planned, cases=[case])
-            return Task(place, test, is_urgent=is_urgent, is_new=is_new)
-        record, match = catalog.record_of(planned), catalog.points.match(planned.point)
-        forms = FAULTS[read_fault(planned.fault)].forms(
-            self._scenario.server, catalog.clean, record
-        )
-        first, *later = (
-            Survey(clean=catalog.clean, target=Target(planned, it, record, match)) for it in forms
-        )
-        return Task(
-            place,
-            first,
-            later,
-            step=catalog.step_of(planned),
-            is_first_pass=row.first_pass and row.without_outdated().outcome == "left",
-            is_new=is_new,
-            is_urgent=is_urgent,
-            is_swept=row.swept,
-            lead=Lead(row.sweep_subject) if row.sweep_subject else None,
-        )
-
-    def _needs_sweeps(self, tasks: Sequence[Task]) -> bool:
-        """Only a comparison of the objects shows the step in which a sweep has failed."""
-        if not self._scenario.compares_objects:
-            return False
-        first_pass_s = self._dispatcher.run_s * sum(each.is_first_pass for each in tasks)
-        return first_pass_s > min(SWEEPS_FROM_S, self._left_s() * fraction_of_faults(tasks))
 
     def _can_use_jobs(self, trial: Trial, runs: int) -> bool:
         has_time = self._left_s() > TRIAL_RUNS * self._dispatcher.run_s

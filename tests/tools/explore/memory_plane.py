@@ -32,7 +32,9 @@ KINDS = {
 }
 
 
-def search_in_memory(directory, controller, steps, *, setup=(), only=(), faults=(), **keys):
+def search_in_memory(
+    directory, controller, steps, *, setup=(), only=(), faults=(), for_s=inf, **keys
+):
     """Return the report of a search. `setup` has documents, and `keys` are those of a scenario."""
     numbered = [{"exec": str(number)} for number in range(len(steps))]
     file = {"kubernetes": True, "services": {"app": {"run": "app"}}, "steps": numbered, **keys}
@@ -40,7 +42,7 @@ def search_in_memory(directory, controller, steps, *, setup=(), only=(), faults=
     scenario = with_properties(scenario_of(json.dumps(file)), (), choice)
     new_cluster = partial(MemoryKube, controller, steps, setup)
     backend = MemoryBackend(scenario, Workspace(directory), new_cluster)
-    return Search(backend, choice, str, machine=Machine(directory)).run()
+    return Search(backend, choice, str, machine=Machine(directory)).run(for_s=for_s)
 
 
 def document_of(resource, name, **content):
@@ -169,12 +171,17 @@ class Client:
 class MemoryKube(ScriptedKube):
     """The cluster of one run. An exception ends its controller with a traceback in the log."""
 
+    ports = frozenset()
+
     def __init__(self, controller, steps, setup, *arguments):
         super().__init__(*arguments)
         self._controller, self._steps, self._api = controller, steps, None
         self.user = Objects(self._commit)
         for document in setup:
             self.user.create(document)
+
+    def held(self):
+        return self.ports
 
     def revision(self):
         return self._revision
@@ -235,18 +242,22 @@ class MemoryKube(ScriptedKube):
 
 
 class MemoryBackend(ScriptedBackend):
+    reuses_cluster = True
+
     def __init__(self, scenario, workspace, new_cluster):
         super().__init__(scenario, workspace)
         self._new_cluster = new_cluster
 
+    def sibling(self, workspace):
+        backend = MemoryBackend(self.scenario, workspace, self._new_cluster)
+        backend.clean_runs = self.clean_runs
+        return backend
+
     @contextmanager
     def open_run(self):
-        cluster = self._new_cluster(self.scenario, self._clean_runs, self._own_values)
+        cluster = self._new_cluster(self.scenario, self.clean_runs, self._own_values)
         yield cluster
         cluster.close()
 
-    def clean_objects(self):
-        return self._clean_runs.clean_objects()
-
     def notes(self, clean):
-        return self._clean_runs.notes(clean)
+        return self.clean_runs.notes(clean)

@@ -38,7 +38,6 @@ from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.backend.cluster import Lease, RunCluster
 from conclave.tools.explore.backend.etcd import EtcdBackend
-from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.objects.store import Store
@@ -543,29 +542,16 @@ class ScriptedBackend(EtcdBackend):
 
     def __init__(self, scenario, workspace):
         super().__init__(scenario, workspace)
-        self._clean_runs, self._own_values = CleanRuns(scenario), {}
+        self._own_values = {}
         self.seconds = []
 
     @contextmanager
     def open_run(self):
         if self.scenario.drill.kubernetes:
-            cluster = ScriptedKube(self.scenario, self._clean_runs, self._own_values)
+            cluster = ScriptedKube(self.scenario, self.clean_runs, self._own_values)
         else:
             cluster = ScriptedCluster(self.scenario)
         cluster.number = len(self.seconds) + 1
         yield cluster
         self.seconds.append(cluster.clock.now_s() - EPOCH_S)
         cluster.close()
-
-    @property
-    def masks(self):
-        return self._clean_runs.masks
-
-    def review_clean_runs(self):
-        return self._clean_runs.review()
-
-    def different_ends(self):
-        return self._clean_runs.different_ends()
-
-    def count_masked(self, mismatch):
-        return self._clean_runs.count_masked(mismatch.step, mismatch.differences)

@@ -15,12 +15,11 @@ from msgspec import structs
 from conclave.cluster.model.service_settings import ServiceSettings
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.explore.backend.cluster import RunCluster
+from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
 from conclave.tools.explore.backend.runners import runner_variables
 from conclave.tools.explore.backend.workspace import Workspace
-from conclave.tools.explore.model.result import CleanResult, Mismatch
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
-from conclave.tools.explore.objects.expected import Mask
-from conclave.tools.explore.properties.cases import CleanObjects
 from conclave.tools.scenario.plan.service import service_order, settings_of
 from conclave.tools.scenario.plan.validate import validate_new_cluster
 from conclave.tools.scenario.plan.variable import refilled
@@ -49,6 +48,8 @@ class Backend(ABC):
         self.config = cluster_config(scenario.drill.cluster or ONE_NODE, "explore")
         # The validation rejects Python functions in `setup`. A file's `setup` is validated already.
         validate_new_cluster(structs.replace(scenario.drill, setup=()), self.config)
+        self.clean_runs = CleanRuns(scenario)
+        """What they have shown about the objects of Kubernetes. On etcd, it stays empty."""
         self._workspace = workspace
         self._services = list(_service_settings(scenario, self.variables))
 
@@ -87,28 +88,7 @@ class Backend(ABC):
     def open_run(self) -> AbstractContextManager[RunCluster]:
         """Provide a cluster without traces of earlier runs, whose services are declared."""
 
-    # What the clean runs have shown.
-
-    @property
-    def masks(self) -> Sequence[Mask]:
-        """The parts of the state that differ between them."""
-        return ()
-
-    def review_clean_runs(self) -> bool:
-        """Return whether the clean runs have to be repeated, because one may have ended early."""
-        return False
-
-    def different_ends(self) -> Sequence[str]:
-        """Return a clause for each field with which the clean runs end in different states."""
-        return ()
-
-    def count_masked(self, mismatch: Mismatch) -> int:
-        """Return how many differences of a run these masks cover."""
-        return 0
-
-    def clean_objects(self) -> CleanObjects | None:
-        """Return the objects for the properties; None = the server has no controllers."""
-        return None
+    # Words for the report.
 
     def notes(self, clean: CleanResult) -> Iterable[str]:
         """Return the notes of the report about this server."""

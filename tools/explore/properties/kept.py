@@ -18,13 +18,8 @@ from conclave.tools.explore.objects.history import HOLDS_DATA
 from conclave.tools.explore.objects.kinds import CLAIM, POD, SECRET
 from conclave.tools.explore.objects.snapshot import Snapshot, whole_names
 from conclave.tools.explore.objects.stored import Stored
-from conclave.tools.explore.properties.cases import (
-    is_named_in,
-    owners_of,
-)
-from conclave.tools.explore.properties.desired import (
-    MARKED,
-)
+from conclave.tools.explore.properties.cases import is_named_in, owners_of
+from conclave.tools.explore.properties.desired import MARKED
 from conclave.tools.explore.properties.differences import is_metadata
 
 DATA_KINDS: Final = frozenset(each.kind for each in HOLDS_DATA)

@@ -12,24 +12,12 @@ from conclave.tools.explore.objects.children import OF_HISTORY
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.history import HOLDS_DATA
 from conclave.tools.explore.objects.stored import Stored
-from conclave.tools.explore.properties.cases import (
-    Case,
-    CleanObjects,
-    owners_of,
-)
+from conclave.tools.explore.properties.cases import Case, CleanObjects, owners_of
 from conclave.tools.explore.properties.commands import delete_command, patch_command
-from conclave.tools.explore.properties.desired import (
-    value_at,
-)
+from conclave.tools.explore.properties.desired import value_at
 from conclave.tools.explore.properties.differences import is_metadata
 from conclave.tools.explore.properties.edits import edits_of
-from conclave.tools.explore.properties.property import (
-    Actions,
-    Property,
-    Wanted,
-    Words,
-    value_lines,
-)
+from conclave.tools.explore.properties.property import Actions, Property, Wanted, Words, value_lines
 
 
 class Repair(Property):

@@ -16,12 +16,5 @@ from conclave.tools.explore.properties.repair import Repair
 from conclave.tools.explore.properties.updates import Updates
 
 BY_NAME: Final[Mapping[str, Property]] = {
-    each.name: each
-    for each in (
-        Alive(),
-        Quiet(),
-        Cleanup(),
-        Repair(),
-        Updates(),
-    )
+    each.name: each for each in (Alive(), Quiet(), Cleanup(), Repair(), Updates())
 }

@@ -15,11 +15,7 @@ from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.objects.children import Children, kind_in
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.kinds import POD
-from conclave.tools.explore.properties.cases import (
-    Case,
-    CleanObjects,
-    schema_of,
-)
+from conclave.tools.explore.properties.cases import Case, CleanObjects, schema_of
 from conclave.tools.explore.properties.commands import patch_command
 from conclave.tools.explore.properties.desired import (
     desired_of,

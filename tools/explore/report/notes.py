@@ -43,6 +43,9 @@ from conclave.tools.scenario.run.secret import secrets_of
 from conclave.tools.settings.quantity import format_measured
 
 AS_TEST: Final = "if the command is a test, run it with --test (test in a file or in pytest)"
+EXPLAINED: Final = ", but also if the controller is down during both steps; this is not a finding"
+SILENT: Final = "; add a step that needs it, or a 'ready' check"
+EXITS: Final = "; set 'restart: never' to report such exits"
 RETRIES_MAX: Final = 20
 OUTPUT_LINES: Final = 8
 """The JSON report has all retries, with more of their output."""
@@ -87,20 +90,16 @@ class Notes:
         self._failures = defaultdict[object, list[tuple[str, Retry]]](list)
         """The same for failures that look like those of a test."""
         self._unrepeatable: dict[int, FailedRetry] = {}
-        self._disturbed: list[tuple[PlannedRun, str]] = []
+        self._disturbed: list[str] = []
         self._slow = set[str]()
         """The replicas whose start was longer than the first clean run had waited."""
         self._denied = defaultdict[str, list[str]](list)
         """The runs that have passed without a permission, by the missing rule."""
-        self._shortfalls = defaultdict[str, list[str]](list)
-        self._silent = defaultdict[str, list[str]](list)
-        self._explained = defaultdict[str, list[str]](list)
-        """The races that have ended as their reference run, by their symptom."""
+        self._runs = defaultdict[tuple[str, str], list[str]](list)
+        """The runs that a note counts, by the words before and after them."""
         self._deviations = defaultdict[Difference, list[str]](list)
         self._two_leaders = defaultdict[str, list[tuple[float, str]]](list)
         self._clean_two_leaders_ms = defaultdict[str, float](float)
-        self._exits = defaultdict[str, list[str]](list)
-        """The runs after which a service has exited by itself, by its name."""
         self._creations = defaultdict[str, list[tuple[str, int, int]]](list)
         """By object: each run with its number of creations, and that of the clean runs."""
 
@@ -167,13 +166,15 @@ class Notes:
     def take_passed(self, planned: PlannedRun, run: FaultResult) -> None:
         """Take the run that has let a fault pass."""
         if run.symptom:
-            self._explained[run.symptom.text].append(str(planned))
+            self._runs[f"{run.symptom.text} in", EXPLAINED].append(str(planned))
         for text in missing_rules(run.records):
             self._denied[text].append(str(planned))
         if run.injection and run.injection.shortfall:
-            self._shortfalls[run.injection.shortfall].append(str(planned))
+            self._runs["in", f", {run.injection.shortfall}"].append(str(planned))
         for replica in run.silent:
-            self._silent[replica].append(str(planned))
+            self._runs[f"{replica} sent no request after its restart in", SILENT].append(
+                str(planned)
+            )
         for deviation in run.deviations:
             self._deviations[deviation].append(str(planned))
         failed = {each.step for each in run.failed_retries}
@@ -196,7 +197,7 @@ class Notes:
 
     def take_disturbed(self, planned: PlannedRun, failure: str) -> None:
         """Take a run that has failed beside other runs, and has passed alone."""
-        self._disturbed.append((planned, failure))
+        self._disturbed.append(f"'{planned}' passed alone, but beside other runs {failure}")
 
     def take(self, kind: RunKind, run: RunResult) -> None:
         """Take any run."""
@@ -229,7 +230,9 @@ class Notes:
                 self._take_retry(str(planned), retry, has_passed=False)
         for name in {self._scenario.owners[each.replica] for each in run.exits}:
             if self._scenario.drill.services[name].restart is None:
-                self._exits[name].append(str(planned))
+                self._runs[f"{name} exited on its own and was restarted in", EXITS].append(
+                    str(planned)
+                )
         for title, found, usual in run.creations:
             self._creations[title].append((str(planned), found, usual))
 
@@ -240,7 +243,6 @@ class Notes:
             *self._of_failures(),
             *self._of_plan(clean),
             *dict.fromkeys(self._added),
-            *self._of_restarts(),
             *self._of_unrepeatable(),
             *self._of_unread(),
             *of_backend,
@@ -285,11 +287,6 @@ class Notes:
                 took = format_measured(1e3 * start.took_s)
                 yield f"{replica} needs {took} for the requests of its start, and each run waits"
 
-    def _of_restarts(self) -> Iterator[str]:
-        for replica, runs in self._silent.items():
-            advice = "add a step that needs it, or a 'ready' check"
-            yield f"{replica} sent no request after its restart in {_some(runs)}; {advice}"
-
     def _of_unrepeatable(self) -> Iterator[str]:
         for step, retry in self._unrepeatable.items():
             yield (
@@ -300,12 +297,11 @@ class Notes:
 
     def _of_unread(self) -> Iterator[str]:
         for (name, verb), record in self._unread.items():
+            words = record.request or record.response
             if verb == DROPPED:
                 yield f"the trace of {name} is incomplete, and may lack requests: {record.response}"
             else:
-                example = " ".join(
-                    filter(None, (verb, record.key, record.request or record.response))
-                )
+                example = " ".join(filter(None, (verb, record.key, words)))
                 yield f"traffic of {name} could not be decoded, and may be untested: {example}"
 
     def _of_leaders(self) -> Iterator[str]:
@@ -370,18 +366,7 @@ class Notes:
                 yield f"a request is denied in {count} that passed, such as '{runs[0]}': {text}"
 
     def _of_runs(self) -> Iterator[str]:
-        for text, runs in self._explained.items():
-            yield (
-                f"{text} in {_some(runs)}, but also if the controller is down during both steps;"
-                " this is not a finding"
-            )
-        for text, runs in self._shortfalls.items():
-            yield f"in {_some(runs)}, {text}"
-        for name, runs in self._exits.items():
-            yield (
-                f"{name} exited on its own and was restarted in {_some(runs)};"
-                " set 'restart: never' to report such exits"
-            )
+        yield from (f"{begin} {_some(runs)}{end}" for (begin, end), runs in self._runs.items())
         for title, rows in list(self._creations.items())[:LISTED_MAX]:
             (planned, found, usual), count = rows[0], counted(len(rows), "run")
             yield (
@@ -390,15 +375,12 @@ class Notes:
             )
 
     def _of_harmless_runs(self) -> Iterator[str]:
-        yield from first_few(
-            [f"'{run}' passed alone, but beside other runs {text}" for run, text in self._disturbed]
+        yield from first_few(self._disturbed)
+        texts = (
+            f"{deviation}; this is not a finding, and occurred in {_some(runs)}"
+            for deviation, runs in self._deviations.items()
         )
-        yield from first_few(
-            [
-                f"{deviation}; this is not a finding, and occurred in {_some(runs)}"
-                for deviation, runs in self._deviations.items()
-            ]
-        )
+        yield from first_few(list(texts))
 
 
 def _is_outage(retry: Retry) -> bool:

@@ -1,4 +1,4 @@
-"""Turns the suspects and verdicts of a search into the rows and findings of its report."""
+"""The rows and findings of a report. Rows without a result become tasks, which then fill them."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ import os
 from collections import Counter
 from collections.abc import Callable
 from datetime import UTC, datetime
+from itertools import starmap
 from typing import Any
 
 from msgspec.structs import replace
 
 from conclave.cluster.host.event import rfc3339
-from conclave.tools.explore.faults.table import RARE_FAULTS
+from conclave.tools.explore.faults.table import FAULTS, RARE_FAULTS, read_fault
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.plan.catalog import Catalog
@@ -25,12 +26,13 @@ from conclave.tools.explore.report.accept import (
 from conclave.tools.explore.report.document import CoveredRuns, Finding, RunRow, SearchReport
 from conclave.tools.explore.report.finding import Explanation, property_finding
 from conclave.tools.explore.report.notes import Notes
-from conclave.tools.explore.report.resume import EarlierResults, Origin
+from conclave.tools.explore.report.resume import FRESH, EarlierResults, Origin
 from conclave.tools.explore.report.symptom_pattern import pattern_of
 from conclave.tools.explore.report.view.reasons import output_lines, reason_text, withdrawal_text
+from conclave.tools.explore.run.kinds import PropertyTest, Survey, Target
 from conclave.tools.explore.verdict.reasons import Waited
 from conclave.tools.explore.verdict.rule import Evidence, RunVerdict
-from conclave.tools.explore.verdict.task import Task
+from conclave.tools.explore.verdict.task import Lead, Task
 
 
 class Listener:
@@ -99,6 +101,36 @@ class Tally:
         listed = set(map(catalog.identity, self.rows))
         runs = [*self.rows, *(it for it in catalog.whole if catalog.identity(it) not in listed)]
         self._cells = {run: (catalog.step_of(run), run.fault) for run in runs}
+
+    def tasks(self, *, has_limit: bool) -> list[Task]:
+        """Return the runs to perform. With a time limit, old results are due too."""
+        due = self.earlier.due(rfc3339(datetime.now(UTC) - FRESH) if has_limit else None)
+        urgent, new = (
+            {it.planned for it in rows} for rows in (self.earlier.urgent, self.earlier.new)
+        )
+        tasks = list(starmap(self._task_of, enumerate(due)))
+        for task in tasks:
+            task.is_urgent, task.is_new = task.planned in urgent, task.planned in new
+        return tasks
+
+    def _task_of(self, place: int, planned: PlannedRun) -> Task:
+        catalog, row, clean = self.catalog, self.rows[planned], self.catalog.clean
+        if case := catalog.cases.get(planned):
+            return Task(place, PropertyTest(clean=clean, planned=planned, cases=[case]))
+        record, match = catalog.record_of(planned), catalog.points.match(planned.point)
+        forms = FAULTS[read_fault(planned.fault)].forms(catalog.scenario.server, clean, record)
+        first, *later = (
+            Survey(clean=clean, target=Target(planned, it, record, match)) for it in forms
+        )
+        return Task(
+            place,
+            first,
+            later,
+            step=catalog.step_of(planned),
+            is_first_pass=row.first_pass and row.without_outdated().outcome == "left",
+            is_swept=row.swept,
+            lead=Lead(row.sweep_subject) if row.sweep_subject else None,
+        )
 
     def fill(self, report: SearchReport) -> SearchReport:
         """Return a report with these results."""

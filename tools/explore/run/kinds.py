@@ -41,6 +41,7 @@ class RunKind:
 
     clean: CleanResult = field(default_factory=CleanResult)
     """The first clean run. It is empty for that run itself."""
+    wait: Wait = Wait.SHORT
     revokes: bool = True
     """Whether the run may revoke the long lease of a dead process."""
 
@@ -188,12 +189,7 @@ class Creation(PropertyTest):
 
 def is_long(kind: RunKind) -> bool:
     """Whether a run mostly waits."""
-    return isinstance(kind, Idle) or wait_of(kind) is Wait.LONG
-
-
-def wait_of(kind: RunKind) -> Wait:
-    """Return how long a run waits for the program."""
-    return kind.wait if isinstance(kind, FaultRun | PropertyTest) else Wait.SHORT
+    return isinstance(kind, Idle) or kind.wait is Wait.LONG
 
 
 def confirms(kind: RunKind) -> bool:

@@ -62,7 +62,6 @@ from conclave.tools.explore.run.kinds import (
     StartTest,
     Sweep,
     confirms,
-    wait_of,
 )
 from conclave.tools.explore.run.leaders import Leaders
 from conclave.tools.explore.run.leases import Leases
@@ -101,7 +100,7 @@ class Run:
         self._control = control
         self._timeline = Timeline(cluster.clock, control.ended)
         load = control.load if confirms(kind) else lambda _: 0.0
-        limits = Limits(self._scenario, kind.clean, wait_of(kind))
+        limits = Limits(self._scenario, kind.clean, kind.wait)
         self._services = services = Services(cluster, self._timeline, limits, load)
         self._starts = starts = Starts(kind, services)
         self._leases = Leases(kind, services)

@@ -19,7 +19,7 @@ If the retries of a step fail, a clean run first shows whether that step can be 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from conclave.tools.explore.model.properties import NO_PROPERTIES, Selection
@@ -28,11 +28,11 @@ from conclave.tools.explore.model.result import (
     FailedRetry,
     FaultResult,
     Identity,
-    Mismatch,
     RunResult,
     Symptom,
 )
 from conclave.tools.explore.model.waits import SHORT_WAIT_S, STEP_MS
+from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.run.kinds import (
     FaultRun,
     Idle,
@@ -75,13 +75,13 @@ class Rules:
     way at the same time.
 
     Args:
-        count_masked: returns how many differences of objects the clean runs have too, by now.
+        count_masked: returns how many differences after a step the clean runs have too, by now.
         extra_wait_s: how much longer the long wait is than the short one.
     """
 
     def __init__(
         self,
-        count_masked: Callable[[Mismatch], int],
+        count_masked: Callable[[int, Sequence[Difference]], int],
         extra_wait_s: float = 0.0,
         accept_reason: AcceptReason = lambda *_: None,
         properties: Selection = NO_PROPERTIES,
@@ -309,7 +309,8 @@ class Rules:
 
     def _is_outdated(self, run: FaultResult) -> bool:
         """Whether an idle run has since shown that time explains some of a run's differences."""
-        return run.mismatch is not None and self._count_masked(run.mismatch) > run.mismatch.masked
+        found = run.mismatch
+        return bool(found and self._count_masked(found.step, found.differences) > found.masked)
 
     def _flaky(self, kind: FaultRun, symptom: Symptom, last_failed: RunResult) -> RunVerdict:
         tests, revoked = self._with_fault[kind.target], last_failed.leases.revoked

@@ -32,8 +32,6 @@ class Findings:
 
     def add(self, identity: Identity, evidence: Evidence) -> RunVerdict:
         """Return the verdict of a confirmed failure. Another job may have confirmed it too."""
-        symptom = evidence.symptom
-        if number := self._numbers.get(identity):
-            return RunVerdict("failed", finding=number, symptom=symptom)
-        number = self._numbers[identity] = len(self._numbers) + 1
-        return RunVerdict("failed", finding=number, evidence=evidence, symptom=symptom)
+        new = None if identity in self._numbers else evidence
+        number = self._numbers.setdefault(identity, len(self._numbers) + 1)
+        return RunVerdict("failed", finding=number, evidence=new, symptom=evidence.symptom)

@@ -21,7 +21,7 @@ from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.queue import postponed
 from conclave.tools.explore.verdict.queue.batches import Batches, alike_tasks, fits_batch
 from conclave.tools.explore.verdict.queue.own_runs import OwnRuns
-from conclave.tools.explore.verdict.queue.ranks import TABLE, Facts, place_in_row, row_of
+from conclave.tools.explore.verdict.queue.ranks import Facts, Row, place_in_row, row_of
 from conclave.tools.explore.verdict.queue.shares import Lane, Shares
 from conclave.tools.explore.verdict.queue.source import Order, Purpose, Room, Source
 from conclave.tools.explore.verdict.queue.suspects import Suspects
@@ -54,7 +54,7 @@ class Schedule:
         self._rules = rules
         self._on_change = on_change
         self._postponed = postponed.with_jobs if is_parallel else postponed.with_one_job
-        self._grace_s = grace_s
+        self.grace_s = grace_s
         self._clean = CleanResult()
         """That of the last plan. An early task knows only a part of the first clean run."""
         self._run_s = self._confirmations_s = self._busy_s = 0.0
@@ -105,7 +105,7 @@ class Schedule:
             jobs: how many jobs can perform runs now.
         """
         is_short = left_s < self._confirmations_s + self._run_s
-        room = Room(left_s, self._run_s, jobs, is_short, is_up=left_s + self._grace_s <= 0)
+        room = Room(left_s, self._run_s, jobs, is_short, is_up=left_s + self.grace_s <= 0)
         # Sorting takes time, so a result serves until the next period of `SORTED_S` begins.
         period = (left_s - self._run_s) // SORTED_S if left_s < inf else inf
         key = period, jobs, room.is_short, room.is_up
@@ -158,17 +158,17 @@ class Schedule:
 
         def rank(order: Order) -> tuple[float, ...]:
             row = rows[order]
-            turn = -1 if order.confirms else turns[Lane(order.task.share, TABLE[row].is_pressing)]
-            return order in later, TABLE[row].tier, turn, row, *place_in_row(order, facts)
+            turn = -1 if order.confirms else turns[Lane(order.task.share, row.is_pressing)]
+            return order in later, row.tier, turn, row.number, *place_in_row(order, facts)
 
         return sorted(due, key=rank)
 
-    def _due(self, room: Room, facts: Facts) -> dict[Order, int]:
+    def _due(self, room: Room, facts: Facts) -> dict[Order, Row]:
         """Return the runs that the time limit allows, each with its row."""
         sources: Sequence[Source] = self._own, self._sweeps, *self._batches
         while True:
             rows = {it: row_of(it, facts) for each in sources for it in each.orders(room)}
-            due = {it: row for it, row in rows.items() if TABLE[row].limit.allows(it, room)}
+            due = {it: row for it, row in rows.items() if row.limit.allows(it, room)}
             begun = (it for it in rows if it.has_begun or it.purpose is not Purpose.SURVEY)
             if not (room.is_up and (dropped := [it for it in begun if it not in due])):
                 return due

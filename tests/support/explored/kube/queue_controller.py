@@ -17,12 +17,14 @@ BUG selects planted bugs, separated by commas. None of them needs a fault.
     calls-first     not a bug: it updates the settings only after that call
     runs-job        not a bug: it creates a pod that finishes, and then ignores the queue
     resyncs         not a bug: only a resync after 30 s brings deleted settings back
+    old-lock        not a bug: it leads by a lock in a ConfigMap, and waits 15 s for an old one
     protects        not a bug: a finalizer keeps the queue `mine` while there is another one
     slow            not a bug: it waits 3 s before it updates the settings
 
 `queues.py` runs it on a real API server, and `tests/tools/explore/memory_plane.py` in memory.
 """
 
+import json
 import secrets
 from base64 import b64decode, b64encode
 from datetime import UTC, datetime
@@ -45,10 +47,22 @@ class QueueController:
         self._password = b64encode(secrets.token_hex(8).encode()).decode()
 
     def run(self):
+        if "old-lock" in self._bugs:
+            self._become_leader()
         if "resyncs" in self._bugs:
             self._resync_s = self._api.timer_s = self._api.time() + 30
         children = () if "no-watch" in self._bugs else CHILDREN
         self._api.follow(["queues", *children], self._reconcile_all)
+
+    def _become_leader(self):
+        holder = {"holderIdentity": self._password, "leaseDurationSeconds": 15}
+        annotations = {"control-plane.alpha.kubernetes.io/leader": json.dumps(holder)}
+        lock = {"metadata": {"name": "lock", "annotations": annotations}}
+        if self._api.get("configmaps", "lock") is None:
+            self._api.create("configmaps", lock)
+        else:
+            self._api.sleep(15)
+            self._api.update("configmaps", lock)
 
     def _reconcile_all(self):
         queues = self._api.list("queues")

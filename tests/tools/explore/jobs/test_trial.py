@@ -92,4 +92,4 @@ def test_later_run_does_not_wait_for_the_state_of_a_failed_check(tmp_path):
 
     assert (failed.symptom.kind, later.symptom) == ("objects", None)
     assert later.took_s < 10
-    assert not backend.different_ends()
+    assert not backend.clean_runs.different_ends()

@@ -509,7 +509,7 @@ def test_field_that_never_comes_to_rest_is_no_baseline(backend_of):
     backend = backend_of(scenario("watch maps; count ticks", "set a 1", kubernetes=True))
     perform_run(backend, FirstRun())
 
-    (mask,) = backend.masks
+    (mask,) = backend.clean_runs.masks
 
     assert (mask.object, mask.field) == ("ConfigMap default/ticks", "data.v")
 

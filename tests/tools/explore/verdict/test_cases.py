@@ -41,7 +41,7 @@ class World:
     def __init__(self, controller, properties="all", reached=(), accepts=False, sample=()):
         self.controller, self.reached, self.sample = controller, reached, dict(sample)
         reason = "intended" if accepts else None
-        self.rules = Rules(lambda _: 0, 0, lambda *_: reason, read_properties([properties]))
+        self.rules = Rules(lambda *_: 0, 0, lambda *_: reason, read_properties([properties]))
         self.runs = []
 
     def perform(self, kind):
@@ -106,6 +106,17 @@ def test_fields_of_a_correct_controller_share_their_runs():
     assert failed(world.search()) == {}
     # The changes, two creations, and the creation without a change.
     assert len(world.runs) == 4
+
+
+def test_fields_beside_those_without_an_effect_come_last():
+    unused, used = ([f"spec.{it}.f{n}" for n in range(12)] for it in ("off", "on"))
+    names = [*unused[:4], *used[:4], *unused[4:], *used[4:]]
+    world = World(lambda spec, old: correct({it: spec[it] for it in spec if it in used}, old))
+
+    world.search(names)
+
+    batches = [it.cases for it in world.runs if not isinstance(it, Creation)]
+    assert [it.field.name for it in batches[1]] == [*used[4:], *unused[4:]]
 
 
 def ignoring(ignored):

@@ -95,11 +95,11 @@ def play(rule, script):
 
 
 def verdict_of(script, rules=None):
-    return play(decide(rules or Rules(lambda _: 0)), script)[0]
+    return play(decide(rules or Rules(lambda *_: 0)), script)[0]
 
 
 def asked_in(script):
-    return play(decide(Rules(lambda _: 0)), script)[1]
+    return play(decide(Rules(lambda *_: 0)), script)[1]
 
 
 @pytest.mark.parametrize(
@@ -161,7 +161,7 @@ def test_confirmation_waits_long_once_and_idles_as_long_as_the_fault():
 
 
 def test_clean_run_repeats_a_step_whose_retries_fail_and_later_runs_know_the_result():
-    rules = Rules(lambda _: 0)
+    rules = Rules(lambda *_: 0)
 
     asked = play(decide(rules), "retries-fail unrepeatable passes")[1]
 
@@ -184,13 +184,13 @@ def test_clean_run_idles_as_long_as_the_failure_has_waited_for_objects():
 def test_run_begins_again_if_the_idle_run_has_taught_a_mask():
     masked = iter([0, 1])
 
-    verdict = verdict_of("wrong-a wrong-a wrong-a no-fault passes", Rules(lambda _: next(masked)))
+    verdict = verdict_of("wrong-a wrong-a wrong-a no-fault passes", Rules(lambda *_: next(masked)))
 
     assert verdict.outcome == "passed"
 
 
 def test_later_run_with_the_same_symptom_joins_the_finding_without_repetitions():
-    rules = Rules(lambda _: 0)
+    rules = Rules(lambda *_: 0)
 
     found = [verdict_of(each, rules) for each in (CONFIRMED, "fails", "hangs hangs hangs")]
 
@@ -198,7 +198,7 @@ def test_later_run_with_the_same_symptom_joins_the_finding_without_repetitions()
 
 
 def test_evidence_is_counted_from_the_runs():
-    rules = Rules(lambda _: 0)
+    rules = Rules(lambda *_: 0)
     rules.count_clean(RESULTS["no-fault"])
     verdict_of("fails fails fails no-fault-fails no-fault-fails", rules)
     other = replace(SURVEY, target=target_of("lost at app put b"))
@@ -254,14 +254,14 @@ def test_runs_decide_the_outcome_of_a_search(scripts, is_selected, outcome):
 def test_race_passes_if_it_ends_as_its_reference_run(script, outcome, references):
     race = target_of("race at app patch a", record=record(5, "patch", "a"))
 
-    verdict, asked = play(decide(Rules(lambda _: 0), replace(SURVEY, target=race)), script)
+    verdict, asked = play(decide(Rules(lambda *_: 0), replace(SURVEY, target=race)), script)
 
     assert verdict.outcome == outcome
     assert [place for place, each in enumerate(asked) if isinstance(each, Reference)] == references
 
 
 def test_failure_of_a_race_does_not_join_the_finding_of_another_fault():
-    rules = Rules(lambda _: 0)
+    rules = Rules(lambda *_: 0)
     verdict_of(CONFIRMED, rules)
 
     assert verdict_of("fails", rules).finding == 1
@@ -270,7 +270,7 @@ def test_failure_of_a_race_does_not_join_the_finding_of_another_fault():
 
 def test_weak_suspect_passes_if_a_short_idle_run_teaches_a_mask():
     masked = [0]
-    rules = Rules(lambda _: masked[0])
+    rules = Rules(lambda *_: masked[0])
     rule = rules.repeat(play(rules.survey(SURVEY), "weak")[0])
     next(rule)
     idle = rule.send(RESULTS["weak"]).kind

@@ -33,7 +33,7 @@ class Played:
             tasks.append(Task(place, first, later, is_first_pass=key in first_pass))
         self.verdicts = []
         self.schedule = schedule_of(
-            Rules(lambda _: 0),
+            Rules(lambda *_: 0),
             tasks,
             lambda changed: self.verdicts.extend(it.verdict for it in changed),
             is_parallel=is_parallel,

@@ -2,7 +2,6 @@
 
 import pytest
 
-from conclave.tools.explore import search as search_module
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.jobs.machine import Machine
 from conclave.tools.explore.plan.choice import read_choice
@@ -12,6 +11,7 @@ from conclave.tools.explore.report.view.extent import first_pass_text
 from conclave.tools.explore.run.kinds import FaultRun, Survey, Sweep
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.search import Search
+from conclave.tools.explore.verdict.queue import sweeps
 from tests.tools.explore.run.test_run import scenario
 from tests.tools.explore.simulated import ScriptedBackend
 
@@ -51,7 +51,7 @@ class Swept(Listener):
 
 @pytest.fixture
 def search(tmp_path, monkeypatch):
-    monkeypatch.setattr(search_module, "SWEEPS_FROM_S", -1.0)
+    monkeypatch.setattr(sweeps, "SWEEPS_FROM_S", -1.0)
     return Swept(tmp_path)
 
 

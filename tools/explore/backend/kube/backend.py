@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -15,15 +15,13 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.backend.cluster import RunCluster
-from conclave.tools.explore.backend.kube.clean_runs import CleanRuns
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.backend.kube.control_plane import ControlPlane, new_kube
 from conclave.tools.explore.backend.runners import uses_envtest
 from conclave.tools.explore.backend.workspace import Workspace
-from conclave.tools.explore.model.result import CleanResult, Mismatch
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Function, Scenario
-from conclave.tools.explore.objects.expected import Mask, OwnValues
-from conclave.tools.explore.properties.cases import CleanObjects
+from conclave.tools.explore.objects.expected import OwnValues
 from conclave.tools.kube.manifests.prepare import Manifests
 from conclave.tools.kube.stand_in.namespaces import refusal
 from conclave.tools.scenario.plan.drill import KubernetesPlan
@@ -72,9 +70,8 @@ class KubeBackend(Backend):
             self._manifests: Manifests = read_manifests(
                 scenario.drill, has_objects=kube is not None
             )
-            self._clean_runs: CleanRuns = CleanRuns(scenario)
         else:
-            self._manifests, self._clean_runs = first._manifests, first._clean_runs
+            self._manifests, self.clean_runs = first._manifests, first.clean_runs
         self._stand_in_notes = dict[str, None]()
         self._own_values: OwnValues = {}
         self._own_config = self._new_config()
@@ -140,29 +137,13 @@ class KubeBackend(Backend):
         assert self._plane is not None
         client = self._plane.begin_run()
         cluster = KubeCluster(
-            self.scenario, client, self.variables, self._plane, self._clean_runs, self._own_values
+            self.scenario, client, self.variables, self._plane, self.clean_runs, self._own_values
         )
         with closing(cluster):
             yield cluster
         self._stand_in_notes |= dict.fromkeys(stand_in_notes(self.scenario.drill, client))
 
-    @property
-    def masks(self) -> Sequence[Mask]:
-        return self._clean_runs.masks
-
-    def review_clean_runs(self) -> bool:
-        return self._clean_runs.review()
-
-    def different_ends(self) -> Sequence[str]:
-        return self._clean_runs.different_ends()
-
-    def count_masked(self, mismatch: Mismatch) -> int:
-        return self._clean_runs.count_masked(mismatch.step, mismatch.differences)
-
-    def clean_objects(self) -> CleanObjects:
-        return self._clean_runs.clean_objects()
-
     def notes(self, clean: CleanResult) -> Iterator[str]:
         yield from self._install_notes
         yield from list(self._stand_in_notes)  # a job may be adding one
-        yield from self._clean_runs.notes(clean)
+        yield from self.clean_runs.notes(clean)

@@ -76,7 +76,8 @@ class CleanRuns:
         """Begin again, because the earlier runs have begun or ended their steps too soon."""
         if not self._early:  # otherwise the ends tell the new runs what to wait for
             self._ends = Ends()
-        self.objects = Expected(self._scenario.drill.ignore)
+        drill = self._scenario.drill
+        self.objects = Expected(drill.ignore if drill.kubernetes else ())
         self.watches: dict[int, frozenset[Watch]] = {}
         """Those that were open in all runs."""
         self.took_s: dict[int, float] = {}

@@ -8,7 +8,7 @@ kind of run, so a slow controller passes in a later run.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
@@ -70,6 +70,11 @@ class Reactions:
         self.kind = kind
         self.cluster = cluster
         self.services = services
+        self.differences = kind.differences
+        self.confirms = confirms(kind)
+        """Whether the run repeats a failure. No other case follows then."""
+        self.step_title = cluster.scenario.title_of(kind.clean.action_of(kind.cases[0].after))
+        """Names the step that the actions follow."""
         self._starts = starts
         self._clean = cluster.clean_runs
         self._after = kind.cases[0].after
@@ -104,21 +109,6 @@ class Reactions:
         """The actions have ended."""
         if self._shortcut:
             self._shortcut.resume()
-
-    @property
-    def differences(self) -> Mapping[int, Sequence[Difference]]:
-        """As in `PropertyTest`."""
-        return self.kind.differences
-
-    @property
-    def confirms(self) -> bool:
-        """Whether the run repeats a failure. No other case follows then."""
-        return confirms(self.kind)
-
-    @property
-    def step_title(self) -> str:
-        """Names the step that the actions follow."""
-        return self.cluster.scenario.title_of(self.kind.clean.action_of(self._after))
 
     # The requests. Each raises `NotApplied`.
 

@@ -16,7 +16,6 @@ from math import ceil
 from statistics import fmean, median
 from typing import Final
 
-from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.result import PropertyResult
 from conclave.tools.explore.model.waits import BATCH_S
 from conclave.tools.explore.properties.alive import Alive
@@ -70,7 +69,7 @@ class Batches:
         self._creation_times_s: list[float] = []
         self._case_times_s: list[float] = []
         self._has_effect = defaultdict[str, bool](bool)
-        """By the parent of decided fields: whether any of them has reached a child."""
+        """By the parent of tried fields: whether the change of any has reached a child."""
         self._case_s = SLOW_S
         """The usual time for a case in the last batch."""
 
@@ -95,7 +94,7 @@ class Batches:
         """Pass a result to its rule. A case that a batch has not reached waits for another."""
         if (rule := self._under_way.pop(order, None)) is None:
             return
-        self._note_times(order, run)
+        self._learn_from(order, run)
         try:
             kind = rule.send(run).kind
         except StopIteration:
@@ -105,7 +104,7 @@ class Batches:
         else:
             self._under_way[Order(self, order.tasks, kind, Purpose.FOLLOW_UP)] = rule
 
-    def _note_times(self, order: Order, run: PropertyResult) -> None:
+    def _learn_from(self, order: Order, run: PropertyResult) -> None:
         served = order.tasks
         if isinstance(order.kind, Creation):
             self._creation_times_s.append(run.took_s)
@@ -113,6 +112,9 @@ class Batches:
             served = order.tasks[: max(1, len(run.observations))]
             waits_s = [sum(it.waited_s for it in seen) for seen in run.observations]
             self._case_times_s += waits_s
+            for task, seen in zip(served, run.observations, strict=False):
+                for parent in () if seen[-1].remark else _parents_of(task):
+                    self._has_effect[parent] |= any(it.children != seen[0].children for it in seen)
             case_s = max(median(waits_s or [0.0]), BATCH_S / CASES_MAX)
             self._case_s = min(case_s, SLOW_S)  # one slow case must not end the survey
         for task in served:
@@ -122,9 +124,6 @@ class Batches:
         decided = self._survey.pop_decided()
         decisions = {self._undecided.pop(case): it for case, it in decided.items()}
         for task, decision in decisions.items():
-            remark = None if isinstance(decision, Suspect) else decision.remark
-            for parent in () if remark and remark.skips else _parents_of(task):
-                self._has_effect[parent] |= remark != Remark("no-effect")
             if isinstance(decision, Suspect) and decision.evidence.symptom.kind == Alive.name:
                 task.panics = decision.evidence.run.panics
         self._on_decided(decisions)

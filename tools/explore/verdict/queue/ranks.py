@@ -1,16 +1,16 @@
 """The order of a search's runs, and what the time limit allows for each.
 
-A run belongs to the first row of `TABLE` that applies. Runs are sorted by their row's tier, then by
-their turn in `shares`, then by their row, and last by the plan.
+A run belongs to the first row of `row_of` that applies. Runs are sorted by their row's tier, then
+by their turn in `shares`, then by their row, and last by the plan.
 
 "Order of the runs" in docs/reference/searches.md says what users can rely on.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from conclave.tools.explore.verdict.queue.source import Order, Purpose, Room
 from conclave.tools.explore.verdict.task import Lead, Task
@@ -49,82 +49,41 @@ class Row(NamedTuple):
 
     tier: int
     limit: Limit
-    reason: str
-    applies: Callable[[Order, Facts], bool]
+    number: int = 0
+    """Within its tier."""
     is_pressing: bool = False
     """Its runs may exceed the usual time of their share."""
 
 
-TABLE: Final = (
-    Row(
-        1,
-        Limit.NONE,
-        "a suspect that may be a new finding decides the exit code",
-        lambda it, _: (it.task.outlasts_limit or it.task.is_urgent) and it.confirms,
-    ),
-    Row(
-        2,
-        Limit.NONE,
-        "a failure of an earlier search must not get lost",
-        lambda it, _: it.task.is_urgent,
-    ),
-    Row(
-        3,
-        Limit.NONE,
-        "each search performs one other task, so that resumed searches make progress",
-        lambda it, now: it.task is now.first and it.purpose in (Purpose.SURVEY, Purpose.FOLLOW_UP),
-    ),
-    Row(
-        4,
-        Limit.GRACE,
-        "a suspect, or a new field or write that has begun, is worth nothing until it is decided",
-        lambda it, _: it.confirms or (it.purpose is Purpose.FOLLOW_UP and it.task.is_new),
-    ),
-    Row(
-        5,
-        Limit.MUST_FIT,
-        "a field or write that the earlier report lacks comes from the latest change",
-        lambda it, _: it.task.is_new,
-    ),
-    Row(
-        6,
-        Limit.GRACE,
-        "the work on a task or batch that has begun is lost unless it is decided in time",
-        lambda it, _: it.purpose is Purpose.FOLLOW_UP,
-        is_pressing=True,
-    ),
-    Row(
-        6,
-        Limit.MUST_FIT,
-        "a fault of a failed sweep probably fails by itself too",
-        lambda it, now: it.task in now.leads,
-        is_pressing=True,
-    ),
-    Row(
-        6,
-        Limit.MUST_FIT,
-        "the first step creates the objects, so even a short search crashes at each of its writes",
-        lambda it, now: it.task in now.first_crashes and it.task not in now.swept,
-        is_pressing=True,
-    ),
-    Row(
-        6,
-        Limit.MUST_FIT,
-        "a fault of the first pass is more likely to fail if no sweep has passed with it",
-        lambda it, now: it.task.is_first_pass and it.task not in now.swept,
-    ),
-    Row(
-        6,
-        Limit.MUST_FIT,
-        "the plan has the most promising cases and faults first",
-        lambda *_: True,
-    ),
-)
-
-
-def row_of(order: Order, facts: Facts) -> int:
-    """Return the index of a run's row."""
-    return next(index for index, row in enumerate(TABLE) if row.applies(order, facts))
+def row_of(order: Order, facts: Facts) -> Row:
+    """Return the class of a run."""
+    task, is_follow_up = order.task, order.purpose is Purpose.FOLLOW_UP
+    # A suspect that may be a new finding decides the exit code.
+    if (task.outlasts_limit or task.is_urgent) and order.confirms:
+        return Row(1, Limit.NONE)
+    # A failure of an earlier search must not get lost.
+    if task.is_urgent:
+        return Row(2, Limit.NONE)
+    # Each search performs one other task, so that resumed searches make progress.
+    if task is facts.first and (is_follow_up or order.purpose is Purpose.SURVEY):
+        return Row(3, Limit.NONE)
+    # A suspect, or a new field or write that has begun, is worth nothing until it is decided.
+    if order.confirms or (is_follow_up and task.is_new):
+        return Row(4, Limit.GRACE)
+    # A field or write that the earlier report lacks comes from the latest change.
+    if task.is_new:
+        return Row(5, Limit.MUST_FIT)
+    # The work on a task or batch that has begun is lost unless it is decided in time.
+    if is_follow_up:
+        return Row(6, Limit.GRACE, 1, is_pressing=True)
+    # A fault of a failed sweep probably fails by itself too.
+    if task in facts.leads:
+        return Row(6, Limit.MUST_FIT, 2, is_pressing=True)
+    # The first step creates the objects, so even a short search crashes at each of its writes.
+    if task in facts.first_crashes and task not in facts.swept:
+        return Row(6, Limit.MUST_FIT, 3, is_pressing=True)
+    # A fault of the first pass is more likely to fail if no sweep has passed with it.
+    return Row(6, Limit.MUST_FIT, 4 if task.is_first_pass and task not in facts.swept else 5)
 
 
 def place_in_row(order: Order, facts: Facts) -> tuple[float, ...]:

@@ -18,9 +18,11 @@ from typing import Final
 
 from conclave.tools.explore.model.records import is_change, resource_of
 from conclave.tools.explore.model.result import FaultResult
+from conclave.tools.explore.model.waits import SWEEPS_FROM_S
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.importance import by_importance
 from conclave.tools.explore.run.kinds import Sweep, Target
+from conclave.tools.explore.verdict.queue.shares import fraction_of_faults
 from conclave.tools.explore.verdict.queue.source import Order, Room
 from conclave.tools.explore.verdict.task import Lead, Task
 
@@ -30,6 +32,12 @@ CRASHES_MIN: Final = 3
 CRASHES_MAX: Final = 32
 """Fewer crashes share their sweep with other steps. More have several sweeps."""
 WEAK_LEADS_MAX: Final = 2
+
+
+def needs_sweeps(tasks: Sequence[Task], run_s: float, left_s: float) -> bool:
+    """Whether one job would need too long for the first pass."""
+    first_pass_s = run_s * sum(each.is_first_pass for each in tasks)
+    return first_pass_s > min(SWEEPS_FROM_S, left_s * fraction_of_faults(tasks))
 
 
 def fits_sweep(task: Task) -> bool:
