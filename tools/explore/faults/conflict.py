@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from conclave.cluster.model.document import Event
-from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.backend.kube.writes import is_key_of, is_terminating
 from conclave.tools.explore.faults.fault import Actions, Fault, Site, Wording
@@ -35,6 +34,10 @@ class Conflict(Fault):
         "Other controllers add their finalizers at any time; the usual fix is to add and remove"
         " only the controller's own, with a precondition on the resourceVersion."
     )
+    words = Wording(
+        "another client adds a finalizer just before {owned}",
+        "held while another client added its finalizer",
+    )
     trap = "delay"
     only_on = API_SERVER
     only_at = ("update", "patch")
@@ -56,13 +59,6 @@ class Conflict(Fault):
         cls, server: Server, clean: CleanResult, record: Record | None
     ) -> Sequence[type[Fault]]:
         return (BeforeDeletion,) if record and record.revision in clean.deletions else (Conflict,)
-
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        return Wording(
-            "another client adds a finalizer just before {owned}",
-            "held while another client added its finalizer",
-        )
 
     def at_held_call(self, held: Event) -> None:
         run = self.run
@@ -111,12 +107,10 @@ class Conflict(Fault):
 class BeforeDeletion(Conflict):
     """The point is a write to a terminating object. No call is held."""
 
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        return Wording(
-            "another client adds a finalizer before the deletion that leads to {owned}",
-            "another client has added its finalizer before the deletion",
-        )
+    words = Wording(
+        "another client adds a finalizer before the deletion that leads to {owned}",
+        "another client has added its finalizer before the deletion",
+    )
 
     def __init__(self, run: Actions) -> None:
         super().__init__(run)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import ClassVar
 
-from conclave.cluster.model.point import Point, TrapFault
+from conclave.cluster.model.point import TrapFault
 from conclave.cluster.model.trace import EVENT, WATCH, Record
 from conclave.tools.explore.faults.fault import Fault, Recover, Wording
 from conclave.tools.explore.model.result import CleanResult
@@ -23,6 +23,10 @@ class Cut(Fault):
     cause = (
         "A watch ends whenever a server or a load balancer restarts; the usual fix is to watch"
         " from the revision after the last read or event that was handled."
+    )
+    words = Wording("{owned} ends as soon as it is created", "delayed, created, then disconnected")
+    event_words = Wording(
+        "a watch of {service} ends before {the}", "disconnected before the event arrived"
     )
     trap: ClassVar[TrapFault] = "cut"
     only_at = (WATCH, EVENT)
@@ -38,16 +42,6 @@ class Cut(Fault):
         """On etcd, a watch always ends with its connection."""
         return (Cut, BrokenConnection) if server is API_SERVER else (Cut,)
 
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        if point.verb == WATCH:
-            return Wording(
-                "{owned} ends as soon as it is created", "delayed, created, then disconnected"
-            )
-        return Wording(
-            "a watch of {service} ends before {the}", "disconnected before the event arrived"
-        )
-
     def inject(self, replica: str) -> Recover:
         self.let_last()
         return self.run.cluster.release_trap
@@ -61,15 +55,11 @@ class BrokenConnection(Cut):
         "The connection of a watch breaks whenever an API server or a load balancer restarts; the"
         " usual fix is to catch that error, and to resume after the last event that was handled."
     )
-
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        if point.verb == WATCH:
-            return Wording(
-                "the connection of {owned} breaks as soon as it is created",
-                "delayed, created, then the connection broke",
-            )
-        return Wording(
-            "the connection of a watch of {service} breaks before {the}",
-            "the connection broke before the event arrived",
-        )
+    words = Wording(
+        "the connection of {owned} breaks as soon as it is created",
+        "delayed, created, then the connection broke",
+    )
+    event_words = Wording(
+        "the connection of a watch of {service} breaks before {the}",
+        "the connection broke before the event arrived",
+    )

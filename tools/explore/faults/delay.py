@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import STEP
-from conclave.tools.explore.model.server import Server
 
 
 class Delay(Fault):
@@ -15,6 +13,8 @@ class Delay(Fault):
         "A busy server or network delays requests and events; the usual fix is a precondition"
         " on the version, or a watch from the revision of the last read."
     )
+    words = Wording("{owned} is delayed", "delayed")
+    event_words = Wording("{the} reaches {service} late", "delayed")
     trap = "delay"
     never_at = (STEP,)
     holds_call = True
@@ -23,12 +23,6 @@ class Delay(Fault):
     def is_planned(cls, site: Site) -> bool:
         """A delayed request only makes a controller slower, because the next step waits for it."""
         return not site.scenario.server.has_controllers or site.point.verb == EVENT
-
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        if point.verb == EVENT:
-            return Wording("{the} reaches {service} late", "delayed")
-        return Wording("{owned} is delayed", "delayed")
 
     def inject(self, replica: str) -> Recover:
         self.let_last()

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import STEP
 from conclave.tools.explore.model.scenario import is_action
-from conclave.tools.explore.model.server import Server
 
 
 class Down(Fault):
@@ -15,6 +13,9 @@ class Down(Fault):
         "A service is down during each upgrade or eviction; the usual fix is to compare the"
         " whole state at its start."
     )
+    words = Wording(
+        "{service} is down during {the}", "killed before the step, and restarted after it"
+    )
     only_at = (STEP,)
     blocks = True
     kills = True
@@ -22,12 +23,6 @@ class Down(Fault):
     @classmethod
     def is_planned(cls, site: Site) -> bool:
         return is_action(site.scenario.drill.steps[site.step - 1])
-
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        return Wording(
-            "{service} is down during {the}", "killed before the step, and restarted after it"
-        )
 
     def inject(self, replica: str) -> Recover:
         return self.run.kill(replica)

@@ -8,13 +8,12 @@ of one run. The run calls it like this:
 from __future__ import annotations
 
 import re
-from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import ClassVar, NamedTuple, Protocol, TypeAlias
 
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.point import Point, TrapFault
-from conclave.cluster.model.trace import KEEP_ALIVE, Record
+from conclave.cluster.model.trace import EVENT, KEEP_ALIVE, Record
 from conclave.tools.explore.backend.cluster import Lease, RunCluster
 from conclave.tools.explore.backend.kube.cluster import KubeCluster
 from conclave.tools.explore.model.records import STEP, is_change, overlaps
@@ -80,12 +79,15 @@ class Actions(Protocol):
     def join_next_step(self) -> None: ...
 
 
-class Fault(ABC):
+class Fault:
     """One kind of fault. A real server, network or machine has to be able to cause it."""
 
     name: ClassVar[str]
     cause: ClassVar[str]
     """One sentence: how it happens in production, and the usual fix."""
+    words: ClassVar[Wording]
+    event_words: ClassVar[Wording | None] = None
+    """For a point that is an event. A fault with further cases overrides `wording` instead."""
     trap: ClassVar[TrapFault]
     """What the proxy does with the call at the point."""
 
@@ -171,9 +173,9 @@ class Fault(ABC):
         return None
 
     @classmethod
-    @abstractmethod
     def wording(cls, point: Point, server: Server) -> Wording:
-        """Return its words."""
+        """Return its words at a point."""
+        return cls.event_words if cls.event_words and point.verb == EVENT else cls.words
 
     # One run.
 
@@ -218,10 +220,10 @@ class Fault(ABC):
         """Begin the fault, and return the function that ends it."""
         return self.run.cluster.release_trap
 
-    def after_step(self, step: int) -> None:  # noqa: B027
+    def after_step(self, step: int) -> None:
         """A step has ended, and its result is not checked yet."""
 
-    def review(self, retries: Sequence[Retry]) -> None:  # noqa: B027
+    def review(self, retries: Sequence[Retry]) -> None:
         """The run has ended, and has retried these steps."""
 
     # What several faults do.

@@ -17,7 +17,6 @@ from itertools import takewhile
 from threading import Lock
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import CHANGES, is_change
@@ -32,6 +31,10 @@ class Late(Fault):
         "This is rare: the network has to delay a write until after its timeout and a later write;"
         " the usual fix is a transaction on the revision, a precondition, or a fixed name."
     )
+    words = Wording(
+        "{owned} times out in the network, and is applied late",
+        "delayed in the network, so it timed out; applied later",
+    )
     trap = "late"
     only_at = CHANGES
     is_default = False
@@ -42,13 +45,6 @@ class Late(Fault):
     @classmethod
     def is_planned(cls, site: Site) -> bool:
         return site.record is not None and is_change(site.record)
-
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        return Wording(
-            "{owned} times out in the network, and is applied late",
-            "delayed in the network, so it timed out; applied later",
-        )
 
     def __init__(self, run: Actions) -> None:
         super().__init__(run)

@@ -14,12 +14,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT, KUBERNETES_WRITES
 from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Site, Wording
 from conclave.tools.explore.model.records import is_routine
 from conclave.tools.explore.model.result import Retry
-from conclave.tools.explore.model.server import API_SERVER, Server
+from conclave.tools.explore.model.server import API_SERVER
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import FAULT_QUIET_S, RETRY_S, STEP_GRACE_S
 
@@ -30,6 +29,8 @@ class Race(Fault):
         "A user can change or replace an object while the controller is still at work; the"
         " usual fix is a precondition on the UID or the resourceVersion."
     )
+    words = Wording("the next step overtakes {owned}", "held while the next step was performed")
+    event_words = Wording("{the} reaches {service} only after the next step", words.effect)
     trap = "delay"
     only_on = API_SERVER
     only_at = (*KUBERNETES_WRITES, EVENT)
@@ -48,13 +49,6 @@ class Race(Fault):
     @classmethod
     def reference(cls) -> type[Fault]:
         return DownDuringBothSteps
-
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        effect = "held while the next step was performed"
-        if point.verb == EVENT:
-            return Wording("{the} reaches {service} only after the next step", effect)
-        return Wording("the next step overtakes {owned}", effect)
 
     def __init__(self, run: Actions) -> None:
         super().__init__(run)

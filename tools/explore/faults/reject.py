@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT
 from conclave.tools.explore.faults.fault import Fault, Recover, Wording
 from conclave.tools.explore.model.records import STEP
-from conclave.tools.explore.model.server import Server
 from conclave.tools.explore.output.spellings import HTTP_ERROR, SERVER_ERROR
 
 
@@ -16,12 +14,9 @@ class Reject(Fault):
         "An overloaded or leaderless server rejects requests for seconds; the usual fix is to"
         " retry with a backoff."
     )
+    words = Wording("{server} rejects {owned}", "rejected, as are its retries for a short time")
     never_at = (EVENT, STEP)
     errors = (SERVER_ERROR, HTTP_ERROR)
-
-    @classmethod
-    def wording(cls, point: Point, server: Server) -> Wording:
-        return Wording("{server} rejects {owned}", "rejected, as are its retries for a short time")
 
     def set_trap(self, step: int) -> None:
         self.run.arm(step, "reject", reject_s=self.duration_s)
