@@ -62,10 +62,9 @@ class Conflict(Fault):
 
     def at_held_call(self, held: Event) -> None:
         run = self.run
-        if not run.begin(held["node"], held["key"], held["time_ms"]):
-            run.cluster.release_trap()
-            return
         try:
+            if not run.begin(held["node"], held["key"], held["time_ms"]):
+                return
             run.kube.set_finalizers(held["path"], [], [OTHER_FINALIZER])
         except Refused as error:
             run.miss(f"another client could not add its finalizer: {error.message}")

@@ -12,7 +12,7 @@ from typing import ClassVar
 
 from conclave.cluster.model.point import TrapFault
 from conclave.cluster.model.trace import EVENT, WATCH, Record
-from conclave.tools.explore.faults.fault import Fault, Recover, Wording
+from conclave.tools.explore.faults.fault import Fault, Wording
 from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.server import API_SERVER, Server
 from conclave.tools.explore.output.spellings import DISCONNECTED, SERVER_ERROR
@@ -41,10 +41,6 @@ class Cut(Fault):
     ) -> Sequence[type[Fault]]:
         """On etcd, a watch always ends with its connection."""
         return (Cut, BrokenConnection) if server is API_SERVER else (Cut,)
-
-    def inject(self, replica: str) -> Recover:
-        self.let_last()
-        return self.run.cluster.release_trap
 
 
 class BrokenConnection(Cut):

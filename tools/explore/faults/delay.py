@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from conclave.cluster.model.trace import EVENT
-from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
+from conclave.tools.explore.faults.fault import Fault, Site, Wording
 from conclave.tools.explore.model.records import STEP
 
 
@@ -23,7 +23,3 @@ class Delay(Fault):
     def is_planned(cls, site: Site) -> bool:
         """A delayed request only makes a controller slower, because the next step waits for it."""
         return not site.scenario.server.has_controllers or site.point.verb == EVENT
-
-    def inject(self, replica: str) -> Recover:
-        self.let_last()
-        return self.run.cluster.release_trap

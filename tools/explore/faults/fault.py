@@ -149,13 +149,6 @@ class Fault:
         return True
 
     @classmethod
-    def own_points(
-        cls, scenario: Scenario, clean: CleanResult, requests: Sequence[Point]
-    ) -> Iterable[Point]:
-        """Return its points besides the steps and the points of requests and events."""
-        return ()
-
-    @classmethod
     def forms(
         cls, server: Server, clean: CleanResult, record: Record | None
     ) -> Sequence[type[Fault]]:
@@ -217,7 +210,8 @@ class Fault:
         return True
 
     def inject(self, replica: str) -> Recover:
-        """Begin the fault, and return the function that ends it."""
+        """Begin the fault, and return the function that ends it. Here, the call is only held."""
+        self.let_last()
         return self.run.cluster.release_trap
 
     def after_step(self, step: int) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import EVENT, FROM_NOW, WATCH
 from conclave.tools.explore.faults.fault import Fault, Recover, Site, Wording
-from conclave.tools.explore.model.server import Server
+from conclave.tools.explore.model.server import ETCD, Server
 from conclave.tools.explore.output.spellings import COMPACTED, SERVER_ERROR
 
 
@@ -27,11 +27,12 @@ class Gap(Fault):
 
     @classmethod
     def wording(cls, point: Point, server: Server) -> Wording:
+        """Only etcd compacts. On Kubernetes, the watch just expires."""
         expired = "replaced by the error 410: the watch has expired"
         if point.verb == WATCH:
-            effect = "held until its start revision was compacted" if server.compacts else expired
+            effect = "held until its start revision was compacted" if server is ETCD else expired
             return Wording("the history is compacted before {owned}", effect)
-        if not server.compacts:
+        if server is not ETCD:
             return Wording("a watch of {service} expires before {the}", expired)
         return Wording(
             "{service} is disconnected before {the}, which is then compacted",

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.point import REPLAY_PAUSE_S, Point
 from conclave.cluster.model.trace import EVENT, WATCH, WITH_STATE, Record
-from conclave.tools.explore.faults.fault import Actions, Fault, Recover, Wording
-from conclave.tools.explore.model.records import allows_stale, resource_of
+from conclave.tools.explore.faults.fault import Fault, Recover, Wording
+from conclave.tools.explore.model.records import allows_stale, grouped, resource_of
 from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import Scenario
 from conclave.tools.explore.model.server import API_SERVER, Server
@@ -38,27 +38,12 @@ class Stale(Fault):
     blocks = True
     has_own_findings = True
 
+    _version = 0
+    """The resourceVersion that the list shows."""
+
     @classmethod
     def fits(cls, point: Point) -> bool:
         return point.as_of is not None and not point.before
-
-    @classmethod
-    def own_points(
-        cls, scenario: Scenario, clean: CleanResult, requests: Sequence[Point]
-    ) -> Iterator[Point]:
-        """The service restarts after each step that changes a resource. Its list then lacks that
-        step, or the last two such steps."""
-        if scenario.is_one_shot:
-            return
-        first_lists = dict[tuple[str, str, str], Record]()
-        for record in filter(allows_stale, clean.records):
-            first_lists.setdefault((record.service, record.group, record.key), record)
-        for listed in first_lists.values():
-            if point := _point_of(listed, scenario.owners[listed.service], requests):
-                steps = _changing_steps(listed, clean)
-                for place, step in enumerate(steps, 1):
-                    for first_unseen in reversed(steps[:place][-STEPS_BACK:]):
-                        yield replace(point, step=step, as_of=clean.action_of(first_unseen - 1))
 
     @classmethod
     def note(cls, clean: CleanResult, *, is_named: bool) -> str | None:
@@ -80,11 +65,6 @@ class Stale(Fault):
             f"{{service}} restarts after step {point.step}, and {{its}} shows the state {earlier}",
             f"shows the state {earlier}, and the watch then replays the history",
         )
-
-    def __init__(self, run: Actions) -> None:
-        super().__init__(run)
-        self._version = 0
-        """The resourceVersion that the list shows."""
 
     def before_step(self, step: int) -> None:
         """Note the version at the end of the earlier step. The trap is set at the restart."""
@@ -122,6 +102,22 @@ class Stale(Fault):
             if record.verb == EVENT and resource_of(record) == resource:
                 last_ms = max(last_ms, record.time_ms)
         return self.run.timeline.clock.now_s() - last_ms / 1e3 > 3 * REPLAY_PAUSE_S
+
+
+def stale_points(
+    scenario: Scenario, clean: CleanResult, requests: Sequence[Point]
+) -> Iterator[Point]:
+    """Yield the points of this fault. The service restarts after each step that changes a resource.
+    Its list then lacks that step, or the last two such steps."""
+    if scenario.is_one_shot:
+        return
+    lists = filter(allows_stale, clean.records)
+    for first, *_ in grouped(lists, lambda it: (it.service, it.group, it.key)).values():
+        if point := _point_of(first, scenario.owners[first.service], requests):
+            steps = _changing_steps(first, clean)
+            for place, step in enumerate(steps, 1):
+                for first_unseen in reversed(steps[:place][-STEPS_BACK:]):
+                    yield replace(point, step=step, as_of=clean.action_of(first_unseen - 1))
 
 
 def _point_of(listed: Record, service: str, requests: Sequence[Point]) -> Point | None:

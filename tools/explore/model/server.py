@@ -31,8 +31,6 @@ class Server:
     """How a program and a test have to find it."""
     repeat_hint: str
     """How to write a step that can be repeated."""
-    compacts: bool
-    """Whether a watch loses its history by a compaction. Otherwise the watch just expires."""
     has_controllers: bool
     """Whether its clients react to events by writing objects, which a search compares."""
     long_wait_s: float
@@ -50,7 +48,6 @@ ETCD: Final = Server(
     f" requests; {SLOW_HINT}",
     test_hint="the test must connect to $ETCDCTL_ENDPOINTS instead of starting its own etcd",
     repeat_hint="let it succeed if its work is already done",
-    compacts=True,
     has_controllers=False,
     long_wait_s=LONG_WAIT_S,
     late_write_s=ETCD_WRITE_S,
@@ -64,7 +61,6 @@ API_SERVER: Final = Server(
     hint=f"the program must read $KUBECONFIG, as it does outside a cluster; {SLOW_HINT}",
     test_hint="the test must read $KUBECONFIG instead of using its own or a fake API server",
     repeat_hint="let it skip finished work, as 'kubectl apply' and 'delete --ignore-not-found' do",
-    compacts=False,
     has_controllers=True,
     long_wait_s=CONTROLLER_LONG_WAIT_S,
     late_write_s=API_SERVER_WRITE_S,

@@ -13,6 +13,7 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Site
+from conclave.tools.explore.faults.stale import stale_points
 from conclave.tools.explore.faults.table import (
     DEFAULT_FAULTS,
     FAULTS,
@@ -201,10 +202,8 @@ def _places(
     for point, record in points:
         for before in (False, True):
             yield replace(point, before=before), record, clean.step_at(record.time_ms)
-    requests = [each.point for each in points]
-    for fault in FAULTS.values():
-        for point in fault.own_points(scenario, clean, requests):
-            yield point, None, point.step or 0
+    for point in stale_points(scenario, clean, [each.point for each in points]):
+        yield point, None, point.step or 0
 
 
 def _runs_at(point: Point, planned: Collection[PlannedRun]) -> list[PlannedRun]:
