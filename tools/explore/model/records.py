@@ -41,6 +41,7 @@ LOOP_MIN: Final = 8
 """So many changes of one object, in a wait that does not end, are a loop."""
 RULES_MAX: Final = 5
 Key = TypeVar("Key")
+Item = TypeVar("Item")
 
 
 def count_requests(records: Iterable[Record], replica: str) -> int:
@@ -133,14 +134,17 @@ def unreadable_connections(records: Sequence[Record]) -> list[Record]:
     ]
 
 
-def grouped(
-    records: Iterable[Record], key: Callable[[Record], Key]
-) -> defaultdict[Key, list[Record]]:
-    """Return the records by a key, each group in their order."""
-    groups: defaultdict[Key, list[Record]] = defaultdict(list)
-    for record in records:
-        groups[key(record)].append(record)
+def grouped(items: Iterable[Item], key: Callable[[Item], Key]) -> defaultdict[Key, list[Item]]:
+    """Return records or other items by a key, each group in their order."""
+    groups: defaultdict[Key, list[Item]] = defaultdict(list)
+    for item in items:
+        groups[key(item)].append(item)
     return groups
+
+
+def numbered(items: Iterable[Item], key: Callable[[Item], object]) -> dict[Item, int]:
+    """Return the number of each item among those with its key, from 1."""
+    return {it: number for own in grouped(items, key).values() for number, it in enumerate(own, 1)}
 
 
 def words_of(record: Record) -> str:

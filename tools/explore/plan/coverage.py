@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import reduce
+from operator import or_
 from typing import Final, Literal, TypeAlias
 
 import msgspec
@@ -93,31 +95,22 @@ def count_left_out(
         if reason := fixed_reason(record, runs[0]):
             found.append((record, reason))
     found += ((it, "other-server") for it in _sent(runs[0].other_records))
-    counts = Counter(reason for _, reason in found)
-    changes = defaultdict[Reason, Counter[str]](Counter)
+    kinds = defaultdict[Reason, Counter[tuple[str, bool]]](Counter)
     for record, reason in found:
-        if is_change(record):
-            changes[reason][_title(record)] += 1
-    most = Counter[tuple[str, bool]]()
-    for run in runs:
-        most |= _count_kinds(run)
-    for (title, is_write), more in (most - _count_kinds(runs[0])).items():
-        counts["not-in-all-runs"] += more
-        if is_write:
-            changes["not-in-all-runs"][title] += more
-    return [
-        LeftOut(it, text, counts[it], changes[it].total(), tuple(changes[it]))
-        for it, text in REASONS.items()
-        if counts[it]
-    ]
+        kinds[reason][_kind_of(record)] += 1
+    first, *others = (Counter(map(_kind_of, requests_of(run))) for run in runs)
+    kinds["not-in-all-runs"] += reduce(or_, others, first) - first
+    return [_left_out(reason, kinds[reason]) for reason in REASONS if kinds[reason]]
 
 
-def _count_kinds(run: CleanResult) -> Counter[tuple[str, bool]]:
-    return Counter((_title(each), is_change(each)) for each in requests_of(run))
+def _kind_of(record: Record) -> tuple[str, bool]:
+    """Return a title such as `update pods`, and whether the request has changed the store."""
+    return f"{record.verb} {resource_of(record)}".strip(), is_change(record)
 
 
-def _title(record: Record) -> str:
-    return f"{record.verb} {resource_of(record)}".strip()
+def _left_out(reason: Reason, kinds: Counter[tuple[str, bool]]) -> LeftOut:
+    writes = {title: count for (title, changes), count in kinds.items() if changes}
+    return LeftOut(reason, REASONS[reason], kinds.total(), sum(writes.values()), tuple(writes))
 
 
 def _sent(records: Iterable[Record]) -> Iterator[Record]:

@@ -6,7 +6,7 @@ each step, and `gap` at each kind of watch. All other runs follow it.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum, auto
 from typing import Final, TypeAlias
@@ -18,6 +18,7 @@ from conclave.tools.explore.model.records import (
     is_change,
     is_refused_write,
     is_renewal,
+    numbered,
     resource_of,
     without_numbers,
     without_ordinals,
@@ -56,12 +57,10 @@ def most_promising_first(runs: Runs, clean: CleanResult) -> list[PlannedRun]:
     do, or the resources on Kubernetes. The order of `runs` breaks ties."""
     ranks = _ranks(runs, clean)
     steps = {run: run.causing_step(record, clean) for run, record in runs.items()}
-    key_turns = _turns(
-        (run, (ranks[run], steps[run], run.fault, run.point.before, record and _target(record)))
-        for run, record in runs.items()
-    )
+    kinds = {run: (run.fault, run.point.before, it and _target(it)) for run, it in runs.items()}
+    key_turns = numbered(runs, lambda it: (ranks[it], steps[it], kinds[it]))
     by_key = sorted(runs, key=key_turns.__getitem__)
-    step_turns = _turns((run, (ranks[run], steps[run])) for run in by_key)
+    step_turns = numbered(by_key, lambda it: (ranks[it], steps[it]))
     return sorted(runs, key=lambda it: (ranks[it], step_turns[it], steps[it]))
 
 
@@ -69,15 +68,6 @@ def first_pass(runs: Runs, clean: CleanResult) -> set[PlannedRun]:
     """Return the runs of the first pass."""
     ranks = _ranks(runs, clean)
     return {run for run in runs if ranks[run] <= (Cause.STEP, Stage.GAP)}
-
-
-def _turns(groups: Iterable[tuple[PlannedRun, object]]) -> dict[PlannedRun, int]:
-    """Number the runs of each group."""
-    counts, turns = Counter[object](), dict[PlannedRun, int]()
-    for run, group in groups:
-        counts[group] += 1
-        turns[run] = counts[group]
-    return turns
 
 
 def _ranks(runs: Runs, clean: CleanResult) -> dict[PlannedRun, tuple[Cause, Stage]]:

@@ -7,7 +7,6 @@ digest, and the other parts still count. Among writes that look the same, the or
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import filterfalse
 from math import inf
@@ -16,7 +15,7 @@ from typing import Final, NamedTuple, TypeAlias
 from conclave.cluster.model.digest import SEPARATOR, digest_fits, whole_hash
 from conclave.cluster.model.point import ANY
 from conclave.cluster.model.trace import Record
-from conclave.tools.explore.model.records import grouped, is_change, is_idle
+from conclave.tools.explore.model.records import grouped, is_change, is_idle, numbered
 from conclave.tools.explore.model.result import RunResult
 
 Row: TypeAlias = tuple[Record, ...]
@@ -63,18 +62,11 @@ class Writes:
     def places(self, rows: Sequence[Row]) -> dict[Row, tuple[int, int]]:
         """Return the step of each write, and its number there. The different changes come first,
         because the number of failed and of repeated writes varies."""
-        ranks_by_step = defaultdict[int, dict[Row, tuple[bool, bool]]](dict)
-        seen = set[object]()
-        for row in rows:
-            step = self._runs[0].action_at(row[0].time_ms)
-            is_repeated = (step, self._kind(row[0])) in seen
-            seen.add((step, self._kind(row[0])))
-            ranks_by_step[step][row] = is_repeated, not is_change(row[0])
-        places = dict[Row, tuple[int, int]]()
-        for step, ranks in ranks_by_step.items():
-            for number, row in enumerate(sorted(ranks, key=ranks.__getitem__), 1):
-                places[row] = step, number
-        return places
+        steps = {row: self._runs[0].action_at(row[0].time_ms) for row in rows}
+        among_equal = numbered(rows, lambda row: (steps[row], self._kind(row[0])))
+        ranked = sorted(rows, key=lambda row: (among_equal[row] > 1, not is_change(row[0])))
+        in_step = numbered(ranked, steps.__getitem__)
+        return {row: (steps[row], in_step[row]) for row in rows}
 
     def match(self, row: Row) -> WriteMatch:
         """Return how to find a write in another run."""
