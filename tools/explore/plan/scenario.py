@@ -25,7 +25,7 @@ from conclave.tools.explore.model.scenario import (
     given_timeout_ms,
     is_test,
 )
-from conclave.tools.explore.model.waits import READY_MS
+from conclave.tools.explore.model.waits import READY_MS, STEP_MS
 from conclave.tools.explore.plan.selector import read_selection
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES
 from conclave.tools.scenario.errors import BadDrill
@@ -118,7 +118,6 @@ def from_program(
     settings: Mapping[str, str],
     *,
     setup: Iterable[Step] = (),
-    name: str = PROGRAM,
     kubernetes: KubernetesPlan | None = None,
     ready_ms: float = READY_MS,
 ) -> Scenario:
@@ -133,7 +132,7 @@ def from_program(
     """
     if plan.ready is None and PORT in plan.run:
         plan = replace(plan, ready=ReadyPlan(tcp=f"127.0.0.1:{PORT}", timeout_ms=ready_ms))
-    drill = Drill(name=name, services={name: plan}, steps=(), kubernetes=kubernetes)
+    drill = Drill(name=PROGRAM, services={PROGRAM: plan}, steps=(), kubernetes=kubernetes)
     return _titled(drill, steps, settings, setup)
 
 
@@ -143,8 +142,7 @@ def from_one_shot(
     *,
     setup: Iterable[Step] = (),
     check: Step | None = None,
-    timeout_ms: float | None = None,
-    name: str = PROGRAM,
+    timeout_ms: float = STEP_MS,
     kubernetes: KubernetesPlan | None = None,
 ) -> Scenario:
     """Return the scenario of a program that exits by itself: it runs twice.
@@ -152,9 +150,7 @@ def from_one_shot(
     Raises:
         BadDrill: the command cannot work.
     """
-    first = OneShot(service=name)
-    if timeout_ms is not None:
-        first = replace(first, timeout_ms=timeout_ms)
+    first = OneShot(service=PROGRAM, timeout_ms=timeout_ms)
     steps: dict[str, Step] = {
         "the first run": first,
         "the second run": replace(first, is_second=True),
@@ -162,12 +158,12 @@ def from_one_shot(
     if check is not None:
         steps["the expectation"] = check
     once = replace(plan, restart="never")
-    found = from_program(once, steps, settings, setup=setup, name=name, kubernetes=kubernetes)
+    found = from_program(once, steps, settings, setup=setup, kubernetes=kubernetes)
     dropped = list(found.dropped)
     if plan.restart not in (None, "never"):
-        dropped.append(f"services.{name}.restart")
+        dropped.append(f"services.{PROGRAM}.restart")
     if plan.ready:
-        dropped.append(f"services.{name}.ready")
+        dropped.append(f"services.{PROGRAM}.ready")
     return dataclasses.replace(found, dropped=tuple(dropped))
 
 

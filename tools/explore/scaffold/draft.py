@@ -166,9 +166,9 @@ class Draft:
     def _add_steps(self) -> None:
         created = self._create_samples()
         for sample in created:
-            for change in proposed_changes(sample, self._project.manifests.objects):
-                if self._add_if_successful(change.command) is None:
-                    self.assumed.append(change.text)
+            for command, text in proposed_changes(sample, self._project.manifests.objects):
+                if self._add_if_successful(command) is None:
+                    self.assumed.append(text)
                     break
             else:
                 self.notes.append(f"{sample.path} is not changed: each attempt was refused")

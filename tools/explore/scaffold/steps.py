@@ -6,7 +6,7 @@ import json
 import re
 import shlex
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from conclave.tools.explore.properties.desired import FieldPath, pointer_to
 from conclave.tools.explore.scaffold.project import Sample
@@ -18,13 +18,6 @@ COUNT: Final = re.compile("(?i)(replicas|size|count|instances)$")
 SCAFFOLD_FIELD: Final = "foo"
 """The only field of a new kubebuilder API."""
 CHANGES_MAX: Final = 8
-
-
-class Proposal(NamedTuple):
-    """A command that changes one field."""
-
-    command: str
-    text: str
 
 
 def create_command(sample: Sample) -> str:
@@ -56,8 +49,9 @@ def storage_class_command(name: str) -> str:
     return f"echo {shlex.quote(json.dumps(document, separators=(',', ':')))} | kubectl apply -f -"
 
 
-def proposed_changes(sample: Sample, installed: Sequence[Document]) -> Iterator[Proposal]:
-    """Yield changes of the sample's custom resource, the most promising first."""
+def proposed_changes(sample: Sample, installed: Sequence[Document]) -> Iterator[tuple[str, str]]:
+    """Yield changes of the sample's custom resource, the most promising first. Each is a command
+    that changes one field, and a sentence about it."""
     document = max(sample.objects, key=lambda each: bool(_spec_schema(each, installed)))
     target = _words_for(document) if len(sample.objects) > 1 else _words_for_all(sample)
     values = dict(_leaves(("spec",), document.get("spec")))
@@ -74,7 +68,7 @@ def proposed_changes(sample: Sample, installed: Sequence[Document]) -> Iterator[
     last_resort = ("metadata", "annotations", "changed"), "yes"
     for path, new in (*changes[:CHANGES_MAX], last_resort):
         text = f"{title_of(document)} changes {'.'.join(map(str, path))} to {json.dumps(new)}"
-        yield Proposal(f"kubectl patch {target} {_patch(path, new)}", text)
+        yield f"kubectl patch {target} {_patch(path, new)}", text
 
 
 def _needs_name(sample: Sample) -> bool:
