@@ -67,9 +67,8 @@ def read_fault(word: str) -> FaultName:
     Raises:
         BadRequest: there is none.
     """
-    for fault in FAULTS:
-        if fault == word:
-            return fault
+    if word in FAULTS:
+        return cast(FaultName, word)
     similar = meant(word, FAULTS)
     question = f"; did you mean {similar!r}?" if similar else ""
     raise BadRequest(

@@ -68,10 +68,9 @@ class Catalog:
 
     def chosen(self) -> list[PlannedRun]:
         """Return the runs that the user wants, in their order."""
-        if not self.choice.selections:
-            return list(filter(self.choice.allows, self.whole))
-        selected = chain.from_iterable(map(self.select, self.choice.selections))
-        return list(filter(self.choice.allows, dict.fromkeys(selected)))
+        selections = self.choice.selections
+        runs = chain.from_iterable(map(self.select, selections)) if selections else self.whole
+        return list(filter(self.choice.allows, dict.fromkeys(runs)))
 
     def select(self, selection: Selector | Name) -> list[PlannedRun]:
         """Return the runs of a selector or a name. The point of a name need not exist."""

@@ -90,14 +90,13 @@ def count_left_out(
     Args:
         reasons: for those of `requests_of` that are not points.
     """
-    found = list(reasons)
-    for record in _sent(runs[0].records):
-        if reason := fixed_reason(record, runs[0]):
-            found.append((record, reason))
-    found += ((it, "other-server") for it in _sent(runs[0].other_records))
     kinds = defaultdict[Reason, Counter[tuple[str, bool]]](Counter)
-    for record, reason in found:
+    for record, reason in reasons:
         kinds[reason][_kind_of(record)] += 1
+    for record in _sent(runs[0].records):
+        if fixed := fixed_reason(record, runs[0]):
+            kinds[fixed][_kind_of(record)] += 1
+    kinds["other-server"].update(map(_kind_of, _sent(runs[0].other_records)))
     first, *others = (Counter(map(_kind_of, requests_of(run))) for run in runs)
     kinds["not-in-all-runs"] += reduce(or_, others, first) - first
     return [_left_out(reason, kinds[reason]) for reason in REASONS if kinds[reason]]

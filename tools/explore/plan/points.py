@@ -157,11 +157,8 @@ def _numbered_rows(
 ) -> dict[Point, Row]:
     """Pair the requests of the runs by their number. The events of a Lease are not points."""
     named = {it for it in own if not is_idle(it) and not (it.verb == EVENT and is_lease(it))}
-    rows = dict[Point, Row]()
-    for number, row in enumerate(zip(*fitting, strict=False), 1):
-        if row[0] in named:
-            rows[replace(point, occurrence=number)] = row
-    return rows
+    rows = enumerate(zip(*fitting, strict=False), 1)
+    return {replace(point, occurrence=number): row for number, row in rows if row[0] in named}
 
 
 def _write_rows(

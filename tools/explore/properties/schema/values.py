@@ -42,11 +42,9 @@ def values_for(
                 yield value
 
 
-def required_values(
-    names: Sequence[str], schema: Document, given: Document | None = None
-) -> Document:
+def required_values(names: Sequence[str], schema: Document, given: Document) -> Document:
     """Return the smallest valid object with the given fields, as far as values are known."""
-    return next(_completions(names, schema, given or {}))
+    return next(_completions(names, schema, given))
 
 
 def with_field(
@@ -156,7 +154,7 @@ def _objects(names: Sequence[str], schema: Document, old: Document) -> Iterator[
     else:
         own = values_for([*names, "name"], _or_text(fields["name"])) if "name" in fields else ()
         starts = [{"name": each} for each in islice(own, 2)]
-    least = required_values(names, schema)
+    least = required_values(names, schema, {})
     yield from (least | each for each in starts)
     yield from _completions(names, schema, {})
 
