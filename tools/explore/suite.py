@@ -6,14 +6,14 @@ the data of another.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from math import inf
 
 from conclave.tools.explore.model.clock import Clock
+from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.model.waits import TEST_SEARCH_MIN_S
-from conclave.tools.explore.report.document import RunRow, SearchReport
+from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.merge import Part, merged
 from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.tally import Listener
@@ -41,9 +41,7 @@ class Suite:
         self._origin = origin
         self._listener = listener
         self._clock = Clock()
-        self._earlier = defaultdict[str, list[RunRow]](list)
-        for row in origin.rows:
-            self._earlier[row.test].append(row)
+        self._earlier = grouped(origin.rows, lambda row: row.test)
         self._tests = sorted(tests, key=self._rank)
         self._ended: list[Part] = []
         self._search = self._next_search()

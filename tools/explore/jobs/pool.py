@@ -54,7 +54,6 @@ class Pool:
         self._perform = perform
         self._removals: list[Future[None]] = []
         self._news = Event()
-        self.clock = Clock()
 
     @property
     def is_busy(self) -> bool:
@@ -118,6 +117,6 @@ class Pool:
             removal.result()
 
     def _spawn(self, act: Callable[[], Some]) -> Future[Some]:
-        work = self.clock.spawn(act)
+        work = Clock().spawn(act)
         work.add_done_callback(lambda _: self._news.set())
         return work

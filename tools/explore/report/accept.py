@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
@@ -65,12 +66,10 @@ def proposed_entries(
     rows: Iterable[RunRow], learned: str, reason: str = REASON
 ) -> tuple[AcceptEntry, ...]:
     """Return the entries for a finding's runs. `learned` is the confirmed run's pattern."""
-    names = defaultdict[str, list[str]](list)
-    for row in rows:
-        names[pattern_like(row.symptom, learned)].append(row.name)
+    groups = grouped(rows, lambda row: pattern_like(row.symptom, learned))
     return tuple(
-        AcceptEntry(symptom=symptom, runs=tuple(runs), reason=reason)
-        for symptom, runs in names.items()
+        AcceptEntry(symptom=symptom, runs=tuple(row.name for row in own), reason=reason)
+        for symptom, own in groups.items()
     )
 
 

@@ -14,6 +14,7 @@ from conclave.cluster.model.trace import DROPPED, Record
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.records import (
+    grouped,
     missing_rules,
     unreadable_connections,
     without_numbers,
@@ -185,9 +186,10 @@ class Notes:
 
     def take_failed_sweeps(self, tasks: Sequence[Task]) -> None:
         """Note the failures of sweeps that no run with one fault explains."""
-        by_subject = defaultdict[str, list[Task]](list)
-        for task, lead in sorted(open_leads(tasks).items(), key=lambda each: each[1].rank):
-            by_subject[lead.subject].append(task)
+        lead = open_leads(tasks)
+        by_subject = grouped(
+            sorted(lead, key=lambda it: lead[it].rank), lambda it: lead[it].subject
+        )
         for subject, leads in list(by_subject.items())[:LISTED_MAX]:
             if left := [each for each in leads if each.result is None]:
                 end = f"the time was up before they had their own runs; try '{left[0].planned}'"

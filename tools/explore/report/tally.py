@@ -171,12 +171,12 @@ class Tally:
             self._take_verdict(task, verdict)
             self._withdraw_suspects(task)
         elif (suspect := task.suspect) is not None:
-            mismatch, symptom = suspect.evidence.run.mismatch, suspect.evidence.symptom
+            mismatch, symptom = suspect.evidence.run.mismatch, suspect.symptom
             waited = Waited(mismatch.waited_s if mismatch and mismatch.differences else 0.0)
             self._set_row(task, RunVerdict("suspect", waited, symptom=symptom))
-            if suspect.subject not in self._shown:
+            if suspect.symptom.subject not in self._shown:
                 shown = self._explain(task, 0, suspect.evidence)
-                self._shown[suspect.subject] = task, shown
+                self._shown[suspect.symptom.subject] = task, shown
                 self._listener.suspected(shown)
         else:
             row, subject = self.rows[task.planned], task.lead.subject if task.lead else ""

@@ -83,7 +83,7 @@ class CaseRules:
 
     def confirm(self, suspect: Suspect[PropertyTest]) -> Rule[Decision]:
         """Decide the outcome of a suspect."""
-        test, first = suspect.kind, suspect.evidence.symptom
+        test, first = suspect.kind, suspect.symptom
         if known := self.joined(suspect):
             return known
         if BY_NAME[first.kind].needs_creations:
@@ -112,14 +112,12 @@ class CaseRules:
 
     def joined(self, suspect: Suspect[PropertyTest]) -> RunVerdict | None:
         """Return the verdict of a suspect that needs no run, because its cause is a finding."""
-        symptom = suspect.evidence.symptom
+        symptom = suspect.symptom
         return None if BY_NAME[symptom.kind].needs_reaction else self._findings.known(symptom)
 
     def _is_known(self, decision: Decision) -> bool:
         """Whether it is a verdict, or has the symptom of a finding."""
-        return isinstance(decision, RunVerdict) or bool(
-            self._findings.known(decision.evidence.symptom)
-        )
+        return isinstance(decision, RunVerdict) or bool(self._findings.known(decision.symptom))
 
     def _third_run(self, test: PropertyTest, first: Symptom, second: Evidence) -> Rule[RunVerdict]:
         symptom = second.symptom

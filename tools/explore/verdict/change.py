@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
@@ -11,6 +10,7 @@ from typing import Any, Final
 
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark
+from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.objects.children import Children, Place, changed_places
 from conclave.tools.explore.properties.desired import patch_between, with_change
 from conclave.tools.explore.properties.differences import (
@@ -127,9 +127,7 @@ class Change:
 
 def groups_of(changes: Iterable[Change]) -> list[list[Change]]:
     """Return the changes of each creation, the most useful first. So a time limit loses little."""
-    groups = defaultdict[object, list[Change]](list)
-    for change in changes:
-        groups[change.part or change.group].append(change)
+    groups = grouped(changes, lambda each: each.part or each.group)
     return sorted(groups.values(), key=worth_of, reverse=True)
 
 

@@ -136,8 +136,8 @@ class Rules:
         if excused := (yield from self._by_reference(kind, run)):
             return excused
         suspect = Suspect(kind, Evidence(run, injection, symptom, self._counts(kind, symptom)))
-        if suspect.group not in self._groups:
-            self._groups.add(suspect.group)
+        if suspect.symptom.identity not in self._groups:
+            self._groups.add(suspect.symptom.identity)
             self._idle_runs.foresee(self._likely_idle(suspect))
         return self.joined(suspect) or suspect
 
@@ -152,7 +152,7 @@ class Rules:
         if not self._is_outdated(first):
             run = yield from self._try(kind)
             if _is_test(run) and run.symptom is None:
-                return self._flaky(kind, suspect.evidence.symptom, first)
+                return self._flaky(kind, suspect.symptom, first)
             idle = idle_like(kind, first, injection, injection.lasted_s)
             if not self._idle_runs.covers(idle):
                 self.take_idle(idle, (yield from run_without_fault(idle)))
@@ -300,7 +300,7 @@ class Rules:
         """Return the verdict of a suspect that has the symptom of a finding. A step that was given
         up early may only be slow, and may hide another symptom."""
         is_early = suspect.evidence.fault_run.gave_up_early
-        return None if is_early else self._findings.known(suspect.evidence.symptom)
+        return None if is_early else self._findings.known(suspect.symptom)
 
     def _likely_idle(self, suspect: Suspect[Survey]) -> Idle:
         run, injection = suspect.evidence.fault_run, suspect.evidence.injection
@@ -346,7 +346,7 @@ def _expected_symptom(suspect: Suspect[Survey], second: RunResult) -> Symptom:
     """Return the symptom that has to repeat. If the objects have moved, the later state counts."""
     if second.symptom and _has_moved(suspect.evidence.run, second):
         return second.symptom
-    return suspect.evidence.symptom
+    return suspect.symptom
 
 
 def _explains(reference: FaultResult, run: FaultResult) -> bool:

@@ -10,7 +10,6 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.result import (
     FaultResult,
-    Identity,
     Injection,
     RunOutcome,
     RunResult,
@@ -72,19 +71,9 @@ class Suspect(NamedTuple, Generic[Kind]):
     """It has failed again with the short wait."""
 
     @property
-    def subject(self) -> str:
-        """The same for suspects that probably have one cause."""
-        return self.evidence.symptom.subject
-
-    @property
-    def is_weak(self) -> bool:
-        """Whether its symptom is."""
-        return self.evidence.symptom.is_weak
-
-    @property
-    def group(self) -> Identity:
-        """The same for suspects with the same symptom."""
-        return self.evidence.symptom.identity
+    def symptom(self) -> Symptom:
+        """How it has failed."""
+        return self.evidence.symptom
 
 
 class RunVerdict(NamedTuple):

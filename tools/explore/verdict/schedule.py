@@ -9,6 +9,7 @@ The *survey* performs each planned run once, and a *confirmation* repeats a run 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from math import inf
@@ -22,7 +23,7 @@ from conclave.tools.explore.verdict.queue import postponed
 from conclave.tools.explore.verdict.queue.batches import Batches, alike_tasks, fits_batch
 from conclave.tools.explore.verdict.queue.own_runs import OwnRuns
 from conclave.tools.explore.verdict.queue.ranks import Facts, Row, place_in_row, row_of
-from conclave.tools.explore.verdict.queue.shares import Lane, Shares
+from conclave.tools.explore.verdict.queue.shares import Shares
 from conclave.tools.explore.verdict.queue.source import Order, Purpose, Room, Source
 from conclave.tools.explore.verdict.queue.suspects import Suspects
 from conclave.tools.explore.verdict.queue.sweeps import Sweeps, fits_sweep
@@ -150,16 +151,22 @@ class Schedule:
             self._own.advance_suspects()
             rows = self._due(room, facts)
         due = list(rows)
-        turns = self._shares.turns(due, room)
+        active = Counter(it.task.share for it in due if it.has_begun and not it.confirms)
         later = self._postponed(due, room, has_finding=self._suspects.has_finding)
         without_job = postponed.without_job(due, room)
         self.lacks_job = any(is_long(it.kind) for it in without_job - later)
         later |= without_job
 
-        def rank(order: Order) -> tuple[float, ...]:
-            row = rows[order]
-            turn = -1 if order.confirms else turns[Lane(order.task.share, row.is_pressing)]
-            return order in later, row.tier, turn, row.number, *place_in_row(order, facts)
+        def rank(order: Order) -> tuple[object, ...]:
+            row, share = rows[order], order.task.share
+            turn = self._shares.turn_of(share, room, active[share], is_pressing=row.is_pressing)
+            return (
+                order in later,
+                row.tier,
+                () if order.confirms else turn,
+                row.number,
+                *place_in_row(order, facts),
+            )
 
         return sorted(due, key=rank)
 

@@ -97,7 +97,7 @@ class Task:
     def subject(self) -> str | None:
         """That of its own failure; None = it has none."""
         if self.suspect:
-            return self.suspect.subject
+            return self.suspect.symptom.subject
         return self.verdict.symptom.subject if self.verdict and self.verdict.symptom else None
 
     @property

@@ -6,15 +6,14 @@ report.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from conclave.cluster.host.log_errors import error_excerpt, without_fields
 from conclave.cluster.model.trace import CUT
-from conclave.tools.explore.model.records import without_numbers
+from conclave.tools.explore.model.records import grouped, without_numbers
 from conclave.tools.explore.model.words import LISTED_MAX, counted
-from conclave.tools.explore.report.document import ExcerptLine, Finding, RunRow, SearchReport
+from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, detail_and_errors
 from conclave.tools.explore.report.view.extent import suite_lines
@@ -134,10 +133,10 @@ def _labelled(label: str, text: str, paint: Paint) -> list[str]:
 
 def _run_lines(report: SearchReport, outcome: str, paint: Paint) -> Iterator[str]:
     """Runs with one subject, or with the same output, share a line."""
-    groups = defaultdict[str, list[RunRow]](list)
-    for row in report.runs:
-        if row.outcome == outcome and row.reason:
-            groups[row.subject or without_numbers("\n".join(row.output)) or row.title].append(row)
+    rows = (row for row in report.runs if row.outcome == outcome and row.reason)
+    groups = grouped(
+        rows, lambda it: it.subject or without_numbers("\n".join(it.output)) or it.title
+    )
     for row, *others in list(groups.values())[:LISTED_MAX]:
         also = f" and {counted(len(others), 'similar run')}" if others else ""
         yield from _labelled(WORDS[outcome], f"{row.title}{also}: {row.reason}", paint)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.terminal.view.table import printable
@@ -29,9 +29,8 @@ def mask_lines(masks: Sequence[Mask]) -> Iterator[str]:
 
 def grouped_mask_lines(masks: Sequence[Mask]) -> Iterator[str]:
     """Yield a line for many masks of one object, and a last one for all certificates."""
-    certificates, by_object = list[Mask](), defaultdict[str, list[Mask]](list)
-    for mask in masks:
-        (certificates if CERTIFICATE.search(mask.field) else by_object[mask.object]).append(mask)
+    by_object = grouped(masks, lambda it: "" if CERTIFICATE.search(it.field) else it.object)
+    certificates = by_object.pop("", [])
     for title, own in by_object.items():
         if len(own) <= SINGLE_MAX:
             yield from mask_lines(own)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 from typing import Final
 
-from conclave.tools.explore.model.properties import PROPERTIES, Remark
+from conclave.tools.explore.model.properties import PROPERTIES
+from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.model.words import counted, first_few
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.properties.table import BY_NAME
@@ -51,11 +52,9 @@ def property_lines(report: SearchReport) -> Iterator[str]:
 
 def choice_texts(report: SearchReport) -> Iterator[str]:
     """Yield a line for each kind of choice."""
-    by_kind = defaultdict[str, dict[str, Remark]](dict)
-    for remark in (row.remark for row in report.runs if row.outcome == "choice" and row.remark):
-        by_kind[remark.choice or remark.text].setdefault(remark.child, remark)
-    for remarks in by_kind.values():
-        first, *others = remarks.values()
+    remarks = (row.remark for row in report.runs if row.outcome == "choice" and row.remark)
+    for own in grouped(remarks, lambda each: each.choice or each.text).values():
+        first, others = own[0], {each.child for each in own} - {own[0].child}
         more = f" and {len(others)} more" if others else ""
         waited = f" {waited_text(first.waited_ms / 1e3)}" if first.waited_ms else ""
         yield f"{first.text}{more}{waited}"
@@ -106,13 +105,13 @@ def _short(name: str, first: str) -> str:
 
 def remark_notes(rows: Sequence[RunRow]) -> Iterator[tuple[str, bool]]:
     """Yield a note for the runs with the same remark, and whether it is minor."""
-    names = defaultdict[tuple[str, str], list[str]](list)
-    for row in rows:
-        if row.remark and row.remark.kind != "no-effect" and row.outcome in ("passed", "skipped"):
-            names[row.remark.kind, row.remark.text].append(row.name)
-    for (kind, text), (first, *others) in names.items():
-        runs = f"'{first}'" + (f" and {counted(len(others), 'more run')}" if others else "")
-        match kind:
+    remarked = (row for row in rows if row.outcome in ("passed", "skipped"))
+    for remark, (first, *others) in grouped(remarked, lambda row: row.remark).items():
+        if remark is None or remark.kind == "no-effect":
+            continue
+        runs = f"'{first.name}'" + (f" and {counted(len(others), 'more run')}" if others else "")
+        text = remark.text
+        match remark.kind:
             case "restart":
                 yield f"{runs}: the child was not back after {text}, but after a restart", False
             case "remains":

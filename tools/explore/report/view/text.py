@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
@@ -17,6 +16,7 @@ import msgspec
 from conclave.cluster.host.log_errors import error_excerpt, excerpt_with_errors
 from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.explore.model.panic import Panic
+from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
 from conclave.tools.explore.properties.alive import Alive
@@ -191,16 +191,13 @@ def advice_notes(report: SearchReport, *, with_jobs: bool = True) -> Iterator[st
 
 def panic_groups(report: SearchReport) -> list[tuple[str, Panic]]:
     """Return a sentence and an example for each different panic or exit of a controller."""
-    groups = defaultdict[object, list[tuple[str, Panic]]](list)
     found_by_alive = {each.number for each in report.findings if each.kind == Alive.name}
-    for row in (each for each in report.runs if each.finding not in found_by_alive):
-        for each in row.panics:
-            groups[each.identity].append((row.name, each))
+    rows = (row for row in report.runs if row.finding not in found_by_alive)
+    panics = ((row.name, panic) for row in rows for panic in row.panics)
     found = list[tuple[str, Panic]]()
-    for rows in groups.values():
-        name, panic = rows[0]
-        text = f"{panic.replica} {panic.text} in {counted(len(rows), 'run')}, such as '{name}'"
-        found.append((text, panic))
+    for group in grouped(panics, lambda each: each[1].identity).values():
+        (name, panic), runs = group[0], counted(len(group), "run")
+        found.append((f"{panic.replica} {panic.text} in {runs}, such as '{name}'", panic))
     return found
 
 

@@ -124,7 +124,7 @@ class Batches:
         decided = self._survey.pop_decided()
         decisions = {self._undecided.pop(case): it for case, it in decided.items()}
         for task, decision in decisions.items():
-            if isinstance(decision, Suspect) and decision.evidence.symptom.kind == Alive.name:
+            if isinstance(decision, Suspect) and decision.symptom.kind == Alive.name:
                 task.panics = decision.evidence.run.panics
         self._on_decided(decisions)
 

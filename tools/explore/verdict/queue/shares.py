@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
 
 from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.verdict.queue.source import Order, Room
@@ -25,18 +25,6 @@ PRESSING_WEIGHT: Final = 50
 """Replaces the weight for a run that `ranks` calls pressing. Its share repays that time later."""
 
 
-class Lane(NamedTuple):
-    """The pressing runs of a share, or its other runs."""
-
-    share: str
-    is_pressing: bool
-
-    @property
-    def weight(self) -> int:
-        """The parts of the time that the share may use before these runs have to wait."""
-        return PRESSING_WEIGHT if self.is_pressing else WEIGHTS[self.share]
-
-
 class Shares:
     """The time that each share has used."""
 
@@ -48,17 +36,20 @@ class Shares:
         if not order.confirms:
             self._used_s[order.task.share] += took_s
 
-    def turns(self, orders: Iterable[Order], room: Room) -> dict[Lane, int]:
-        """Number the lanes, the next one first. Without a time limit, the faults are last."""
-        lanes = [Lane(name, is_pressing) for name in WEIGHTS for is_pressing in (True, False)]
+    def turn_of(
+        self, share: str, room: Room, active: int, *, is_pressing: bool
+    ) -> tuple[float, ...]:
+        """Return a key that sorts the shares. Without a time limit, the faults are last.
+
+        Args:
+            active: the number of its runs that have not ended.
+        """
         if room.left_s == inf:
-            return {it: int(it.share == OF_FAULTS) for it in lanes}
-        used_s = dict(self._used_s)
-        for order in orders:
-            if order.has_begun and not order.confirms:
-                used_s[order.task.share] += room.run_s
-        lanes.sort(key=lambda it: used_s[it.share] / it.weight)
-        return {it: turn for turn, it in enumerate(lanes)}
+            return (share == OF_FAULTS,)
+        used_s = self._used_s[share] + active * room.run_s
+        return used_s / (PRESSING_WEIGHT if is_pressing else WEIGHTS[share]), [*WEIGHTS].index(
+            share
+        )
 
 
 def fraction_of_faults(tasks: Iterable[Task]) -> float:

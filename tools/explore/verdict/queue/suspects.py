@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import Any
 
-from conclave.tools.explore.model.result import Identity
+from conclave.tools.explore.model.result import Identity, Symptom
 from conclave.tools.explore.verdict.confirm import Rules
 from conclave.tools.explore.verdict.rule import RunVerdict, Suspect
 from conclave.tools.explore.verdict.task import OF_FAULTS, Task
@@ -61,18 +61,18 @@ class Suspects:
 
     def is_first_of_group(self, suspect: Suspect[Any]) -> bool:
         """Whether no other suspect with its symptom has been decided."""
-        return suspect.group not in self._tried_groups
+        return suspect.symptom.identity not in self._tried_groups
 
     def take(self, task: Task, verdict: RunVerdict) -> None:
         """Take the verdict of a task that may be a suspect."""
         if (suspect := task.suspect) is None or task not in self._confirming:
             return
         self._confirming.remove(task)
-        self._tried_groups.add(suspect.group)
-        self._tried_subjects.add((suspect.subject, suspect.is_weak))
+        self._tried_groups.add(suspect.symptom.identity)
+        self._tried_subjects.add((suspect.symptom.subject, suspect.symptom.is_weak))
         self.has_finding |= bool(verdict.finding)
         if verdict.finding or (verdict.outcome == "unclear" and task.planned.is_of_property):
-            self._reported_subjects.add(suspect.subject)
+            self._reported_subjects.add(suspect.symptom.subject)
 
     def confirmations_s(self) -> float:
         """Estimate the time for all of them. Each may need a confirmation of its own."""
@@ -85,28 +85,26 @@ class Suspects:
         left = (it for it in self._tasks if not it.has_begun)
         early_shares = {it.share for it in left if it.is_first_pass or it.share != OF_FAULTS}
         awaits_news = any(task.rule and task.outlasts_limit for task, _ in self)
-        repeated = {suspect.subject for _, suspect in self if suspect.is_repeated}
+        repeated = {suspect.symptom.subject for _, suspect in self if suspect.is_repeated}
         for task, suspect in waiting:
-            is_early = awaits_news or task.share in early_shares
-            waits = is_early and (suspect.is_weak or suspect.subject in self._reported_subjects)
+            symptom, is_early = suspect.symptom, awaits_news or task.share in early_shares
+            waits = is_early and (symptom.is_weak or symptom.subject in self._reported_subjects)
             joins = self._rules.of(task.survey).joined(suspect)
             if task.is_urgent or not waits or joins:
                 self._confirming.add(task)
                 # The exit code must not depend on the case at which the time is up.
                 decides = task.planned.is_of_property and not self._reported_subjects
-                task.outlasts_limit = decides or self._is_new(suspect)
+                is_new = (symptom.subject, False) not in self._tried_subjects
+                task.outlasts_limit = decides or (is_new and not symptom.is_weak)
                 return task, suspect, Next.CONFIRMATION
-            if suspect.is_weak and suspect.subject not in repeated:
+            if symptom.is_weak and symptom.subject not in repeated:
                 return task, suspect, Next.REPETITION
         return None
-
-    def _is_new(self, suspect: Suspect[Any]) -> bool:
-        return not suspect.is_weak and (suspect.subject, False) not in self._tried_subjects
 
     def _waiting(self) -> Iterator[tuple[Task, Suspect[Any]]]:
         """No suspect overtakes a task of its share that has begun earlier. So any number of jobs
         confirms the same runs."""
-        busy = [suspect for task, suspect in self if task.rule]
+        busy = [suspect.symptom for task, suspect in self if task.rule]
         undecided = (it for it in self._tasks if it.verdict is None and it.has_begun)
         blocked_shares = set[str]()
         for task in sorted(undecided, key=lambda it: it.turn):
@@ -116,13 +114,13 @@ class Suspects:
             if task.share in blocked_shares:
                 continue
             may_begin = task.rule is None and (self._confirms_rare or not task.is_rare)
-            if suspect and may_begin and not any(self._awaits(suspect, it) for it in busy):
+            if suspect and may_begin and not any(self._awaits(suspect.symptom, it) for it in busy):
                 yield task, suspect
 
-    def _awaits(self, suspect: Suspect[Any], other: Suspect[Any]) -> bool:
+    def _awaits(self, own: Symptom, other: Symptom) -> bool:
         """Whether the result of another suspect may make a confirmation needless."""
-        if suspect.group == other.group:
-            return not (self._is_parallel and suspect.group in self._tried_groups)
-        is_open = (suspect.subject, suspect.is_weak) not in self._tried_subjects
-        is_stronger = other.is_weak and not suspect.is_weak
-        return suspect.subject == other.subject and is_open and not is_stronger
+        if own.identity == other.identity:
+            return not (self._is_parallel and own.identity in self._tried_groups)
+        is_open = (own.subject, own.is_weak) not in self._tried_subjects
+        is_stronger = other.is_weak and not own.is_weak
+        return own.subject == other.subject and is_open and not is_stronger

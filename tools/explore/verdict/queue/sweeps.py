@@ -10,18 +10,18 @@ their runs come after the others of the first pass.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
 from math import inf
 from typing import Final
 
-from conclave.tools.explore.model.records import is_change, resource_of
+from conclave.tools.explore.model.records import grouped, is_change, resource_of
 from conclave.tools.explore.model.result import FaultResult
 from conclave.tools.explore.model.waits import SWEEPS_FROM_S
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.importance import by_importance
-from conclave.tools.explore.run.kinds import Sweep, Target
+from conclave.tools.explore.run.kinds import Sweep
 from conclave.tools.explore.verdict.queue.shares import fraction_of_faults
 from conclave.tools.explore.verdict.queue.source import Order, Room
 from conclave.tools.explore.verdict.task import Lead, Task
@@ -100,15 +100,12 @@ class Sweeps:
         self._on_swept(swept)
 
     def _next_tasks(self) -> list[Task]:
-        covered, by_step = self.covered(), defaultdict[int, list[Task]](list)
-        crashes = defaultdict[object, list[Task]](list)
-        for task in self._tasks:
-            if task.has_begun or task in covered or self._tries[task] >= TRIES_MAX:
-                continue
-            if not self._tries[task]:  # only a sweep of crashes is worth a second try
-                by_step[task.step].append(task)
-            if task in self._crashes:
-                crashes[task.step, task.planned.point.service].append(task)
+        covered = self.covered()
+        left = [it for it in self._tasks if not (it.has_begun or it in covered)]
+        # Only a sweep of crashes is worth a second try.
+        by_step = grouped((it for it in left if not self._tries[it]), lambda it: it.step)
+        due = (it for it in left if it in self._crashes and self._tries[it] < TRIES_MAX)
+        crashes = grouped(due, lambda it: (it.step, it.planned.point.service))
         if several := [tasks for tasks in crashes.values() if len(tasks) >= CRASHES_MIN]:
             return min(several, key=lambda tasks: tasks[0].step)[:CRASHES_MAX]
         # The remaining crashes come first. Then the faults take turns.
@@ -126,11 +123,9 @@ def _is_crash_at_write(task: Task) -> bool:
 
 
 def _sweep_of(tasks: Sequence[Task]) -> Sweep:
-    targets = defaultdict[int, list[Target]](list)
-    for task in sorted(tasks, key=_time_of):
-        targets[task.step].append(task.target)
-    first = tasks[0]
-    return Sweep(clean=first.survey.clean, target=first.target, targets=dict(targets))
+    by_step = grouped(sorted(tasks, key=_time_of), lambda task: task.step)
+    targets = {step: [task.target for task in own] for step, own in by_step.items()}
+    return Sweep(clean=tasks[0].survey.clean, target=tasks[0].target, targets=targets)
 
 
 def _most_likely_first(swept: list[Task], planned: Iterable[Task], run: FaultResult) -> list[Task]:
