@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from itertools import product, takewhile
+from itertools import product
+from os.path import commonprefix
 from typing import Final, Literal
 
 import msgspec
@@ -106,8 +107,7 @@ def lines_of(value: str) -> list[str]:
 
 def common_start(texts: Sequence[str]) -> str:
     """Return the characters with which all texts begin."""
-    equal = takewhile(lambda signs: len(set(signs)) == 1, zip(*texts, strict=False))
-    return "".join(signs[0] for signs in equal)
+    return commonprefix(texts)  # noqa: RUF071  these are not paths
 
 
 def differences(
@@ -121,13 +121,10 @@ def differences(
             continue
         if len(has) != len(had):
             kind: Literal["extra", "missing"] = "extra" if len(has) > len(had) else "missing"
-            result.update(filter(counts, [Difference(kind, title, "", *_sizes(has, had))]))
+            number = Difference(kind, title, "", str(len(has)), str(len(had)))
+            result.update(filter(counts, [number]))
         result.update(_of_pairs(title, has, had, counts))
     return sorted(result, key=lambda it: (it.kind, it.object, it.field, str(it)))
-
-
-def _sizes(has: Sequence[Fields], had: Sequence[Fields]) -> tuple[str, str]:
-    return str(len(has)), str(len(had))
 
 
 def _of_pairs(

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from conclave.tools.explore.objects.compare import Difference
@@ -23,28 +23,13 @@ ROLE: Final = re.compile(r"status\b|metadata\.(?:labels|annotations)\b")
 """The fields in which equal pods may differ."""
 
 
-class _Pods:
-    """Finds the names of some pods in texts."""
-
-    def __init__(self, names: Collection[str]) -> None:
-        self._pattern = whole_names(names)
-
-    def named_in(self, text: str | None) -> list[str]:
-        """Return the pods in a text, in their order."""
-        return self._pattern.findall(text or "")
-
-    def without_ordinals(self, text: str | None) -> str | None:
-        """Return the text that is the same for all equal pods."""
-        return text and self._pattern.sub(lambda found: found[0].rpartition("-")[0], text)
-
-
 def have_changed_places(differences: Sequence[Difference], found: Objects, clean: Objects) -> bool:
     """Whether another order of equal pods explains all differences of a run."""
     matches = map(NUMBERED_POD.fullmatch, found.keys() & clean.keys())
     names = {each["name"]: each[0] for each in matches if each}
     if not (names and differences and all(each.field for each in differences)):
         return False
-    pods, places = _Pods(names), dict[str, str]()
+    pods, places = whole_names(names), dict[str, str]()
     for each in differences:
         pairs = _pairs(each, differences, pods)
         if not pairs or any(places.setdefault(own, other) != other for own, other in pairs):
@@ -56,29 +41,35 @@ def have_changed_places(differences: Sequence[Difference], found: Objects, clean
     places |= zip(sorted(taken), sorted(free), strict=True)
     if not all(_has_role_of(own, other, names, found, clean) for own, other in places.items()):
         return False
-    shared = (title for title in found.keys() & clean.keys() if not pods.named_in(title))
+    shared = (title for title in found.keys() & clean.keys() if not pods.search(title))
     return all(
         _mentions(found[it], pods, places) == _mentions(clean[it], pods, {}) for it in shared
     )
 
 
 def _pairs(
-    difference: Difference, others: Sequence[Difference], pods: _Pods
+    difference: Difference, others: Sequence[Difference], pods: re.Pattern[str]
 ) -> list[tuple[str, str]]:
     """Return each pod of the run with the one whose place it has; [] = that explains nothing."""
     place = f"{difference.object} {difference.field}"
-    if not (own := pods.named_in(place)):
-        values = difference.found, difference.clean
-        if pods.without_ordinals(values[0]) != pods.without_ordinals(values[1]):
+    if not (own := pods.findall(place)):
+        found, clean = difference.found or "", difference.clean or ""
+        if _without_ordinals(found, pods) != _without_ordinals(clean, pods):
             return []
-        return list(zip(*map(pods.named_in, values), strict=False))
+        return list(zip(pods.findall(found), pods.findall(clean), strict=False))
+    for_any_pod = _without_ordinals(place, pods)
     for each in others if ROLE.match(difference.field) else ():
         other = f"{each.object} {each.field}"
         is_mirror = (each.found, each.clean) == (difference.clean, difference.found)
-        is_role = not pods.named_in(each.found)  # two pods may have each other's addresses
-        if is_mirror and is_role and pods.without_ordinals(other) == pods.without_ordinals(place):
-            return list(zip(own, pods.named_in(other), strict=False))
+        is_role = not pods.search(each.found or "")  # two pods may have each other's addresses
+        if is_mirror and is_role and _without_ordinals(other, pods) == for_any_pod:
+            return list(zip(own, pods.findall(other), strict=False))
     return []
+
+
+def _without_ordinals(text: str, pods: re.Pattern[str]) -> str:
+    """Return the text that is the same for all equal pods."""
+    return pods.sub(lambda found: found[0].rpartition("-")[0], text)
 
 
 def _has_role_of(
@@ -94,6 +85,8 @@ def _has_role_of(
     return role(own, found) == role(other, clean)
 
 
-def _mentions(objects: Sequence[Fields], pods: _Pods, places: Mapping[str, str]) -> Counter[str]:
+def _mentions(
+    objects: Sequence[Fields], pods: re.Pattern[str], places: Mapping[str, str]
+) -> Counter[str]:
     texts = (text for fields in objects for text in fields.values())
-    return Counter(places.get(name, name) for text in texts for name in pods.named_in(text))
+    return Counter(places.get(name, name) for text in texts for name in pods.findall(text))

@@ -9,72 +9,21 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import cached_property
 from itertools import product
 
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.fields import CONDITION, FALSE, fields_of
 from conclave.tools.explore.objects.kinds import POD
-from conclave.tools.explore.objects.snapshot import Snapshot, whole_names
-from conclave.tools.explore.objects.stored import Stored
-
-
-class Side:
-    """The objects of one run as they are stored.
-
-    Args:
-        plain: the snapshot's `wording`.
-    """
-
-    def __init__(
-        self, snapshot: Snapshot, title_of: Callable[[Stored], str], plain: Callable[[str], str]
-    ) -> None:
-        self._snapshot = snapshot
-        self._title_of = title_of
-        self.plain = plain
-
-    def fields(self, title: str) -> Counter[tuple[str, str]]:
-        """Count the paths and values of the objects with a title. A CRD is too large for that."""
-        objects = (each for each in self._by_title[title] if not each.is_definition)
-        return Counter(item for it in objects for item in fields_of(it.kind, it.text).items())
-
-    def has_raised(self, title: str, condition: str) -> bool:
-        """Whether a condition was true when an object with this title first had it."""
-        return any((it.uid, condition) in self._snapshot.raised for it in self._by_title[title])
-
-    def statuses(self, title: str, condition: str) -> set[str | None]:
-        """Return the status of a condition in each object with a title."""
-        path = f"status.conditions[type={condition}].status"
-        return {fields_of(each.kind, each.text).get(path) for each in self._by_title[title]}
-
-    @cached_property
-    def nodes(self) -> dict[str, list[tuple[str, str]]]:
-        """By a pod's title: the name and address of its node, unless the pod asked for the node."""
-        first = {each.uid: each for each in self._snapshot.created}
-        found = defaultdict[str, list[tuple[str, str]]](list)
-        for pod in (it for it in self._snapshot.present if it.kind == POD and it.uid in first):
-            document = pod.document
-            node = document.get("spec", {}).get("nodeName")
-            if node and f'"{node}"' not in first[pod.uid].text:
-                address = document.get("status", {}).get("hostIP", node)
-                found[self._title_of(pod)].append((node, address))
-        return found
-
-    @cached_property
-    def _by_title(self) -> defaultdict[str, list[Stored]]:
-        found = defaultdict[str, list[Stored]](list)
-        for each in self._snapshot.present:
-            found[self._title_of(each)].append(each)
-        return found
+from conclave.tools.explore.objects.snapshot import Naming, whole_names
 
 
 class Equivalence:
     """A run and a clean run."""
 
-    def __init__(self, found: Side, clean: Side) -> None:
-        self._found = found
-        self._clean = clean
+    def __init__(self, found: Naming, clean: Naming) -> None:
+        self._sides = found, clean
         self._reworded: dict[str, set[str]] = {}
         """By title: the fields that are equal as stored, but not in words."""
 
@@ -87,17 +36,15 @@ class Equivalence:
         """Whether a field belongs to a withdrawn condition."""
         if (condition := CONDITION.match(difference.field)) is None:
             return False
-        place = difference.object, condition["type"]
-        sides = self._found, self._clean
-        seen = [(each.has_raised(*place), each.statuses(*place)) for each in sides]
+        seen = [_condition_in(each, difference.object, condition["type"]) for each in self._sides]
         return (True, {FALSE}) in seen and (False, {None}) in seen
 
     def _is_equal_as_stored(self, difference: Difference) -> bool:
         """The words may be in the path too, as in a map whose keys are addresses."""
-        title, sides = difference.object, (self._found, self._clean)
+        title, sides = difference.object, self._sides
         if title not in self._reworded:
             self._reworded[title] = set()
-            found, clean = (each.fields(title) for each in sides)
+            found, clean = (_count_fields(each, title) for each in sides)
             unequal = {path for (path, _), _ in found.items() ^ clean.items()}
             for path, value in (each for each in found if each[0] not in unequal):
                 if len({each.plain(f"{path} {value}") for each in sides}) > 1:
@@ -119,11 +66,38 @@ class Equivalence:
     @cached_property
     def _moves(self) -> dict[str, Sequence[tuple[str, str]]]:
         """By a pod's title: its node's name in both runs, and its node's address in both."""
-        found, clean = self._found.nodes, self._clean.nodes
+        found, clean = map(_nodes_of, self._sides)
         return {
             pod: [it for both in product(found[pod], clean[pod]) for it in zip(*both, strict=True)]
             for pod in found.keys() & clean.keys()
         }
+
+
+def _count_fields(side: Naming, title: str) -> Counter[tuple[str, str]]:
+    """Count the stored paths and values of the objects with a title. A CRD is too large."""
+    objects = (each for each in side.present[title] if not each.is_definition)
+    return Counter(item for it in objects for item in fields_of(it.kind, it.text).items())
+
+
+def _condition_in(side: Naming, title: str, name: str) -> tuple[bool, set[str | None]]:
+    """Return whether a condition was true when an object with this title first had it, and its
+    status in each such object."""
+    objects, path = side.present[title], f"status.conditions[type={name}].status"
+    was_raised = any((each.uid, name) in side.snapshot.raised for each in objects)
+    return was_raised, {fields_of(each.kind, each.text).get(path) for each in objects}
+
+
+def _nodes_of(side: Naming) -> dict[str, list[tuple[str, str]]]:
+    """By a pod's title: the name and address of its node, unless the pod asked for the node."""
+    first = {each.uid: each for each in side.snapshot.created}
+    found = defaultdict[str, list[tuple[str, str]]](list)
+    for pod in (it for it in side.snapshot.present if it.kind == POD and it.uid in first):
+        document = pod.document
+        node = document.get("spec", {}).get("nodeName")
+        if node and f'"{node}"' not in first[pod.uid].text:
+            address = document.get("status", {}).get("hostIP", node)
+            found[side.title_of(pod)].append((node, address))
+    return found
 
 
 def _dotted(path: str) -> str:

@@ -15,8 +15,8 @@ A mask hides a value, but not whether a step changes it (`history`).
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -32,13 +32,13 @@ from conclave.tools.explore.objects.compare import (
     shown,
 )
 from conclave.tools.explore.objects.equal_pods import have_changed_places
-from conclave.tools.explore.objects.equivalence import Equivalence, Side
+from conclave.tools.explore.objects.equivalence import Equivalence
 from conclave.tools.explore.objects.fields import CURRENT_GENERATION, OLD_GENERATION
 from conclave.tools.explore.objects.history import History, deviations, history_of
 from conclave.tools.explore.objects.ignore import rules_of
 from conclave.tools.explore.objects.kinds import SECRET, GroupKind, KindNames
 from conclave.tools.explore.objects.moving import moving_fields
-from conclave.tools.explore.objects.snapshot import Objects, RandomName, Snapshot
+from conclave.tools.explore.objects.snapshot import Naming, Objects, RandomName, Snapshot
 from conclave.tools.explore.objects.stored import Stored
 from conclave.tools.scenario.secret.hiding import Secrets
 
@@ -92,16 +92,14 @@ class Expected:
         """Whether a clean run has reached this step."""
         return step in self._clean
 
-    def objects_of(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
-        """As `Snapshot.objects`, with the titles of this search. A value keeps its words when the
-        object that it names is deleted, so two moments of a run are comparable."""
-        self._names.add(snapshot.kinds)
-        return snapshot.objects(self._random_names, also, self._names)
+    def objects_of(self, snapshot: Snapshot) -> Objects:
+        """Return the compared objects, with the titles of this search. A value keeps its words when
+        the object that it names is deleted, so two moments of a run are comparable."""
+        return Naming(snapshot, self._random_names, self._names).objects()
 
     def titles(self, snapshot: Snapshot) -> Callable[[Stored], str]:
-        """As `Snapshot.titles`, for this search."""
-        self._names.add(snapshot.kinds)
-        return snapshot.titles(self._random_names, self._names)
+        """Return `Naming.title_of` for this search."""
+        return self._naming(snapshot).title_of
 
     def varies(self, title: str, field: str) -> bool:
         """Whether a field has a learned mask after any step; "" = the number of such objects."""
@@ -124,7 +122,6 @@ class Expected:
         self, step: int, snapshot: Snapshot, own: OwnValues | None = None
     ) -> list[Difference]:
         """Return the differences that no mask covers."""
-
         equivalence = self._equivalence(step, snapshot)
 
         def counts(it: Difference) -> bool:
@@ -135,14 +132,10 @@ class Expected:
         objects, clean = self._sides(step, snapshot)
         found = differences(objects, clean, counts)
         if not found or have_changed_places(found, objects, clean):
-            found = []
-            for places in self._equal_secrets[step]:
-                found += _unequal(objects, places)
+            found = [it for places in self._equal_secrets[step] for it in _unequal(objects, places)]
         named = {each.place for each in found}
-        for each, is_damage in self._deviations(step, snapshot):
-            if is_damage and each.place not in named:
-                found.append(each)
-        return found
+        damage = (each for each, is_damage in self._deviations(step, snapshot) if is_damage)
+        return found + [each for each in damage if each.place not in named]
 
     def withdrawn(self, step: int, snapshot: Snapshot) -> list[Difference]:
         """Return the fields of withdrawn conditions, unless the run has raised none itself."""
@@ -181,7 +174,7 @@ class Expected:
             for _ in range(2):  # a namespace, then the objects in it
                 self._learn_names(step, snapshot)
         else:
-            self._histories[step].append(self._history(snapshot))
+            self._histories[step].append(history_of(self._naming(snapshot)))
             return
         # The titles may have changed in the other steps too.
         self._varying = {}
@@ -201,10 +194,8 @@ class Expected:
     def other_creations(self, snapshot: Snapshot) -> Iterator[tuple[str, int, int]]:
         """Yield each object that a run has created more or less often than any clean run, with
         that number, and the first clean run's."""
-        self._names.add(snapshot.kinds)
-        found = snapshot.creations(self._random_names, self._names)
-        clean_ends = self._creations or [Snapshot()]
-        clean = [each.creations(self._random_names, self._names) for each in clean_ends]
+        found = self._count_creations(snapshot)
+        clean = [self._count_creations(each) for each in self._creations or [Snapshot()]]
         for title in sorted(found.keys() | clean[0].keys()):
             if all(found[title] != it[title] for it in clean) and not self.is_ignored(title, ""):
                 yield title, found[title], clean[0][title]
@@ -253,24 +244,20 @@ class Expected:
                 for field in {"", UID}.union(*group):
                     self.is_ignored(title, field)
 
-    def _history(self, snapshot: Snapshot) -> History:
-        return history_of(snapshot, self.titles(snapshot))
+    def _naming(self, snapshot: Snapshot) -> Naming:
+        """Unlike in `objects_of`, a reference to a deleted object says so."""
+        return Naming(snapshot, self._random_names, self._names, marks_deleted=True)
+
+    def _count_creations(self, snapshot: Snapshot) -> Counter[str]:
+        title_of = self.titles(snapshot)
+        return Counter(title_of(each) for each in snapshot.created if each.is_compared)
 
     def _deviations(self, step: int, snapshot: Snapshot) -> Iterator[tuple[Difference, bool]]:
-        found = deviations(self._history(snapshot), self._histories[step])
+        found = deviations(history_of(self._naming(snapshot)), self._histories[step])
         return ((each, is_damage) for each, is_damage in found if self._is_relevant(each))
 
-    def _marked(self, snapshot: Snapshot, also: Collection[str] = ()) -> Objects:
-        """As `objects_of`, but a reference to a deleted object says so."""
-        self._names.add(snapshot.kinds)
-        return snapshot.objects(self._random_names, also, self._names, marks_deleted=True)
-
     def _equivalence(self, step: int, snapshot: Snapshot) -> Equivalence:
-        def side(own: Snapshot) -> Side:
-            plain = own.wording(self._random_names, self._names, marks_deleted=True)
-            return Side(own, self.titles(own), plain)
-
-        return Equivalence(side(snapshot), side(self._snapshots[step][0]))
+        return Equivalence(self._naming(snapshot), self._naming(self._snapshots[step][0]))
 
     def _has_other_nodes(self, step: int, snapshot: Snapshot) -> bool:
         """The properties know no placement, so they need a mask for a node that varies."""
@@ -283,11 +270,11 @@ class Expected:
     def _sides(self, step: int, snapshot: Snapshot) -> tuple[Objects, Objects]:
         """Return the objects of a run and of the first clean one. An object that is compared in
         one of them is so in both."""
-        found, clean = self._marked(snapshot), self._clean[step]
+        found, clean = self._naming(snapshot).objects(), self._clean[step]
         if missing := clean.keys() - found.keys():
-            found = self._marked(snapshot, missing)
+            found = self._naming(snapshot).objects(missing)
         if extra := found.keys() - clean.keys():
-            clean = self._marked(self._snapshots[step][0], extra)
+            clean = self._naming(self._snapshots[step][0]).objects(extra)
         return found, clean
 
     def _is_relevant(self, difference: Difference) -> bool:
@@ -316,10 +303,10 @@ class Expected:
     def _learn_masks(self, step: int) -> None:
         """Compare the later clean runs with the first one."""
         snapshots = self._snapshots[step]
-        runs = [self._marked(each) for each in snapshots]
+        runs = [self._naming(each).objects() for each in snapshots]
         self._clean[step] = runs[0]
         self._equal_secrets[step] = self._equal_secrets_in(runs)
-        self._histories[step] = [self._history(each) for each in snapshots]
+        self._histories[step] = [history_of(self._naming(each)) for each in snapshots]
         for later in snapshots[1:]:
             equivalence = self._equivalence(step, later)
             for each in differences(*self._sides(step, later), self._is_relevant):
@@ -341,7 +328,7 @@ class Expected:
 
     def _learn_names(self, step: int, snapshot: Snapshot) -> None:
         """An extra object and a missing one of the same kind have a random name."""
-        found, clean = self._marked(snapshot), self._marked(self._snapshots[step][0])
+        found, clean = (self._naming(it).objects() for it in (snapshot, self._snapshots[step][0]))
         names = defaultdict[tuple[GroupKind, str], list[str]](list)
         for each in differences(found, clean, self._is_relevant):
             if not each.field:

@@ -12,7 +12,6 @@ it. A run that deviates from this has a difference in four cases, and otherwise 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -21,7 +20,7 @@ from conclave.tools.explore.objects.certificates import renewed_keys
 from conclave.tools.explore.objects.compare import CHANGED, KEPT, UID, Difference
 from conclave.tools.explore.objects.fields import path_to, stored_fields
 from conclave.tools.explore.objects.kinds import CLAIM, CORE, DEFINITION, POD, SECRET, GroupKind
-from conclave.tools.explore.objects.snapshot import TEXTS_MAX, Snapshot
+from conclave.tools.explore.objects.snapshot import TEXTS_MAX, Naming, Snapshot
 from conclave.tools.explore.objects.stored import Stored
 
 HOLDS_DATA: Final = frozenset(
@@ -50,12 +49,13 @@ History = Mapping[tuple[str, str], FieldHistory]
 """By object and field."""
 
 
-def history_of(snapshot: Snapshot, title_of: Callable[[Stored], str]) -> History:
+def history_of(naming: Naming) -> History:
     """Return the history of the step that has led to a snapshot. A status has none."""
-    before = _by_title(snapshot.before, title_of)
-    dropped = _by_title(snapshot.dropped, title_of)
+    before = naming.by_title(each for each in naming.snapshot.before if each.is_compared)
+    dropped = naming.by_title(each for each in naming.snapshot.dropped if each.is_compared)
+    after = naming.by_title(each for each in naming.snapshot.present if each.is_compared)
     found = dict[tuple[str, str], FieldHistory]()
-    for title, present in _by_title(snapshot.present, title_of).items():
+    for title, present in after.items():
         found |= _history_of_title(title, tuple(before[title]), tuple(present))
         if present[0].kind in HOLDS_DATA:
             # An object has data if it existed before the step, or is a bound claim.
@@ -108,10 +108,7 @@ def _history_of_title(title: str, before: tuple[Stored, ...], after: tuple[Store
     old, new = _values(before), _values(after)
     changed = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
     # Any change of a template restarts its pods. So only one without a change is damage.
-    kept_templates = list[str]()
-    for template in _templates(new):
-        if not any(path.startswith(template) for path in changed):
-            kept_templates.append(template)
+    kept = tuple(it for it in _templates(new) if not any(path.startswith(it) for path in changed))
     is_secret = after[0].kind == SECRET
     renewed = set[str]()
     if is_secret and changed:
@@ -120,7 +117,7 @@ def _history_of_title(title: str, before: tuple[Stored, ...], after: tuple[Store
     found = dict[tuple[str, str], FieldHistory]()
     for path in old.keys() & new.keys():
         is_secret_value = is_secret and path.startswith("data") and path not in renewed
-        is_damage = is_secret_value or path.startswith(tuple(kept_templates))
+        is_damage = is_secret_value or path.startswith(kept)
         found[title, path] = FieldHistory(not old[path] <= new[path], is_damage)
     return found
 
@@ -140,13 +137,3 @@ def _templates(paths: Iterable[str]) -> tuple[str, ...]:
 
 def _is_bound(stored: Stored) -> bool:
     return "spec.volumeName" in stored_fields(stored.kind, stored.text)
-
-
-def _by_title(
-    objects: Iterable[Stored], title_of: Callable[[Stored], str]
-) -> defaultdict[str, list[Stored]]:
-    found = defaultdict[str, list[Stored]](list)
-    for each in objects:
-        if each.is_compared:
-            found[title_of(each)].append(each)
-    return found

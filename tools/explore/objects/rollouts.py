@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -27,12 +27,14 @@ def backlog_of(before: Iterable[Stored], now: Iterable[Stored]) -> Backlog:
     """Compare the objects with those at the beginning of the pause."""
     old, new = ({each.uid: each for each in objects} for objects in (before, now))
     rollouts, reverted, has_other_work = list[Stored](), list[Stored](), old.keys() != new.keys()
-    for first, stored in _changed(old, new):
+    for uid, stored in new.items():
+        if uid not in old or old[uid] is stored:
+            continue
         document = _document_of(stored)
         has_other_work |= "deletionTimestamp" in document["metadata"]
         if stored.kind not in WORKLOADS:
             continue
-        old_spec, spec = _document_of(first)["spec"], document["spec"]
+        old_spec, spec = _document_of(old[uid])["spec"], document["spec"]
         if old_spec | {"template": spec["template"]} != spec:
             has_other_work = True
         elif old_spec != spec:
@@ -46,10 +48,6 @@ def may_be_recreated(deleted: Iterable[Stored], present: Iterable[Stored]) -> bo
     """Whether a workload is gone. Operators delete one to change an immutable field, and pause."""
     gone = {(each.kind, each.name) for each in deleted if each.kind in WORKLOADS}
     return bool(gone.difference((each.kind, each.name) for each in present))
-
-
-def _changed(old: dict[str, Stored], new: dict[str, Stored]) -> Iterator[tuple[Stored, Stored]]:
-    return ((old[uid], each) for uid, each in new.items() if old.get(uid, each) is not each)
 
 
 @lru_cache(maxsize=64)  # each wait looks at the same few objects several times

@@ -13,9 +13,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import lru_cache
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import cached_property, lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
 from conclave.cluster.model.point import ANY
@@ -74,94 +74,106 @@ class Snapshot(NamedTuple):
         """The kinds of all its objects."""
         return {each.kind for each in (*self.present, *self.deleted, *self.created)}
 
-    def objects(
+
+class Naming:
+    """The titles of a snapshot's objects, and the words for all that is generated in them.
+
+    Args:
+        names: gets the snapshot's kinds. Snapshots are comparable only with the same names.
+        marks_deleted: write `uid of deleted …`. A value may then change without any write.
+    """
+
+    def __init__(
         self,
-        random: Collection[RandomName] = (),
-        also: Collection[str] = (),
-        names: KindNames | None = None,
+        snapshot: Snapshot,
+        random: Collection[RandomName],
+        names: KindNames,
         *,
         marks_deleted: bool = False,
-    ) -> Objects:
-        """Return the objects that are compared, and any others with the titles in `also`.
-
-        Args:
-            names: must include `kinds`. Snapshots are comparable only with the same names.
-            marks_deleted: as in `wording`.
-        """
-        names = names or KindNames(self.kinds)
-        plain = self.wording(random, names, marks_deleted=marks_deleted)
-        also_kinds = {each.partition(" ")[0].partition(".")[0] for each in also}
-        found = defaultdict[str, list[Fields]](list)
-        for each in _without_old_revisions(self.present):
-            if each.is_compared or each.kind.kind in also_kinds:
-                title = _title(each, names, plain)
-                if each.is_compared or title in also:
-                    text = without_schemas(each.text) if each.is_definition else each.text
-                    found[title].append(fields_of(each.kind, plain(text)))
-        return dict(found)
-
-    def wording(
-        self, random: Collection[RandomName], names: KindNames, *, marks_deleted: bool
-    ) -> Callable[[str], str]:
-        """Return the function that replaces all that is generated in a text of JSON.
-
-        Args:
-            marks_deleted: write `uid of deleted …`. A value may then change without any write.
-        """
-        rename, days = self._renamer(random), frozenset(self.days)
-        holders = dict[str, tuple[str, Stored]]()  # of each UID and address
-        for state, group in (("deleted " * marks_deleted, self.deleted), ("", self.present)):
-            for each in group:
-                holders[each.uid] = holders[each.address] = state, each
-        for address in self._chosen_addresses():
-            holders.pop(address, None)
-
-        def meaning(word: str) -> str:
-            if word not in holders:
-                return word
-            state, holder = holders[word]
-            what = "uid" if word == holder.uid else "address"
-            return _in_json(f"{what} of {state}{_title(holder, names, rename)}")
-
-        def plain(text: str) -> str:
-            text = rename(text)
-            return _with_words(text, tuple(map(meaning, _uids_and_addresses(text))), days)
-
-        return plain
-
-    def creations(self, random: Collection[RandomName], names: KindNames) -> Counter[str]:
-        """Return how often each compared object was created. `names` is as in `objects`."""
-        title_of = self.titles(random, names)
-        return Counter(title_of(each) for each in self.created if each.is_compared)
-
-    def titles(self, random: Collection[RandomName], names: KindNames) -> Callable[[Stored], str]:
-        """Return the function that gives an object of this run the same title as in other runs."""
-        rename = self._renamer(random)
-        return lambda stored: UID_OR_ADDRESS.sub(ANY, _title(stored, names, rename))
-
-    def _chosen_addresses(self) -> set[str]:
-        """Return the addresses that new Services have asked for, and that no other one has had."""
-        services = (each for each in self.created if each.kind == SERVICE)
-        chosen = {each.uid: each.address for each in services if ASKS_FOR_ADDRESS in each.text}
-        return {*chosen.values()} - {it.address for it in self.deleted if it.uid not in chosen}
-
-    def _renamer(self, random: Collection[RandomName]) -> Callable[[str], str]:
-        """Return the function that writes `*` for the random part of each name in a text."""
-        prefixes = dict[str, str]()
-        for each in (*self.deleted, *self.present):
+    ) -> None:
+        names.add(snapshot.kinds)
+        self.snapshot = snapshot
+        self._names = names
+        self._deleted = "deleted " if marks_deleted else ""
+        self._prefixes = dict[str, str]()
+        """By name: the part that is not random."""
+        for each in (*snapshot.deleted, *snapshot.present):
             if each.prefix:
-                prefixes[each.name] = each.prefix
+                self._prefixes[each.name] = each.prefix
             for kind, prefix, length in sorted(random):
                 if kind == each.kind and length == len(each.name) and each.name.startswith(prefix):
-                    prefixes[each.name] = prefix
-        pattern = whole_names(prefixes)
+                    self._prefixes[each.name] = prefix
+        self._random_name = whole_names(self._prefixes)
 
-        def rename(text: str) -> str:
-            if not any(name in text for name in prefixes):
-                return text
-            return pattern.sub(lambda found: prefixes[found[0]] + ANY, text)
+    def objects(self, also: Collection[str] = ()) -> Objects:
+        """Return the objects that are compared, and any others with the titles in `also`."""
+        also_kinds = {each.partition(" ")[0].partition(".")[0] for each in also}
+        found = defaultdict[str, list[Fields]](list)
+        for each in _without_old_revisions(self.snapshot.present):
+            if each.is_compared or each.kind.kind in also_kinds:
+                title = self._title(each, self.plain)
+                if each.is_compared or title in also:
+                    text = without_schemas(each.text) if each.is_definition else each.text
+                    found[title].append(fields_of(each.kind, self.plain(text)))
+        return dict(found)
 
-        return rename
+    def title_of(self, stored: Stored) -> str:
+        """Return the title that an object of this run has in other runs too."""
+        return UID_OR_ADDRESS.sub(ANY, self._title(stored, self._renamed))
+
+    def by_title(self, objects: Iterable[Stored]) -> defaultdict[str, list[Stored]]:
+        """Return objects of this run by their titles."""
+        found = defaultdict[str, list[Stored]](list)
+        for each in objects:
+            found[self.title_of(each)].append(each)
+        return found
+
+    @cached_property
+    def present(self) -> defaultdict[str, list[Stored]]:
+        """All present objects, by title."""
+        return self.by_title(self.snapshot.present)
+
+    def plain(self, text: str) -> str:
+        """Replace all that is generated in a text of JSON."""
+        text = self._renamed(text)
+        words = tuple(map(self._meaning, _uids_and_addresses(text)))
+        return _with_words(text, words, frozenset(self.snapshot.days))
+
+    def _title(self, stored: Stored, rename: Callable[[str], str]) -> str:
+        """The kind is not renamed, although a word of its group may equal a random name."""
+        return self._names.title(stored.kind, rename(stored.namespace), rename(stored.name))
+
+    def _renamed(self, text: str) -> str:
+        """Write `*` for the random part of each name in a text."""
+        if not any(name in text for name in self._prefixes):
+            return text
+        return self._random_name.sub(lambda found: self._prefixes[found[0]] + ANY, text)
+
+    def _meaning(self, word: str) -> str:
+        if word not in self._holders:
+            return word
+        state, holder = self._holders[word]
+        what = "uid" if word == holder.uid else "address"
+        meaning = f"{what} of {state}{self._title(holder, self._renamed)}"
+        return json.dumps(meaning)[1:-1]  # it goes into a string of JSON
+
+    @cached_property
+    def _holders(self) -> dict[str, tuple[str, Stored]]:
+        """By UID and by generated address: the word for an object's state, and the object."""
+        snapshot, holders = self.snapshot, dict[str, tuple[str, Stored]]()
+        for state, group in ((self._deleted, snapshot.deleted), ("", snapshot.present)):
+            for each in group:
+                holders[each.uid] = holders[each.address] = state, each
+        for address in _chosen_addresses(snapshot):
+            holders.pop(address, None)
+        return holders
+
+
+def _chosen_addresses(snapshot: Snapshot) -> set[str]:
+    """Return the addresses that new Services have asked for, and that no other one has had."""
+    services = (each for each in snapshot.created if each.kind == SERVICE)
+    chosen = {each.uid: each.address for each in services if ASKS_FOR_ADDRESS in each.text}
+    return {*chosen.values()} - {it.address for it in snapshot.deleted if it.uid not in chosen}
 
 
 def whole_names(names: Collection[str]) -> re.Pattern[str]:
@@ -191,12 +203,3 @@ def _without_old_revisions(stored: Sequence[Stored]) -> list[Stored]:
     newest = {(each.kind, each.namespace, each.prefix): each for each in by_number}
     old = revisions.difference(newest.values())
     return [each for each in stored if each not in old]
-
-
-def _title(stored: Stored, names: KindNames, rename: Callable[[str], str]) -> str:
-    """The kind is not renamed, although a word of its group may equal a random name."""
-    return names.title(stored.kind, rename(stored.namespace), rename(stored.name))
-
-
-def _in_json(text: str) -> str:
-    return json.dumps(text)[1:-1]

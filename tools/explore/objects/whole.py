@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
+from os.path import commonprefix
 from typing import Final
 
 from conclave.cluster.model.trace import CUT
@@ -69,18 +70,10 @@ def _differing_part(found: str, clean: str) -> str:
     if len(found) <= SHOWN_MAX:
         return found
     own, other = PIECE.findall(found), PIECE.findall(clean)
-    before = _count_equal(own, other)
-    after = _count_equal(own[before:][::-1], other[before:][::-1])
+    before = len(commonprefix([own, other]))  # noqa: RUF071  these are not paths
+    after = len(commonprefix([own[before:][::-1], other[before:][::-1]]))  # noqa: RUF071
     if after > CONTEXT_PIECES:
         own[CONTEXT_PIECES - after :] = [CUT]
     if before > CONTEXT_PIECES:
         own[: before - CONTEXT_PIECES] = [CUT]
     return "".join(own)
-
-
-def _count_equal(first: Sequence[str], second: Sequence[str]) -> int:
-    """Return the number of pieces with which both begin."""
-    for count, (own, other) in enumerate(zip(first, second, strict=False)):
-        if own != other:
-            return count
-    return min(len(first), len(second))

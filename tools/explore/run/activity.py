@@ -19,7 +19,8 @@ from conclave.tools.explore.model.waits import (
     TIMERS_S,
 )
 from conclave.tools.explore.objects.compare import Difference
-from conclave.tools.explore.objects.snapshot import Objects, Snapshot
+from conclave.tools.explore.objects.kinds import KindNames
+from conclave.tools.explore.objects.snapshot import Naming, Objects, Snapshot
 from conclave.tools.explore.objects.timers import has_timer
 from conclave.tools.explore.run.services import CpuUse, Services
 
@@ -82,7 +83,8 @@ class Activity:
             self.snapshot, self.differences = snapshot, self._compare(snapshot)
             timers_s = TIMERS_S if has_timer(snapshot.present) else 0.0
             self._pending_until_s = max(timers_s, self._patience_s(snapshot))
-            unequal = None if self.differences == [] else snapshot.objects()
+            is_expected = self.differences == []
+            unequal = None if is_expected else Naming(snapshot, (), KindNames()).objects()
             if unequal != self._unequal or not self.last_states:
                 self._unequal = unequal
                 self.last_states.append(snapshot)
@@ -116,11 +118,8 @@ class Activity:
     def lost(self, watches: frozenset[Watch]) -> list[Watch]:
         """Return those of these watches that are not open, although the running process has asked
         for their resource, or has no watch at all. Some libraries open a watch on first use."""
-        present = {each.replica: each for each in self._services.processes()}
-        asked = set[Watch]()
-        for replica in self._services.running() & present.keys():
-            for record in present[replica].records:
-                asked.update(self._watches_of(record))
+        records = (it for process in self._services.running_processes() for it in process.records)
+        asked = {watch for record in records for watch in self._watches_of(record)}
         watching = {each.service for each in self.watches}
         closed = watches - self.watches
         lost = (it for it in closed if it in asked or it.service not in watching)

@@ -95,7 +95,7 @@ class Services:
         """Check that each replica that has exited by itself may do so."""
         if self._scenario.is_one_shot:
             return
-        for death in filter(is_death, self._events("service.exited")):
+        for death in self._deaths():
             replica, ended = death["node"], cast(Exit, death)
             if not may_exit(self._scenario.plan_of(replica), ended, self.timeline.phase):
                 raise self._exit_failure(replica, ended)
@@ -127,10 +127,15 @@ class Services:
         """Return each process so far, with its records."""
         return processes_of(self.starts(), self.cluster.records())
 
+    def running_processes(self) -> list[Process]:
+        """Return the present process of each replica that is running."""
+        latest = {each.replica: each for each in self.processes()}
+        return [latest[each] for each in self.running() & latest.keys()]
+
     def exits(self) -> list[OwnExit]:
         """Return the exits that neither the fault nor a step has ordered."""
         found = list[OwnExit]()
-        for death in filter(is_death, self._events("service.exited")):
+        for death in self._deaths():
             log = tuple(self.cluster.log_of(death["node"], death["log_offset"]))
             reason = exit_reason(cast(Exit, death))
             found.append(OwnExit(time_ms_of(death), death["node"], reason, log))
@@ -161,9 +166,8 @@ class Services:
         records = (each for each in own if began_ms <= each.time_ms <= ended.time_ms)
         return has_lost_lease(records, ended.time_ms) and not any(map(NIL_ACCESS.search, ended.log))
 
-    def _events(self, kind: str) -> list[Event]:
-        events = self.cluster.events()
-        return [it for it in events if it["type"] == kind and it["node"] in self._owners]
+    def _deaths(self) -> list[Event]:
+        return [it for it in self.cluster.events() if is_death(it) and it["node"] in self._owners]
 
     def _await_ready(self, replica: str, most_s: float) -> None:
         """Wait for a replica, and give up without a failure after `most_s`."""

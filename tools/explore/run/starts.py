@@ -91,9 +91,8 @@ class Starts:
 
     def silent(self) -> list[str]:
         """Return the running replicas that have sent no request, unlike in the clean runs."""
-        present = {each.replica: each for each in self._services.processes()}
-        awaited = self._services.running() & self._usual.keys() & present.keys()
-        return sorted(each for each in awaited if not present[each].requests)
+        running = self._services.running_processes()
+        return sorted(it.replica for it in running if it.replica in self._usual and not it.requests)
 
     def learn(self) -> dict[str, Start]:
         """Return all requests so far as the starts. The first clean run uses them from now on."""
@@ -110,11 +109,8 @@ class Starts:
             processes = first_processes(self._services.processes())
             late, due_ms = late_requests(processes, self._usual), 0.0
             for replica in pauses.keys() & self._services.running():
-                pause, process, known = (
-                    pauses[replica],
-                    processes[replica],
-                    self._usual.get(replica),
-                )
+                pause, process = pauses[replica], processes[replica]
+                known = self._usual.get(replica)
                 if start := rules.longer_start(pause, process, self._usual, late[replica]):
                     longer[replica] = known = start
                     pause = rules.next_pause(start)
