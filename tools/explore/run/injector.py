@@ -51,6 +51,7 @@ class Injector:
         self._aim(kind.target)
 
     def _aim(self, target: Target) -> None:
+        self._target = target
         self.point, self.record = target.planned.point, target.record
         """The fault's place, and its record in `clean`."""
         self._match = target.match or WriteMatch(self.point.occurrence, changes=False)

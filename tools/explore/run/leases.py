@@ -88,11 +88,9 @@ class Leases:
 
         def are_decided() -> bool:
             failed.intersection_update(self._unrenewed(replica, since_ms))
-            for lease in self._cluster.living_leases(failed):
-                is_awaited = lease.keys and lease.grantedTTL <= TTL_MAX_S
-                if is_awaited and not self._is_overdue(lease, began_s):
-                    return False
-            return True
+            living = self._cluster.living_leases(failed)
+            awaited = (each for each in living if each.keys and each.grantedTTL <= TTL_MAX_S)
+            return all(self._is_overdue(each, began_s) for each in awaited)
 
         self._timeline.wait_until(are_decided)
 

@@ -138,7 +138,7 @@ class Steps:
             self._timeline.note_recovery(self._timeline.waited_s(began_s) - usual.took_s)
             ended_ms = self._clock.now_ms()
             if fault := self._fault_before(ended_ms):
-                reason = skip_reason(self._scenario, number, output, ended_ms, fault)
+                reason = skip_reason(number, output, ended_ms, fault)
                 injection.missed = reason or injection.missed
         else:
             self.tests[number] = PassedTest(forms_of(output), self._clock.now_s() - began_s)
@@ -147,7 +147,7 @@ class Steps:
         kind, injection = self._kind, self._injection()
         if not (isinstance(kind, FaultRun) and injection and injection.time_ms < time_ms):
             return None
-        return Faulted(kind.target, injection, self._cluster.records(), kind.clean)
+        return Faulted(self._scenario, kind.target, injection, self._cluster.records(), kind.clean)
 
     def _perform_with_retries(self, step: Step, number: int) -> None:
         timeline, pauses_s = self._timeline, repeat_pauses()
@@ -192,7 +192,7 @@ class Steps:
             return ()
         test = FailedTest(number, error, 1e3 * began_s, self._clock.now_ms())
         fault = self._fault_before(test.ended_ms)
-        return hidden_failure(self._scenario, test, fault) if fault else ()
+        return hidden_failure(test, fault) if fault else ()
 
     def _is_retried(
         self, step: Step, number: int, attempt: Attempt, earlier: ExecFailed, limit_s: float
@@ -203,7 +203,8 @@ class Steps:
         decision = decide(self._scenario, step, attempt, unrepeatable)
         retry = Retry(number, attempt.output, attempt.failure)
         if decision is Next.GO_ON:
-            if isinstance(step, OneShot) and not self._is_killed_by_fault():
+            is_killed_by_fault = isinstance(self._kind, FaultRun) and self._kind.target.fault.kills
+            if isinstance(step, OneShot) and not is_killed_by_fault:
                 self._note_retry(retry)
             return False
         if decision is Next.HANGS:
@@ -222,9 +223,6 @@ class Steps:
             return False
         output = earlier.message if attempt.is_killed else attempt.output
         raise self._failure("fails", step, number, output, limit_s)
-
-    def _is_killed_by_fault(self) -> bool:
-        return isinstance(self._kind, FaultRun) and self._kind.target.fault.kills
 
     def _phase_after(self, step: Step) -> Phase:
         """A step may fail because its request is held, a moment before the run knows of that."""

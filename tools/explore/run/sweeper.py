@@ -6,9 +6,9 @@ send its writes in another order, or skip some. So the trap waits for all remain
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from conclave.cluster.model.digest import write_fits
 from conclave.cluster.model.document import Event
@@ -17,27 +17,16 @@ from conclave.cluster.model.point import TrapFault, WritePattern
 from conclave.tools.explore.faults.fault import Recover
 from conclave.tools.explore.plan.points import occurrences
 from conclave.tools.explore.plan.writes import WriteMatch
-from conclave.tools.explore.run.comparison import Comparison
 from conclave.tools.explore.run.injector import Injector
 from conclave.tools.explore.run.kinds import FaultRun, Sweep, Target
-from conclave.tools.explore.run.leases import Leases
-from conclave.tools.explore.run.services import Services
-from conclave.tools.explore.run.starts import Starts
 
 
 class Sweeper(Injector):
     """An injector that aims at one fault after the other."""
 
-    def __init__(
-        self,
-        kind: FaultRun,
-        services: Services,
-        starts: Starts,
-        leases: Leases,
-        comparison: Comparison | None,
-    ) -> None:
+    def __init__(self, kind: FaultRun, *parts: Any) -> None:
         assert isinstance(kind, Sweep)
-        super().__init__(kind, services, starts, leases, comparison)
+        super().__init__(kind, *parts)
         self._targets = kind.targets
         self._due: list[Target] = []
         """Those of the current step whose call the proxy has not held yet."""
@@ -72,7 +61,7 @@ class Sweeper(Injector):
     def begin(self, replica: str, key: str = "", time_ms: float | None = None) -> bool:
         """Also note which fault this is."""
         if is_in_time := super().begin(replica, key, time_ms):
-            self.swept.append(self._name)
+            self.swept.append(str(self._target.planned))
         return is_in_time
 
     def kill(self, replica: str) -> Recover:
@@ -81,10 +70,6 @@ class Sweeper(Injector):
         if self._has_several:
             self.arm(0, "crash")
         return recover
-
-    def _aim(self, target: Target) -> None:
-        super()._aim(target)
-        self._name = str(target.planned)
 
     def _match_in(self, step: int, target: Target) -> WriteMatch:
         """Return how to find a point if the count of calls begins with its step."""
@@ -101,17 +86,16 @@ class Sweeper(Injector):
                 for work in self._works:
                     self.timeline.clock.join(work)
                 with self._lock:
-                    if target := next(filter(self._is_held(held), self._due), None):
+                    if target := next((it for it in self._due if self._is_held(it, held)), None):
                         self._due.remove(target)
                         self._aim(target)
                         self.spawn(partial(self.fault.at_held_call, held))
 
-    def _is_held(self, held: Event) -> Callable[[Target], bool]:
+    def _is_held(self, target: Target, held: Event) -> bool:
         """The trap of an earlier step may have held a call just before it was replaced."""
-        verb, key = held["verb"], held["key"]
         if self._has_several:
-            return lambda it: write_fits(_pattern_of(it), verb, key, held["content"])
-        return lambda it: it.planned.point.fits(verb, key)
+            return write_fits(_pattern_of(target), held["verb"], held["key"], held["content"])
+        return target.planned.point.fits(held["verb"], held["key"])
 
 
 def _pattern_of(target: Target) -> WritePattern:

@@ -45,6 +45,7 @@ class FailedTest(NamedTuple):
 class Faulted(NamedTuple):
     """A fault that was injected before the test ended."""
 
+    scenario: Scenario
     target: Target
     injection: Injection
     records: Sequence[Record]
@@ -84,26 +85,24 @@ def decide_hang(messages: Sequence[Message], failed_tests: int, reaction: Reacti
     return Decision(Shows.UNCLEAR, reason)
 
 
-def has_stopped_early(scenario: Scenario, step: int, ended_ms: float, fault: Faulted) -> bool:
+def has_stopped_early(step: int, ended_ms: float, fault: Faulted) -> bool:
     """Whether a request has failed, and none of the usual ones has followed it in this test."""
     has_failed = fault.target.fault.kills or any(each.injected for each in fault.records)
-    has_failed = has_failed or _has_timed_out(scenario, fault)
-    return has_failed and _course(scenario, step, ended_ms, fault).is_abandoned
+    return (has_failed or _has_timed_out(fault)) and _course(step, ended_ms, fault).is_abandoned
 
 
-def reaction_of(scenario: Scenario, test: FailedTest, fault: Faulted) -> Reaction:
+def reaction_of(test: FailedTest, fault: Faulted) -> Reaction:
     """Return the facts of the trace."""
-    kind, verb = fault.target.fault, fault.target.planned.point.verb
-    course = _course(scenario, test.step, test.ended_ms, fault)
+    scenario, kind, verb = fault.scenario, fault.target.fault, fault.target.planned.point.verb
+    course = _course(test.step, test.ended_ms, fault)
     again, is_write = course.sent_again, verb in WRITES
     is_repeated = course.is_repeated and (is_write or not kind.kills)  # each start reads again
     is_sent_again = is_repeated or (bool(again) and verb not in CLEANS_UP)
     has_failed_request = any(each.injected for each in fault.records) and not kind.kills
     is_own_call = has_failed_request and scenario.is_one_shot and verb not in STREAMS
-    later = [each for each in course.served if each.verb not in CLEANS_UP]
 
     errors = [*kind.errors, *_errors_of_services(scenario, kind)]
-    if kind.takes_time and (_has_timed_out(scenario, fault) or test.ended_ms < fault.over_ms):
+    if kind.takes_time and (_has_timed_out(fault) or test.ended_ms < fault.over_ms):
         errors.append(DEADLINE)
     is_over_at_once = is_sent_again and not kind.takes_time
     return Reaction(
@@ -119,14 +118,14 @@ def reaction_of(scenario: Scenario, test: FailedTest, fault: Faulted) -> Reactio
         is_alone=scenario.is_one_shot,
         waited_s=(test.ended_ms - fault.injection.time_ms) / 1e3,
         needed_s=0.0 if is_over_at_once else fault.injection.lasted_s + BACKOFF_S,
-        doubt=None if is_sent_again and kind.errors else _doubt(scenario, test, fault, later),
+        doubt=None if is_sent_again and kind.errors else _doubt(test, fault, course),
     )
 
 
-def _course(scenario: Scenario, step: int, ended_ms: float, fault: Faulted) -> Course:
+def _course(step: int, ended_ms: float, fault: Faulted) -> Course:
     point, record, clean = fault.target.planned.point, fault.target.record, fault.clean
     own, usual = (
-        [each for each in records if scenario.owners[each.service] == point.service]
+        [each for each in records if fault.scenario.owners[each.service] == point.service]
         for records in (fault.records, clean.records)
     )
     own = [each for each in own if fault.injection.time_ms < each.time_ms < ended_ms]
@@ -137,11 +136,11 @@ def _course(scenario: Scenario, step: int, ended_ms: float, fault: Faulted) -> C
     return Course(point, own, usual, fault.injection.key, record.key)
 
 
-def _has_timed_out(scenario: Scenario, fault: Faulted) -> bool:
+def _has_timed_out(fault: Faulted) -> bool:
     """Whether the program has stopped waiting for the point's request during the fault."""
     return any(
         each.outcome == "cancelled" and fault.injection.time_ms < each.ended_ms < fault.over_ms
-        for each in occurrences(fault.target.planned.point, fault.records, scenario.owners)
+        for each in occurrences(fault.target.planned.point, fault.records, fault.scenario.owners)
     )
 
 
@@ -160,16 +159,15 @@ def _errors_of_services(scenario: Scenario, kind: type[Fault]) -> list[re.Patter
     return [DISCONNECTED, SERVER_ERROR, HTTP_ERROR, UNEXPECTED_STATUS]
 
 
-def _doubt(
-    scenario: Scenario, test: FailedTest, fault: Faulted, later: Sequence[Record]
-) -> str | None:
-    """Return `Reaction.doubt`. `later` has the program's requests since the fault began."""
+def _doubt(test: FailedTest, fault: Faulted, course: Course) -> str | None:
+    """Return `Reaction.doubt`."""
     kind, usual = fault.target.fault, fault.target.record
     if kind.kills:
-        return None if later else "it ended before the service had sent another request"
+        has_sent = any(each.verb not in CLEANS_UP for each in course.served)
+        return None if has_sent else "it ended before the service had sent another request"
     if kind.holds_call and test.ended_ms < fault.over_ms:
         return "it did not wait for the end of the fault"
-    if not scenario.is_one_shot:
+    if not fault.scenario.is_one_shot:
         is_retrying = any(each.injected and each.time_ms > test.ended_ms for each in fault.records)
         return "it ended while the service was still retrying" if is_retrying else None
     if kind.errors:

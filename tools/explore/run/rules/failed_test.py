@@ -38,7 +38,7 @@ def symptom_of(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> S
     """Return how a run has failed. `fault` is None if the test has failed before any."""
     error, title = test.error, scenario.title_of(test.step)
     printed = printed_lines(error.output)
-    reading = _reading(scenario, test, printed, fault)
+    reading = _reading(test, printed, fault)
     shows, lines = reading.shows, reading.lines
     if fault is None and not any(map(is_failure, reading.messages)):
         lines = list(filter(None, printed))[-LAST_LINES:]  # such as a compiler's errors
@@ -69,36 +69,32 @@ def symptom_of(scenario: Scenario, test: FailedTest, fault: Faulted | None) -> S
     )
 
 
-def hidden_failure(scenario: Scenario, test: FailedTest, fault: Faulted) -> tuple[str, ...]:
+def hidden_failure(test: FailedTest, fault: Faulted) -> tuple[str, ...]:
     """Return `Retry.failure` for a step or a program that the user has not declared as a test."""
     printed = printed_lines(test.error.output)
-    if matches := lines_with(scenario.drill.fail_on, printed):
+    if matches := lines_with(fault.scenario.drill.fail_on, printed):
         return (matches[-1],)
-    reaction = reaction_of(scenario, test, fault)
+    reaction = reaction_of(test, fault)
     reaction = reaction._replace(errors=[*reaction.errors, SERVER_ERROR, DEADLINE])
     messages = messages_in(printed, test.usual.lines)
     reading = review(decide(messages, reaction), messages, count_failed(printed), reaction)
     return () if reading.shows is Shows.ERROR else tuple(reading.lines)
 
 
-def skip_reason(
-    scenario: Scenario, step: int, output: Sequence[str], ended_ms: float, fault: Faulted
-) -> str | None:
+def skip_reason(step: int, output: Sequence[str], ended_ms: float, fault: Faulted) -> str | None:
     """Return why a test that has exited with 0 may not have checked anything after the fault."""
     if reports_skip(output, fault.clean.tests.get(step, PassedTest()).lines):
         return "the test was skipped after the fault"
-    if has_stopped_early(scenario, step, ended_ms, fault):
+    if has_stopped_early(step, ended_ms, fault):
         return "the test may have skipped itself: none of the usual requests followed the fault"
     return None
 
 
-def _reading(
-    scenario: Scenario, test: FailedTest, printed: Sequence[str], fault: Faulted | None
-) -> Reading:
+def _reading(test: FailedTest, printed: Sequence[str], fault: Faulted | None) -> Reading:
     messages, failed_tests = messages_in(printed, test.usual.lines), count_failed(printed)
     if fault is None:
         return review(Decision(Shows.WRONG), messages, failed_tests, Reaction())
-    reaction = reaction_of(scenario, test, fault)
+    reaction = reaction_of(test, fault)
     if isinstance(test.error, ExecKilled):  # no words excuse a hang
         decision = decide_hang(messages, failed_tests, reaction)
         reading = review(decide(messages, reaction), messages, failed_tests, reaction)
