@@ -90,9 +90,8 @@ class RunCluster:
     def events(self) -> list[Event]:
         """Return the cluster's events since the run began."""
         with self._reading_events:
-            self._events += self._client.events(
-                since=self._events[-1]["seq"] if self._events else 0
-            )
+            since = self._events[-1]["seq"] if self._events else 0
+            self._events += self._client.events(since=since)
             return list(self._events)
 
     def promises(self, service: str) -> PromisesDocument:

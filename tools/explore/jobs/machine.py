@@ -10,9 +10,8 @@ import os
 import threading
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from conclave.tools.explore.model.clock import Clock
 
@@ -27,8 +26,7 @@ MEMORY_FILES: Final = (
 """A limit, the usage, and the prefix of the keys in memory.stat that include descendants."""
 
 
-@dataclass(frozen=True)
-class _Counters:
+class _Counters(NamedTuple):
     """Cumulative times. `busy_s` is by CPU number, and the others belong to the quota's cgroup."""
 
     at_s: float
@@ -37,10 +35,8 @@ class _Counters:
     throttled_s: float
 
 
-@dataclass(frozen=True)
-class _Sample:
-    began_s: float
-    ended_s: float
+class _Sample(NamedTuple):
+    span_s: float
     load: float
     busy_cpus: float
 
@@ -90,7 +86,7 @@ class Machine:
         # Throttled time counts once for each CPU, however many tasks are queued on it.
         quota_load = (used + throttled) * max(1, load) / self.cpus
         idle = len(self._affinity) - sum(own)
-        sample = _Sample(old.at_s, new.at_s, max(load, quota_load), max(used, self.cpus - idle))
+        sample = _Sample(span_s, max(load, quota_load), max(used, self.cpus - idle))
         with self._lock:
             self._samples.append(sample)
 
@@ -119,7 +115,7 @@ class Machine:
         total = covered_s = 0.0
         with self._lock:
             for sample in reversed(self._samples):
-                span_s = min(sample.ended_s - sample.began_s, last_s - covered_s)
+                span_s = min(sample.span_s, last_s - covered_s)
                 if span_s <= 0:
                     break
                 total += value(sample) * span_s

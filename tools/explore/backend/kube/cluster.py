@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 from collections import Counter
@@ -31,8 +30,7 @@ from conclave.tools.explore.objects.expected import OwnValues
 from conclave.tools.explore.objects.fields import INJECTED_FINALIZERS
 from conclave.tools.explore.objects.store import Store
 from conclave.tools.kube.client import Document
-from conclave.tools.kube.client.client import MERGE, KubeClient
-from conclave.tools.kube.client.kubeconfig import load_kubeconfig
+from conclave.tools.kube.client.client import MERGE
 from conclave.tools.kube.control_plane.files import CUT_OFF, PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER
 from conclave.tools.kube.errors import KubeError, Refused
@@ -156,24 +154,21 @@ class KubeCluster(RunCluster):
             Refused: the API server has refused that.
         """
 
-        async def write(api: KubeClient) -> None:
-            found = (await api.get(path))["metadata"]
+        def write(user: User) -> None:
+            found = user.request("GET", path)["metadata"]
             others = [it for it in found.get("finalizers", ()) if it not in INJECTED_FINALIZERS]
             finalizers = [*first, *others, *last]
             metadata = {"resourceVersion": found["resourceVersion"], "finalizers": finalizers}
-            await api.patch(path, {"metadata": metadata}, MERGE)
+            user.request("PATCH", path, {"metadata": metadata}, MERGE)
 
-        async def write_until_no_conflict() -> None:
-            with closing(KubeClient(load_kubeconfig(self._plane.kube.kubeconfig))) as api:
-                for _ in range(CONFLICTS_MAX):
-                    try:
-                        return await write(api)
-                    except Refused as error:
-                        if error.status != HTTPStatus.CONFLICT:
-                            raise
-                return await write(api)
-
-        asyncio.run(write_until_no_conflict())
+        with closing(User(self._plane.kube.kubeconfig)) as user:  # each thread needs its own
+            for _ in range(CONFLICTS_MAX):
+                try:
+                    return write(user)
+                except Refused as error:
+                    if error.status != HTTPStatus.CONFLICT:
+                        raise
+            return write(user)
 
     # What the programs say.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from http import HTTPStatus
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 from urllib.parse import quote
 
 from conclave.tools.kube.client import Document
@@ -17,6 +17,7 @@ from conclave.tools.kube.errors import Refused
 AS_USER: Final = "?fieldManager=kubectl-explore"
 """An object that only `conclave` has written would count as one of the fake nodes."""
 JSON_PATCH: Final = "application/json-patch+json"
+Content: TypeAlias = Document | list[Document]
 
 
 class User:
@@ -36,21 +37,27 @@ class User:
 
     def create(self, document: Document) -> None:
         """Create an object."""
-        self._request("POST", self._collection(document) + AS_USER, document)
+        self.request("POST", self._collection(document) + AS_USER, document)
 
-    def patch(self, document: Document, patch: Document | list[Document]) -> Document:
+    def patch(self, document: Document, patch: Content) -> Document:
         """Apply a merge patch, or a list as a JSON patch. Returns the stored object."""
         kind = JSON_PATCH if isinstance(patch, list) else MERGE
-        return self._request("PATCH", self._path(document) + AS_USER, patch, kind)
+        return self.request("PATCH", self._path(document) + AS_USER, patch, kind)
 
     def observe_generation(self, workload: Document) -> None:
         """Let a workload's status say that its controller has seen its generation."""
         status = {"observedGeneration": workload["metadata"]["generation"]}
-        self._request("PATCH", f"{self._path(workload)}/status", {"status": status}, MERGE)
+        self.request("PATCH", f"{self._path(workload)}/status", {"status": status}, MERGE)
 
     def delete(self, document: Document) -> None:
         """Begin to delete an object. The garbage collector then deletes those that it owns."""
-        self._request("DELETE", self._path(document), {"propagationPolicy": "Background"})
+        self.request("DELETE", self._path(document), {"propagationPolicy": "Background"})
+
+    def request(
+        self, method: str, path: str, content: Content | None = None, kind: str = "application/json"
+    ) -> Document:
+        """As `KubeClient.request`."""
+        return self._runner.run(self._client().request(method, path, content, kind))
 
     def _path(self, document: Document) -> str:
         return f"{self._collection(document)}/{quote(document['metadata']['name'], safe='')}"
@@ -62,15 +69,6 @@ class User:
         if resource is None:
             raise Refused(HTTPStatus.NOT_FOUND, f"{version} does not serve the kind {kind}")
         return resource.collection(document["metadata"].get("namespace") or None)
-
-    def _request(
-        self,
-        method: str,
-        path: str,
-        content: Document | list[Document] | None = None,
-        kind: str = "application/json",
-    ) -> Document:
-        return self._runner.run(self._client().request(method, path, content, kind))
 
     def _client(self) -> KubeClient:
         self._api = self._api or KubeClient(load_kubeconfig(self._kubeconfig))
