@@ -6,7 +6,7 @@ way in every run, so all runs pass.
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -15,6 +15,9 @@ SignKind: TypeAlias = Literal[
 ]
 """In the order in which they explain each other: a failed connection causes an error in the log.
 `unfinished`: nothing has failed, but the run has ended before the service."""
+
+KEEP_RUNNING: Final = "give the sample's pod templates the annotation conclave/exit-after: 1h"
+"""Fake pods of a job exit after 2 s otherwise."""
 
 
 class StepProgress(msgspec.Struct, frozen=True):

@@ -205,6 +205,15 @@ def test_change_of_a_spec_needs_a_write(now, facts, found):
     assert kinds(end(database()), second) == found
 
 
+def test_change_of_a_finished_job_gets_the_annotation_that_keeps_it_running():
+    second = end(database(2), pod("Succeeded"), step=2, before=[database()], records=[])
+
+    (sign,) = signs_of([end(database()), second], [])
+
+    assert sign.text.endswith("after Pod default/mine has finished")
+    assert "conclave/exit-after" in sign.hint
+
+
 @pytest.mark.parametrize(("watched", "fix"), [("/shop", Fix("namespace", "shop")), ("", None)])
 def test_sample_without_any_reaction_gets_the_watched_namespace(watched, fix):
     watches = [request("watch", f"databases{watched}")]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from conclave.tools.explore.model.panic import Panic
+from conclave.tools.explore.model.progress import KEEP_RUNNING
 from conclave.tools.explore.model.result import Symptom
 from conclave.tools.explore.verdict import reasons
 from conclave.tools.explore.verdict.rule import ATTEMPTS, RunVerdict
@@ -12,7 +13,7 @@ from conclave.tools.explore.verdict.rule import ATTEMPTS, RunVerdict
 NEXT_STEPS: Final = {
     "obstacle": "give the controller what it lacks, with 'images' or in 'setup'",
     "purpose": "check whether the controller does that on purpose",
-    "finished": "keep the pods running: give their template the annotation conclave/exit-after: 1h",
+    "finished": KEEP_RUNNING,
 }
 """By the cause of a doubt."""
 OTHER_RUNS: Final = {

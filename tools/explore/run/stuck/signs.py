@@ -12,7 +12,7 @@ from typing import Final, get_args
 from conclave.cluster.model.trace import KUBERNETES_WRITES
 from conclave.tools.explore.guesses.errors import CONFLICT, SERIOUS_ERROR, STALE_CACHE
 from conclave.tools.explore.model.panic import Panic
-from conclave.tools.explore.model.progress import Fix, Sign, SignKind
+from conclave.tools.explore.model.progress import KEEP_RUNNING, Fix, Sign, SignKind
 from conclave.tools.explore.model.records import resource_of, without_numbers
 from conclave.tools.explore.objects.health import Resource
 from conclave.tools.explore.run.stuck.connections import LATE_HINT, connection_signs
@@ -150,6 +150,8 @@ def _ignored_resources(end: StepEnd) -> Iterator[Sign]:
             yield Sign("no-reaction", end.step, text, hint, Fix("namespace", others[0]))
         elif not is_new:
             hint = f"change a field that the operator uses; {LATE_HINT}"
+            if pod := end.health.finished_pod():
+                text, hint = f"{text}, after {pod} has finished", KEEP_RUNNING
             yield Sign("no-reaction", end.step, text, hint)
 
 
