@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 from math import inf
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -29,13 +29,7 @@ from conclave.tools.explore.jobs.trial import Trial
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.properties import PropertyName
 from conclave.tools.explore.model.records import CHANGES
-from conclave.tools.explore.model.result import (
-    CleanResult,
-    Inconclusive,
-    NothingToTest,
-    RunResult,
-    Symptom,
-)
+from conclave.tools.explore.model.result import CleanResult, Inconclusive, NothingToTest, Symptom
 from conclave.tools.explore.model.start import common_starts
 from conclave.tools.explore.model.waits import GRACE_FRACTION, SHORT_WAIT_S
 from conclave.tools.explore.model.words import first_few
@@ -56,8 +50,6 @@ from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.outcome import LIST, outcome_of, require_selections
 from conclave.tools.explore.report.resume import Origin, hidden_row
 from conclave.tools.explore.report.tally import Listener, Tally
-from conclave.tools.explore.run.control import RunControl
-from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.run.kinds import CleanRun, FirstRun, RunKind
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.verdict.baseline import blocking_rules, first_runs
@@ -65,7 +57,7 @@ from conclave.tools.explore.verdict.confirm import Rules, run_without_fault
 from conclave.tools.explore.verdict.queue.batches import fits_batch
 from conclave.tools.explore.verdict.queue.source import Order
 from conclave.tools.explore.verdict.queue.sweeps import needs_sweeps
-from conclave.tools.explore.verdict.rule import Rule, RunVerdict
+from conclave.tools.explore.verdict.rule import RunVerdict, follow
 from conclave.tools.explore.verdict.schedule import Schedule
 from conclave.tools.explore.verdict.task import Task
 from conclave.tools.scenario.run.secret import secrets_of
@@ -81,15 +73,6 @@ ENDS_HINT: Final = "add an `expect` for the right state; if both are right, `ign
 RUNS_HINT: Final = "and its runner must neither skip it nor use a cached result"
 OVERRUN: Final = "the time is up, but the search goes on to confirm '{}'"
 LATE_BEGIN: Final = "the time was up before the first fault, but a search performs at least one run"
-Some = TypeVar("Some")
-
-
-class _Panicked(Inconclusive):
-    """A clean run has failed, and a controller has panicked or exited in it."""
-
-    def __init__(self, reason: str, hint: str, detail: Sequence[str], run: CleanResult) -> None:
-        super().__init__(reason, hint, detail)
-        self.run = run
 
 
 class Search:
@@ -121,13 +104,13 @@ class Search:
         self._choice = choice
         self._listener = listener or Listener()
         self._secrets = secrets_of(scenario.drill)
-        self._perform = perform
         self._clock = Clock()
         self._began_s = self._ready_s = self._clock.now_s()
         """The beginning of the search, and that of its schedule."""
         self._for_s = inf
         self._allows_head_start = False
         self._clean = CleanResult()
+        self._failed: CleanResult | None = None
         self._command_for = command_for
         self._origin = origin or Origin()
         self._notes = Notes(backend, choice)
@@ -142,7 +125,7 @@ class Search:
         self._rules = Rules(
             backend.clean_runs.count_masked, extra_wait_s, self._accept_reason, scenario.selection
         )
-        self._pool = Pool(backend, self._perform_hidden, machine or Machine())
+        self._pool = Pool(backend, perform, machine or Machine())
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
         self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes, self._left_s)
         self._schedule = Schedule(self._rules, self._take, is_parallel=False)
@@ -192,8 +175,8 @@ class Search:
             with closing(self._pool):
                 try:
                     tally = self._plan()
-                except _Panicked as error:
-                    if only_list or not self._confirms_panic(error.run):
+                except Inconclusive:
+                    if only_list or not self._confirms_panic():
                         raise
                     self._end("found")
                     return self.report
@@ -219,11 +202,6 @@ class Search:
             for text in ends:
                 self._notes.add(f"{text}; {ENDS_HINT}")
 
-    def _perform_hidden(self, backend: Backend, kind: RunKind, control: RunControl) -> RunResult:
-        """Each job has its own value of `${TMPDIR}`, so the job's scenario counts."""
-        run = self._perform(backend, kind, control)
-        return hidden_run(run, secrets_of(backend.scenario.drill))
-
     def _end(self, outcome: SearchOutcome, **fields: Any) -> None:
         self._head = replace(self._head, outcome=outcome, exit_code=EXIT_CODES[outcome], **fields)
 
@@ -241,7 +219,7 @@ class Search:
 
     def _clean_runs(self) -> list[CleanResult]:
         """Perform the clean runs. The first one gets only what all of them have in common."""
-        runs, note = self._follow(first_runs(self._scenario), f"clean run 1 of {CLEAN_RUNS}")
+        runs, note = follow(first_runs(self._scenario), self._perform_clean)
         if note:
             self._notes.add(note)
         progress, stuck = tuple(runs[0].progress), tuple(runs[0].stuck)
@@ -254,8 +232,7 @@ class Search:
             raise Inconclusive("a write is denied without a fault", BLOCKED_HINT, rules)
         for number in range(2, CLEAN_RUNS + 1):
             if len(runs) < number:
-                rule = run_without_fault(CleanRun(clean=first))
-                runs.append(self._follow(rule, f"clean run {number} of {CLEAN_RUNS}"))
+                runs.append(follow(run_without_fault(CleanRun(clean=first)), self._perform_clean))
             self._count_clean(runs[number - 1])
         lasting = set(first.final_checks).intersection(*(each.final_checks for each in runs))
         starts = common_starts([each.usual_starts for each in runs])
@@ -317,8 +294,12 @@ class Search:
         self._tally = Tally(catalog, self._origin, self._notes, self._command_for, self._listener)
         return self._tally
 
-    def _confirms_panic(self, clean: CleanResult) -> bool:
-        """A clean run has failed with a panic. Return whether that is a finding of `alive`."""
+    def _confirms_panic(self) -> bool:
+        """Return whether a clean run has failed with a panic that is a finding of `alive`."""
+        # An exit before the first step is rather a mistake in the scenario.
+        clean = self._failed
+        if not (clean and clean.panics and clean.steps and Alive.name in self._choice.properties):
+            return False
         self._for_s = inf
         self._clean, choice = clean, Choice(has_faults=False, properties=[Alive.name])
         catalog = Catalog(
@@ -337,27 +318,13 @@ class Search:
             if not set(run.log) <= set(detail):
                 detail = [*without_log(detail, run.log), *run.log]
             self._head = replace(self._head, log=run.log)
-            hint = clean_run_hint(self._backend, symptom, run)
-            reason = f"clean run {number}: {symptom.text}"
-            # An exit before the first step is rather a mistake in the scenario.
-            if run.panics and run.steps and Alive.name in self._choice.properties:
-                raise _Panicked(reason, hint, detail, run)
-            raise Inconclusive(reason, hint, detail)
+            self._failed, hint = run, clean_run_hint(self._backend, symptom, run)
+            raise Inconclusive(f"clean run {number}: {symptom.text}", hint, detail)
         self._head = replace(self._head, clean_runs=number)
-
-    def _follow(self, rule: Rule[Some], title: str) -> Some:
-        """Perform the clean runs that a rule asks for, and return its decision."""
-        needed = next(rule)
-        while True:
-            self._listener.running(0, None, title)
-            run = self._perform_clean(needed.kind)
-            try:
-                needed = rule.send(run)
-            except StopIteration as end:
-                return cast("Some", end.value)
 
     def _perform_clean(self, kind: RunKind) -> CleanResult:
         """A failure counts only if the head start cannot have caused it."""
+        self._listener.running(0, None, f"clean run {self._head.clean_runs + 1} of {CLEAN_RUNS}")
         dispatcher, on_step = self._dispatcher, None
         if isinstance(kind, FirstRun):  # it replaces the objects that other runs depend on
             dispatcher.pause_head_start()

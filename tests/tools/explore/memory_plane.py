@@ -255,7 +255,7 @@ class MemoryBackend(ScriptedBackend):
 
     @contextmanager
     def open_run(self):
-        cluster = self._new_cluster(self.scenario, self.clean_runs, self._own_values)
+        cluster = self._new_cluster(self.scenario, self.clean_runs, self.own_values)
         yield cluster
         cluster.close()
 

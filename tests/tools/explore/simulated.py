@@ -542,13 +542,12 @@ class ScriptedBackend(EtcdBackend):
 
     def __init__(self, scenario, workspace):
         super().__init__(scenario, workspace)
-        self._own_values = {}
         self.seconds = []
 
     @contextmanager
     def open_run(self):
         if self.scenario.drill.kubernetes:
-            cluster = ScriptedKube(self.scenario, self.clean_runs, self._own_values)
+            cluster = ScriptedKube(self.scenario, self.clean_runs, self.own_values)
         else:
             cluster = ScriptedCluster(self.scenario)
         cluster.number = len(self.seconds) + 1

@@ -20,6 +20,7 @@ from conclave.tools.explore.backend.runners import runner_variables
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
+from conclave.tools.explore.objects.expected import OwnValues
 from conclave.tools.scenario.plan.service import service_order, settings_of
 from conclave.tools.scenario.plan.validate import validate_new_cluster
 from conclave.tools.scenario.plan.variable import refilled
@@ -39,6 +40,10 @@ class Backend(ABC):
     """
 
     reuses_cluster: ClassVar[bool] = False
+    is_started = True
+    """Whether a run can begin at once."""
+    jobs_obstacle = ""
+    """Why there can be no other job."""
 
     def __init__(
         self, scenario: Scenario, workspace: Workspace, variables: Mapping[str, str]
@@ -50,6 +55,7 @@ class Backend(ABC):
         validate_new_cluster(structs.replace(scenario.drill, setup=()), self.config)
         self.clean_runs = CleanRuns(scenario)
         """What they have shown about the objects of Kubernetes. On etcd, it stays empty."""
+        self.own_values: OwnValues = {}
         self._workspace = workspace
         self._services = list(_service_settings(scenario, self.variables))
 
@@ -58,21 +64,6 @@ class Backend(ABC):
     @abstractmethod
     def sibling(self, workspace: Workspace) -> Backend:
         """Return the back end of another job. It shares what the clean runs have shown."""
-
-    @property
-    def jobs_obstacle(self) -> str | None:
-        """Why there can be no other job."""
-        return None
-
-    @property
-    def has_own_values(self) -> bool:
-        """Whether some of the compared state is different in this job than in the first."""
-        return False
-
-    @property
-    def is_started(self) -> bool:
-        """Whether a run can begin at once."""
-        return True
 
     def start(self) -> None:  # noqa: B027
         """Start what outlives a run. The first run does that too."""

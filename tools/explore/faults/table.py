@@ -71,7 +71,4 @@ def read_fault(word: str) -> FaultName:
         return cast(FaultName, word)
     similar = meant(word, FAULTS)
     question = f"; did you mean {similar!r}?" if similar else ""
-    raise BadRequest(
-        f"unknown fault {word!r}{question}",
-        hint=f"choose from {', '.join(FAULTS)}",
-    )
+    raise BadRequest(f"unknown fault {word!r}{question}", hint=f"choose from {', '.join(FAULTS)}")

@@ -10,31 +10,21 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future
-from contextlib import suppress
 from dataclasses import replace
 from itertools import takewhile
 from math import inf
-from typing import NamedTuple
 
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.explore.jobs.capacity import OVERLOAD, Capacity
 from conclave.tools.explore.jobs.pool import Job, Pool
 from conclave.tools.explore.jobs.shared import SharedFiles
 from conclave.tools.explore.jobs.trial import Trial
-from conclave.tools.explore.model.result import CleanResult, RunResult
+from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.run.kinds import FaultRun, PropertyTest, Repetition, RunKind, is_long
 from conclave.tools.explore.verdict.queue.source import Order
 from conclave.tools.explore.verdict.schedule import Schedule
-
-
-class Active(NamedTuple):
-    """The run of an order."""
-
-    job: Job
-    work: Future[RunResult]
 
 
 class Dispatcher:
@@ -51,7 +41,7 @@ class Dispatcher:
         self._capacity = capacity
         self._notes = notes
         self._left_s = left_s
-        self._active: dict[Order, Active] = {}
+        self._active: dict[Order, Job] = {}
         backend = pool.jobs[0].backend
         self._files = SharedFiles(backend.scenario, backend.variables["TMPDIR"])
         self._reserved: Job | None = None
@@ -103,10 +93,10 @@ class Dispatcher:
 
     def pause_head_start(self) -> None:
         """End its active runs. Their orders are still wanted."""
-        for job, work in self._active.values():
+        for job in self._active.values():
             job.control.end()
-            with suppress(ClusterError):  # its next run shows that again
-                self._pool.result(work)
+        while any(job.is_busy for job in self._active.values()):
+            self._pool.wait()
         self.head_start, self._active = None, {}
 
     def try_jobs(self, trial: Trial) -> bool:
@@ -128,7 +118,7 @@ class Dispatcher:
             self.use_one_job(obstacle)
         return not obstacle
 
-    def use_one_job(self, reason: str | None = None) -> None:
+    def use_one_job(self, reason: str = "") -> None:
         """Remove the other jobs, and add none."""
         if reason and self._capacity.jobs_max > 1:
             self._notes.add(f"the search uses one job: {reason}")
@@ -159,7 +149,7 @@ class Dispatcher:
 
     def _start_next(self, schedule: Schedule, wanted: Sequence[Order]) -> Order | None:
         for obsolete in self._active.keys() - wanted:
-            self._active[obsolete].job.control.end()
+            self._active[obsolete].control.end()
         waiting = [each for each in wanted if each not in self._active]
         if schedule.lacks_job and waiting and not waiting[0].alone:
             self._grow_for_wait()
@@ -170,7 +160,8 @@ class Dispatcher:
         if isinstance(kind, PropertyTest):
             kind = replace(kind, checks_job=not job.is_admitted)
         self._capacity.count_run()
-        self._active[order] = Active(job, self._pool.submit(job, kind))
+        self._pool.submit(job, kind)
+        self._active[order] = job
         self.used.add(job)
         return order
 
@@ -185,7 +176,7 @@ class Dispatcher:
         for order in takewhile(lambda it: not it.alone, waiting):
             # The first job stays free longest, because only it can perform each clean run.
             for job in reversed(free):
-                would_learn_masks = job is not self._pool.jobs[0] and job.backend.has_own_values
+                would_learn_masks = job is not self._pool.jobs[0] and job.backend.own_values
                 fits = job.is_admitted and (
                     isinstance(order.kind, FaultRun) or not would_learn_masks
                 )
@@ -194,8 +185,7 @@ class Dispatcher:
         return None
 
     def _idle_jobs(self) -> list[Job]:
-        taken = {each.job for each in self._active.values()}
-        return [each for each in self._pool.jobs if not (each.is_busy or each in taken)]
+        return [it for it in self._pool.jobs if not (it.is_busy or it in self._active.values())]
 
     def _job_alone(self) -> Job | None:
         """Return the first job once all others are idle, and the machine is calm."""
@@ -231,7 +221,7 @@ class Dispatcher:
         has_work = not waiting or any(isinstance(each.kind, PropertyTest) for each in waiting)
         for job in (each for each in self._idle_jobs() if not each.is_admitted):
             try:
-                run = job.work.result() if job.work else None
+                run = job.result()
             except ClusterError as error:
                 self._give_up(job, error.message)
                 continue
@@ -244,13 +234,13 @@ class Dispatcher:
                 job.is_admitted = True
 
     def _collect_ended(self, schedule: Schedule) -> None:
-        for order in [each for each, active in self._active.items() if active.work.done()]:
+        for order in [each for each, job in self._active.items() if not job.is_busy]:
             self._collect(schedule, order)
 
     def _collect(self, schedule: Schedule, order: Order) -> None:
-        job, work = self._active.pop(order)
+        job = self._active.pop(order)
         try:
-            run = work.result()
+            run = job.result()
         except ClusterError as error:
             if job is self._pool.jobs[0]:
                 raise

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from threading import Event
 from typing import Any, TypeAlias, TypeVar
 
@@ -20,7 +21,9 @@ from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.result import RunResult
 from conclave.tools.explore.model.waits import JOBS_POLL_S
 from conclave.tools.explore.run.control import RunControl
+from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.run.kinds import RunKind
+from conclave.tools.scenario.run.secret import secrets_of
 
 Perform: TypeAlias = Callable[[Backend, RunKind, RunControl], RunResult]
 Some = TypeVar("Some")
@@ -43,6 +46,10 @@ class Job:
     def is_busy(self) -> bool:
         """Whether its thread is at work."""
         return self.work is not None and not self.work.done()
+
+    def result(self) -> Any:
+        """Wait for the result of its last work, or raise that work's exception."""
+        return self.work.result() if self.work else None
 
 
 class Pool:
@@ -76,7 +83,9 @@ class Pool:
             means: those of `RunControl`.
         """
         job.control = control = RunControl(load=self.machine.load, **means)
-        job.work = work = self._spawn(lambda: self._perform(job.backend, kind, control))
+        secrets = secrets_of(job.backend.scenario.drill)  # each job has its own `${TMPDIR}`
+        perform = partial(self._perform, job.backend, kind, control)
+        job.work = work = self._spawn(lambda: hidden_run(perform(), secrets))
         work.add_done_callback(lambda _: control.end())
         return work
 

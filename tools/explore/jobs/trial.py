@@ -81,7 +81,7 @@ class Trial:
             return None
         # The second job may only have other values than the first, such as its port.
         of_second = self._alone(second, replace(self.kind, adopts_values=True))
-        if failure and not of_second and second.backend.has_own_values:
+        if failure and not of_second and second.backend.own_values:
             failure = self._first_failure(self._together(first, second))
         if not (failure or of_second):
             return None

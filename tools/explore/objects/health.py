@@ -154,11 +154,8 @@ class Health:
 
     def finished_pod(self) -> str | None:
         """Return the title of a pod that has run to completion, if the work has ended with it."""
-        pods = (
-            it.document
-            for it in (*self._snapshot.present, *self._snapshot.deleted)
-            if it.kind == POD
-        )
+        objects = *self._snapshot.present, *self._snapshot.deleted
+        pods = (it.document for it in objects if it.kind == POD)
         ended = (it for it in pods if it.get("status", {}).get("phase") in TERMINAL)
         pod = next((it for it in ended if it["spec"].get("restartPolicy") != "Always"), None)
         is_over = not self.new_pods or any(each.has_finished for each in self.resources)

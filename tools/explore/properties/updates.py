@@ -91,14 +91,15 @@ class Updates(Property):
     def check(self, case: Case, seen: Observation) -> Observation:
         if not (seen.is_received or seen.wrong):
             return replace(seen, remark=Remark("stuck", "no service has received the change"))
+        immutable = list(filter(is_immutable, seen.wrong))
+        field = " ".join(immutable[0].place) if immutable else ""
         if seen.wrong and IMMUTABLE.search(seen.trouble.refusal):
-            field = next(map(_place_of, filter(is_immutable, seen.wrong)), None)
             remark = Remark("immutable", field or f"a field: {seen.trouble.refusal}")
             return replace(seen, wrong=(), remark=remark)
-        if immutable := list(filter(is_immutable, seen.wrong)):
+        if immutable:
             blocked = {each.object for each in immutable}
             wrong = [each for each in seen.wrong if each.object not in blocked]
-            seen = replace(seen, wrong=wrong, remark=Remark("immutable", _place_of(immutable[0])))
+            seen = replace(seen, wrong=wrong, remark=Remark("immutable", field))
         return without_kept(seen, partial(is_kept_after_change, case.title, seen.children))
 
     def choice(self, case: Case, seen: Observation, difference: Difference) -> str:
@@ -190,7 +191,3 @@ def _is_rejected(seen: Observation) -> bool:
 
 def _desired(run: Actions, case: Case) -> Document:
     return desired_of(run.find(case.title).document)
-
-
-def _place_of(difference: Difference) -> str:
-    return " ".join(difference.place)

@@ -237,11 +237,7 @@ def _trace(run: RunResult, at_point: Record | None, time_ms: float, hide: Hide) 
     return Trace(
         records=tuple(hidden(each, hide) for each in kept),
         marks=tuple(TraceMark(each.time_ms, each.text) for each in run.marks),
-        point=_index_of(at_point, kept),
+        point=next((place for place, each in enumerate(kept) if each is at_point), None),
         time_ms=time_ms,
         omitted=len(run.records) - len(kept),
     )
-
-
-def _index_of(record: Record | None, records: Sequence[Record]) -> int | None:
-    return next((place for place, each in enumerate(records) if each is record), None)

@@ -3,26 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 from conclave.cluster.host.log_errors import error_excerpt
 
 LOG_LINES: Final = 4
 
 
-class Shown(NamedTuple):
-    """The lines of a failure for a reader."""
-
-    detail: list[str]
-    errors: list[str]
-    """Those of the log."""
-
-
-def detail_and_errors(detail: Sequence[str], log: Sequence[str]) -> Shown:
+def detail_and_errors(detail: Sequence[str], log: Sequence[str]) -> tuple[list[str], list[str]]:
     """Return the detail without the log, and the errors of the log."""
-    own = without_log(detail, log)
     # The detail has the log of a program that has exited or hangs, so its last lines matter too.
-    return Shown(own, error_excerpt(log, LOG_LINES if has_log(detail, log) else 0))
+    return without_log(detail, log), error_excerpt(log, LOG_LINES if has_log(detail, log) else 0)
 
 
 def without_log(detail: Sequence[str], log: Sequence[str]) -> list[str]:

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from conclave.tools.explore.faults.table import FaultName
-from conclave.tools.explore.plan.coverage import LeftOut, Reason
+from conclave.tools.explore.model.records import grouped
+from conclave.tools.explore.plan.coverage import LeftOut
 from conclave.tools.explore.plan.planned_run import RunType
 from conclave.tools.explore.report.document import (
-    EXIT_CODES,
     AcceptResult,
     AcceptState,
     CoveredRuns,
@@ -21,7 +21,7 @@ from conclave.tools.explore.report.document import (
     SearchedTest,
     SearchReport,
 )
-from conclave.tools.explore.report.outcome import LIST
+from conclave.tools.explore.report.outcome import LIST, inconclusive
 
 WORST_FIRST: Final = ("interrupted", "found", "inconclusive", "passed", "listed")
 
@@ -88,11 +88,7 @@ def _deciding_report(parts: Sequence[Part]) -> SearchReport:
     test, report, *_ = min(tested, key=lambda it: WORST_FIRST.index(it.report.outcome))
     unmatched = frozenset.intersection(*(each.unmatched for each in tested))
     if unmatched and not report.exit_code:
-        reason, code = (
-            f"no test that was searched has '{min(unmatched)}'",
-            EXIT_CODES["inconclusive"],
-        )
-        return replace(report, outcome="inconclusive", exit_code=code, reason=reason, hint=LIST)
+        return inconclusive(report, f"no test that was searched has '{min(unmatched)}'", LIST)
     return replace(report, reason=report.reason and f"{test}: {report.reason}")
 
 
@@ -104,18 +100,12 @@ def _notes(parts: Sequence[Part]) -> Iterator[tuple[str, bool]]:
             yield text if is_common else f"{test}: {text}", text in report.minor_notes
 
 
-def _left_out(reports: Sequence[SearchReport]) -> Iterable[LeftOut]:
-    sums = dict[Reason, LeftOut]()
-    for report in reports:
-        for each in report.left_out:
-            known = sums.get(each.reason, replace(each, count=0, changes=0))
-            sums[each.reason] = replace(
-                each,
-                count=known.count + each.count,
-                changes=known.changes + each.changes,
-                writes=tuple(dict.fromkeys((*known.writes, *each.writes))),
-            )
-    return sums.values()
+def _left_out(reports: Sequence[SearchReport]) -> Iterator[LeftOut]:
+    entries = (each for report in reports for each in report.left_out)
+    for same in grouped(entries, lambda it: it.reason).values():
+        count, changes = sum(it.count for it in same), sum(it.changes for it in same)
+        writes = tuple(dict.fromkeys(write for it in same for write in it.writes))
+        yield replace(same[-1], count=count, changes=changes, writes=writes)
 
 
 def _covered(reports: Sequence[SearchReport]) -> list[CoveredRuns]:

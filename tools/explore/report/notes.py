@@ -164,25 +164,23 @@ class Notes:
         elif has_passed:
             self._retries[retry.identity].append((name, retry))
 
-    def take_passed(self, planned: PlannedRun, run: FaultResult) -> None:
+    def take_passed(self, title: str, run: FaultResult) -> None:
         """Take the run that has let a fault pass."""
         if run.symptom:
-            self._runs[f"{run.symptom.text} in", EXPLAINED].append(str(planned))
+            self._runs[f"{run.symptom.text} in", EXPLAINED].append(title)
         for text in missing_rules(run.records):
-            self._denied[text].append(str(planned))
+            self._denied[text].append(title)
         if run.injection and run.injection.shortfall:
-            self._runs["in", f", {run.injection.shortfall}"].append(str(planned))
+            self._runs["in", f", {run.injection.shortfall}"].append(title)
         for replica in run.silent:
-            self._runs[f"{replica} sent no request after its restart in", SILENT].append(
-                str(planned)
-            )
+            self._runs[f"{replica} sent no request after its restart in", SILENT].append(title)
         for deviation in run.deviations:
-            self._deviations[deviation].append(str(planned))
+            self._deviations[deviation].append(title)
         failed = {each.step for each in run.failed_retries}
         for retry in run.retries:
-            self._take_retry(str(planned), retry, has_passed=retry.step not in failed)
+            self._take_retry(title, retry, has_passed=retry.step not in failed)
         for name, length_ms in run.two_leaders_ms.items():
-            self._two_leaders[name].append((length_ms, str(planned)))
+            self._two_leaders[name].append((length_ms, title))
 
     def take_failed_sweeps(self, tasks: Sequence[Task]) -> None:
         """Note the failures of sweeps that no run with one fault explains."""
@@ -226,17 +224,15 @@ class Notes:
         if target in self._taken:
             return
         self._taken.add(target)
-        planned = target.planned
+        title = str(target.planned)
         if run.symptom and run.symptom.kind == "unknown":
             for retry in run.retries:
-                self._take_retry(str(planned), retry, has_passed=False)
+                self._take_retry(title, retry, has_passed=False)
         for name in {self._scenario.owners[each.replica] for each in run.exits}:
             if self._scenario.drill.services[name].restart is None:
-                self._runs[f"{name} exited on its own and was restarted in", EXITS].append(
-                    str(planned)
-                )
-        for title, found, usual in run.creations:
-            self._creations[title].append((str(planned), found, usual))
+                self._runs[f"{name} exited on its own and was restarted in", EXITS].append(title)
+        for created, found, usual in run.creations:
+            self._creations[created].append((title, found, usual))
 
     def collected(self, clean: CleanResult, rows: Sequence[RunRow] = ()) -> list[Note]:
         """Return all notes so far."""

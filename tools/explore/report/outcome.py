@@ -127,8 +127,13 @@ def with_min_coverage(report: SearchReport, least: MinCoverage) -> SearchReport:
     if report.outcome != "passed" or tried >= due:
         return report
     reason = f"{tried} of {len(rows)} fields and faults were tried, but --min-coverage needs {due}"
+    return inconclusive(report, reason, MORE_TIME)
+
+
+def inconclusive(report: SearchReport, reason: str, hint: str) -> SearchReport:
+    """Return a report with that outcome."""
     code = EXIT_CODES["inconclusive"]
-    return replace(report, outcome="inconclusive", exit_code=code, reason=reason, hint=MORE_TIME)
+    return replace(report, outcome="inconclusive", exit_code=code, reason=reason, hint=hint)
 
 
 def _gone(row: RunRow, now: str) -> str:

@@ -58,11 +58,17 @@ def hidden_row(row: RunRow, hide: Hide) -> RunRow:
     )
 
 
+def taken_over(row: RunRow, origin: Origin, hide: Hide, finding: int = 0) -> RunRow:
+    """Return an earlier result as a row of this search."""
+    changed = row.program_digest != origin.program_digest
+    return replace(hidden_row(row, hide), taken_over=True, program_changed=changed, finding=finding)
+
+
 class EarlierResults:
     """The rows with which a search begins."""
 
     def __init__(self, origin: Origin, catalog: Catalog, acceptance: Acceptance) -> None:
-        self._program_digest = origin.program_digest
+        self._origin = origin
         self._acceptance = acceptance
         self._must_be_alive = Alive.name in catalog.scenario.properties
         self._with_choices = catalog.scenario.selection.with_choices
@@ -119,10 +125,7 @@ class EarlierResults:
         is_strict_now = row.outcome == "choice" and row.fault not in self._with_choices
         if is_strict_now or (self._must_be_alive and row.outcome == "passed" and row.panics):
             return RunRow(name=row.name, fault=row.fault, point=row.point)
-        changed = row.program_digest != self._program_digest
-        row = replace(
-            hidden_row(row, self._hide), taken_over=True, program_changed=changed, finding=0
-        )
+        row = taken_over(row, self._origin, self._hide)
         if row.outcome not in ("failed", "suspect", "accepted", "unclear"):
             return row
         if entries := self._acceptance.entries_for(row.planned, row.symptom, row.short_symptom):

@@ -218,7 +218,7 @@ class Tally:
             entries = proposed_entries([row], pattern_of([row.symptom]), UNCLEAR_REASON)
             self.rows[planned] = replace(row, accept=entries)
         for run in verdict.passed:
-            self._notes.take_passed(planned, run)
+            self._notes.take_passed(str(planned), run)
         if verdict.passed and task.discarded and task.discarded.outcome == "flaky":
             self._notes.take_disturbed(planned, reason_text(task.discarded, is_of_property=False))
         if verdict.evidence is not None:

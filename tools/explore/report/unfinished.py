@@ -11,8 +11,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave.tools.explore.report.accept import without_hashes
-from conclave.tools.explore.report.document import Finding, RunRow, SearchReport
-from conclave.tools.explore.report.resume import Origin, hidden_row
+from conclave.tools.explore.report.document import Finding, SearchReport
+from conclave.tools.explore.report.resume import Origin, taken_over
 from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
 
 NAMES: Final = ("run", "command", "regression_command", "property")
@@ -24,36 +24,28 @@ def with_earlier_results(report: SearchReport, origin: Origin, hide: Hide) -> Se
     earlier = {row.title: row for row in origin.rows}
     listed = {row.title: row for row in report.runs}
     rows = {row.title: replace(row, finding=0) for row in report.other_runs} | listed
-    rows |= {it: _kept(row, origin, hide) for it, row in earlier.items() if it not in rows}
+    rows |= {it: taken_over(row, origin, hide) for it, row in earlier.items() if it not in rows}
     findings = {each.number: each for each in report.findings}
-    waiting = {it: old for it, old in origin.findings.items() if _lacks_verdict(rows[it])}
+    failed = (it for it in origin.findings if rows[it].outcome in ("suspect", "failed"))
+    waiting = {it: origin.findings[it] for it in failed if not rows[it].finding}
     for title, old in waiting.items():
         if rows[title].name == old.run:
             number = 1 + max(findings, default=0)
             findings[number] = replace(_hidden(old, hide), number=number, also=())
-            rows[title] = _kept(earlier[title], origin, hide, number)
+            rows[title] = taken_over(earlier[title], origin, hide, number)
     # The other runs of a finding were never confirmed, so they depend on the one that was.
     for title, old in waiting.items():
         row = rows[title]
         confirmed = rows.get(replace(row, name=old.run).title, row)
         if not row.finding and (number := confirmed.finding):
             findings[number] = replace(findings[number], also=(*findings[number].also, row.name))
-            rows[title] = _kept(earlier[title], origin, hide, number)
+            rows[title] = taken_over(earlier[title], origin, hide, number)
     return replace(
         report,
         runs=tuple(rows[title] for title in listed),
         other_runs=tuple(row for title, row in rows.items() if title not in listed),
         findings=tuple(findings.values()),
     )
-
-
-def _lacks_verdict(row: RunRow) -> bool:
-    return row.outcome in ("suspect", "failed") and not row.finding
-
-
-def _kept(row: RunRow, origin: Origin, hide: Hide, finding: int = 0) -> RunRow:
-    changed = row.program_digest != origin.program_digest
-    return replace(hidden_row(row, hide), taken_over=True, program_changed=changed, finding=finding)
 
 
 def _hidden(finding: Finding, hide: Hide) -> Finding:

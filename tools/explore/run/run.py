@@ -378,15 +378,16 @@ class Run:
                 self._injector.await_end()
             with suppress(ClusterError):
                 self._cluster.release_trap()
+
+        def has_passed(moment_s: float) -> bool:
+            return self._clock.now_s() > moment_s
+
         for step in self._scenario.drill.always:
             end_s = self._clock.now_s() + step.longest_ms() / 1e3
             with suppress(ClusterError):
-                self._cluster.attempt(step, partial(self._has_passed, end_s))
+                self._cluster.attempt(step, partial(has_passed, end_s))
         with suppress(ClusterError):  # the end of the cluster kills them
             self._cluster.stop_all()
-
-    def _has_passed(self, moment_s: float) -> bool:
-        return self._clock.now_s() > moment_s
 
     # The result.
 

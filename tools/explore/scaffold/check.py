@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import closing, suppress
+from functools import partial
 from typing import Final
 
 from conclave.cluster.model.errors import ClusterError
@@ -15,6 +16,7 @@ from conclave.tools.explore.run.hidden import hidden_run
 from conclave.tools.explore.run.run import perform_run
 from conclave.tools.explore.scaffold.draft import Draft
 from conclave.tools.explore.verdict.baseline import first_runs
+from conclave.tools.explore.verdict.rule import follow
 from conclave.tools.scenario.plan.file import read_drill
 from conclave.tools.scenario.run.secret import secrets_of
 
@@ -43,21 +45,10 @@ def checked(draft: Draft, say: Callable[[str], None]) -> tuple[Draft, CleanResul
 
 def _clean_run(draft: Draft) -> CleanResult:
     try:
-        return _first_run(draft)
+        with open_workspace() as workspace:
+            scenario = from_drill(read_drill(draft.text(), "draft", workspace.file_variables()), {})
+            with closing(backend_for(scenario, workspace)) as backend:
+                first = follow(first_runs(scenario), partial(perform_run, backend)).runs[0]
+                return hidden_run(first, secrets_of(scenario.drill))
     except ClusterError as error:
         return CleanResult(symptom=Symptom("unknown", error.message))
-
-
-def _first_run(draft: Draft) -> CleanResult:
-    with open_workspace() as workspace:
-        scenario = from_drill(read_drill(draft.text(), "draft", workspace.file_variables()), {})
-        rule = first_runs(scenario)
-        needed = next(rule)
-        with closing(backend_for(scenario, workspace)) as backend:
-            while True:
-                run = hidden_run(perform_run(backend, needed.kind), secrets_of(scenario.drill))
-                try:
-                    needed = rule.send(run)
-                except StopIteration as end:
-                    first: CleanResult = end.value.runs[0]
-                    return first

@@ -97,7 +97,8 @@ class CaseRules:
         is_known = self._findings.known(first) or first.identity in self._unclear
         wait = Wait.SHORT if is_known else Wait.LONG
         second = yield from self._repeat(replace(test, wait=wait))
-        if wait is Wait.SHORT and not self._is_known(second):
+        is_new = isinstance(second, Suspect) and not self._findings.known(second.symptom)
+        if wait is Wait.SHORT and is_new:
             second = yield from self._repeat(replace(test, wait=Wait.LONG))
         if isinstance(second, Suspect):
             return (yield from self._third_run(test, first, second.evidence))
@@ -114,10 +115,6 @@ class CaseRules:
         """Return the verdict of a suspect that needs no run, because its cause is a finding."""
         symptom = suspect.symptom
         return None if BY_NAME[symptom.kind].needs_reaction else self._findings.known(symptom)
-
-    def _is_known(self, decision: Decision) -> bool:
-        """Whether it is a verdict, or has the symptom of a finding."""
-        return isinstance(decision, RunVerdict) or bool(self._findings.known(decision.symptom))
 
     def _third_run(self, test: PropertyTest, first: Symptom, second: Evidence) -> Rule[RunVerdict]:
         symptom = second.symptom

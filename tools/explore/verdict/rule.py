@@ -4,8 +4,8 @@ decision. `confirm` has the rules of faults, and `cases` those of properties.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Sequence
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
+from collections.abc import Callable, Generator, Sequence
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeAlias, TypeVar, cast
 
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.model.result import (
@@ -105,6 +105,16 @@ class TaskRules(Protocol):
     def confirm(self, suspect: Suspect[Any]) -> Rule[RunVerdict | Suspect[Any]]: ...
     def joined(self, suspect: Suspect[Any]) -> RunVerdict | None: ...
     def confirmation_s(self, suspect: Suspect[Any]) -> float: ...
+
+
+def follow(rule: Rule[Decision], perform: Callable[[RunKind], RunResult]) -> Decision:
+    """Perform the runs of a rule one after the other, and return its decision."""
+    try:
+        needed = next(rule)
+        while True:
+            needed = rule.send(perform(needed.kind))
+    except StopIteration as end:
+        return cast("Decision", end.value)
 
 
 def untested(symptom: Symptom | None, injection: Injection | None = None) -> RunVerdict:

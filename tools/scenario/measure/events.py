@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from math import inf
 from typing import Any, NamedTuple
 
@@ -17,14 +17,18 @@ class PauseSpan(NamedTuple):
     ended_ms: float
 
 
-def pauses_of(events: Iterable[Mapping[str, Any]]) -> list[PauseSpan]:
+def pauses_of(
+    events: Iterable[Mapping[str, Any]],
+    begin: str = "service.paused",
+    ends: Collection[str] = Pause.end_events,
+) -> list[PauseSpan]:
     """Return the times in which services were paused. The events have `at_ms`."""
     pauses, since_ms = [], dict[str, float]()
     for event in events:
         name = event.get("node", "")
-        if event["type"] == "service.paused":
+        if event["type"] == begin:
             since_ms.setdefault(name, event["at_ms"])
-        elif event["type"] in Pause.end_events and name in since_ms:
+        elif event["type"] in ends and name in since_ms:
             pauses.append(PauseSpan(name, since_ms.pop(name), event["at_ms"]))
     return [*pauses, *(PauseSpan(name, at_ms, inf) for name, at_ms in since_ms.items())]
 

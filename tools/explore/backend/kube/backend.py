@@ -21,7 +21,6 @@ from conclave.tools.explore.backend.runners import uses_envtest
 from conclave.tools.explore.backend.workspace import Workspace
 from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.explore.model.scenario import ONE_NODE, Function, Scenario
-from conclave.tools.explore.objects.expected import OwnValues
 from conclave.tools.kube.manifests.prepare import Manifests
 from conclave.tools.kube.stand_in.namespaces import refusal
 from conclave.tools.scenario.plan.drill import KubernetesPlan
@@ -31,6 +30,9 @@ from conclave.tools.scenario.run.manifests import installing, read_manifests, st
 
 ALONE_TICK_MS: Final = 50
 """A single node has no follower that needs frequent heartbeats."""
+OF_FUNCTION: Final = (
+    "a step that is a function uses the test's control plane; write it as a command"
+)
 ONLY_API_SERVER: Final = (
     "the test uses envtest, so only the API server runs; for a whole control plane, write"
     " 'kubernetes: {controllers: true}' in a file"
@@ -46,6 +48,7 @@ class KubeBackend(Backend):
     """
 
     reuses_cluster = True
+    is_started = False
 
     def __init__(
         self,
@@ -73,7 +76,6 @@ class KubeBackend(Backend):
         else:
             self._manifests, self.clean_runs = first._manifests, first.clean_runs
         self._stand_in_notes = dict[str, None]()
-        self._own_values: OwnValues = {}
         self._own_config = self._new_config()
         if scenario.drill.cluster == ONE_NODE:
             self._own_config = replace(self._own_config, tick_ms=ALONE_TICK_MS)
@@ -81,27 +83,14 @@ class KubeBackend(Backend):
         self._plane: ControlPlane | None = None
         self._exits = ExitStack()
         self._after_restore = ExitStack()
+        drill = scenario.drill
+        if any(isinstance(each, Function) for each in (*drill.setup, *drill.steps)):
+            self.jobs_obstacle = OF_FUNCTION
+        elif any(each.deployment for each in drill.services.values()):
+            self.jobs_obstacle = refusal()
 
     def sibling(self, workspace: Workspace) -> Backend:
         return KubeBackend(self._scenario_in(workspace), workspace, self._plan, None, self)
-
-    @property
-    def jobs_obstacle(self) -> str | None:
-        steps = *self.scenario.drill.setup, *self.scenario.drill.steps
-        if any(isinstance(each, Function) for each in steps):
-            return "a step that is a function uses the test's control plane; write it as a command"
-        has_stand_in = any(each.deployment for each in self.scenario.drill.services.values())
-        if has_stand_in and (reason := refusal()):
-            return reason
-        return None
-
-    @property
-    def has_own_values(self) -> bool:
-        return bool(self._own_values)
-
-    @property
-    def is_started(self) -> bool:
-        return self._plane is not None
 
     def start(self) -> None:
         if self.is_started:
@@ -119,7 +108,7 @@ class KubeBackend(Backend):
             # This runs no code of the user, so it need not wait for the job's first run.
             self._workspace.renew()
             plane.set_up(lambda: None)
-        self._plane = plane
+        self._plane, self.is_started = plane, True
 
     def interrupt_start(self) -> None:
         if not self.is_started and self._lent is None:
@@ -137,7 +126,7 @@ class KubeBackend(Backend):
         assert self._plane is not None
         client = self._plane.begin_run()
         cluster = KubeCluster(
-            self.scenario, client, self.variables, self._plane, self.clean_runs, self._own_values
+            self.scenario, client, self.variables, self._plane, self.clean_runs, self.own_values
         )
         with closing(cluster):
             yield cluster

@@ -184,10 +184,10 @@ def _case_lines(detail: Iterable[str], paint: Paint) -> Iterator[str]:
 
 def _failure_lines(detail: Sequence[str], log: Sequence[str], name: str, paint: Paint) -> list[str]:
     columns, lines = columns_of(paint), list[str]()
-    shown = detail_and_errors(detail, log)
-    for line in shown.detail:
+    own, errors = detail_and_errors(detail, log)
+    for line in own:
         lines += fitted(without_fields(line) if width(line) > columns else line, columns, "  ")
-    return [*lines, *_log_lines(shown.errors, name, paint)]
+    return [*lines, *_log_lines(errors, name, paint)]
 
 
 def _log_lines(log: Iterable[str], name: str, paint: Paint) -> Iterator[str]:

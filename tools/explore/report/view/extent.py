@@ -20,18 +20,17 @@ def partial_text(report: SearchReport) -> str | None:
     whole = sum(it.runs for it in report.covered)
     if left := sum(each.outcome == "left" for each in report.tests):
         return f"partial search, {left} of {len(report.tests)} tests not started"
+    text = f"partial search, {done} of {whole} runs"
     if report.has_tried_nothing:
-        return f"partial search, {done} of {whole} runs; {NOTHING_TRIED}"
+        return f"{text}; {NOTHING_TRIED}"
     if done == whole:
         return None
     lacking = [it for it in report.covered if it.performed < it.runs]
-    steps, faults = {it.step for it in lacking}, {it.fault for it in lacking}
-    begun_steps = {it.step for it in report.covered if it.performed}
-    begun_faults = {it.fault for it in report.covered if it.performed}
-    text = f"partial search, {done} of {whole} runs"
+    steps = {it.step for it in lacking} & {it.step for it in report.covered if it.performed}
+    faults = {it.fault for it in lacking} & {it.fault for it in report.covered if it.performed}
     if untouched := untouched_parts(report):
         text += f"; not covered: {', '.join(untouched)}"
-    if begun := [*_steps(steps & begun_steps), *sorted(faults & begun_faults)]:
+    if begun := [*_steps(steps), *sorted(faults)]:
         text += f"; partly covered: {', '.join(begun)}"
     return text
 

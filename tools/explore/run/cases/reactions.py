@@ -77,6 +77,7 @@ class Reactions:
         """Names the step that the actions follow."""
         self._starts = starts
         self._clean = cluster.clean_runs
+        self.titles = cluster.clean_runs.titles
         self._after = kind.cases[0].after
         self._observer = Observer(cluster)
         self._troubles: Troubles | None = None
@@ -155,10 +156,6 @@ class Reactions:
     def snapshot(self) -> Snapshot:
         """Return all objects."""
         return self.cluster.store.snapshot()
-
-    def titles(self, snapshot: Snapshot) -> Callable[[Stored], str]:
-        """Return the function that names the objects of a snapshot."""
-        return self._clean.titles(snapshot)
 
     def find(self, title: str) -> Stored:
         """Return the present object with a title.

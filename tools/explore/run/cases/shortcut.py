@@ -161,14 +161,10 @@ class Shortcut:
     def _has_changed_child(self, revision: int) -> bool:
         """Whether a service has changed more than a status since a revision."""
         new = (each for each in self._cluster.records() if each.time_ms >= self._changed_ms)
-        return not all(map(_is_of_status, real_changes(new, revision)))
+        return not all(each.key.endswith("/status") for each in real_changes(new, revision))
 
 
 def _may_be_loop(records: list[Record]) -> bool:
     """A client's rate limit may have paused a loop."""
     changes = Counter(each.key for each in real_changes(records))
     return max(changes.values(), default=0) >= LOOP_MIN / 2
-
-
-def _is_of_status(record: Record) -> bool:
-    return record.key.endswith("/status")

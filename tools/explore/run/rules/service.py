@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from enum import Enum, auto
-from math import inf
 
 from conclave.cluster.model.document import Event, Exit, PromisesDocument, ServiceDocument
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import LED_MS, STEADY_LEADER_CHECKS, STEADY_LEADER_S
-from conclave.tools.scenario.measure.events import PauseSpan, pauses_of
+from conclave.tools.scenario.measure.events import pauses_of
 from conclave.tools.scenario.measure.leaders import PromiseRun, without_pauses
 from conclave.tools.scenario.plan.service import ServicePlan
 
@@ -62,8 +61,10 @@ def counted_answers(found: PromisesDocument, events: Sequence[Event], ttl_s: flo
     """
     leads = tuple((each, sent, known, yes) for each, sent, known, yes in found["leads"])
     timeouts = tuple((each, at_ms) for each, at_ms in found["timeouts"])
-    excused = list(_downtimes(events))
-    for pause in pauses_of([{**each, "at_ms": each["t_ms"]} for each in events]):
+    timed = [{**each, "at_ms": each["t_ms"]} for each in events]
+    # A check that does not need the process may say that a dead replica leads.
+    excused = pauses_of(timed, "service.exited", ["service.ready"])
+    for pause in pauses_of(timed):
         has_led = any(
             yes and replica == pause.replica and 0 <= pause.began_ms - known_ms < LED_MS
             for replica, _, known_ms, yes in leads
@@ -71,14 +72,3 @@ def counted_answers(found: PromisesDocument, events: Sequence[Event], ttl_s: flo
         grace_ms = 1e3 * ttl_s if has_led else 0.0
         excused.append(pause._replace(ended_ms=pause.ended_ms + grace_ms))
     return without_pauses(PromiseRun(leads=leads, timeouts=timeouts), excused)
-
-
-def _downtimes(events: Sequence[Event]) -> Iterator[PauseSpan]:
-    """A check that does not need the process may say that a dead replica leads."""
-    since_ms = dict[str, float]()
-    for event in events:
-        if event["type"] == "service.exited":
-            since_ms.setdefault(event["node"], event["t_ms"])
-        elif event["type"] == "service.ready" and event["node"] in since_ms:
-            yield PauseSpan(event["node"], since_ms.pop(event["node"]), event["t_ms"])
-    yield from (PauseSpan(name, at_ms, inf) for name, at_ms in since_ms.items())

@@ -46,10 +46,8 @@ class Shares:
         """
         if room.left_s == inf:
             return (share == OF_FAULTS,)
-        used_s = self._used_s[share] + active * room.run_s
-        return used_s / (PRESSING_WEIGHT if is_pressing else WEIGHTS[share]), [*WEIGHTS].index(
-            share
-        )
+        weight = PRESSING_WEIGHT if is_pressing else WEIGHTS[share]
+        return (self._used_s[share] + active * room.run_s) / weight, [*WEIGHTS].index(share)
 
 
 def fraction_of_faults(tasks: Iterable[Task]) -> float:
