@@ -21,7 +21,7 @@ from conclave.tools.explore.properties.differences import (
 )
 from conclave.tools.explore.properties.sums import loses_words, replaces_value
 
-FULL_WORTH: Final = 32
+FULL_WORTH: Final = 16
 """A creation of this `worth_of` does not wait for further changes."""
 RISKY_WORTH: Final = 4
 """The most common bugs are an ignored change, and a child that a change should add or remove."""
@@ -100,6 +100,11 @@ class Change:
         return self.previous is not None and self.previous.is_surprise
 
     @property
+    def is_suspicious(self) -> bool:
+        """Whether it may well show a bug. Its creation does not wait for further changes."""
+        return self.follows_surprise or self.looks_wrong
+
+    @property
     def is_declined(self) -> bool:
         """Whether the controller has only complained."""
         return bool(self.after.trouble.complaints) and not self.effect
@@ -107,11 +112,8 @@ class Change:
     @property
     def worth(self) -> int:
         """How much its creation is likely to show, compared with that of a usual change."""
-        if self.follows_surprise or self.looks_wrong:
-            return FULL_WORTH
-        if self.is_declined:
-            return 0
-        return RISKY_WORTH if self.is_special or not self.effect else 1
+        is_risky = self.is_suspicious or self.is_special or not self.effect
+        return 0 if self.is_declined else RISKY_WORTH if is_risky else 1
 
     @cached_property
     def group(self) -> object:

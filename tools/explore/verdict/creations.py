@@ -216,7 +216,8 @@ def _split(changes: Sequence[Change], places: Collection[Place], text: str) -> N
     near = [it for it in changes if not it.effect.isdisjoint(places)]
     likely = min(filter(None, (named, near, changes)), key=len)
     parts: Sequence[Sequence[Change]] = [[each] for each in likely]
-    if len(likely) > FEW:
+    if len(likely) > FEW:  # alternatives exclude each other, so fields of one parent stay together
+        likely = sorted(likely, key=lambda it: str(it.patch))
         parts = likely[: len(likely) // 2], likely[len(likely) // 2 :]
     for part in parts:
         identity = object()

@@ -74,7 +74,6 @@ class CaseSurvey:
         self._doubts: dict[Case, _Doubt] = {}
         self._misled_batches = set[Case]()
         self._decided: dict[Case, Decision] = {}
-        self._concluded = 0
 
     def batch(self, tests: Sequence[PropertyTest], for_s: float = BATCH_S) -> Rule[None]:
         """Perform the cases of several tests in one run. It may reach only the first."""
@@ -91,12 +90,11 @@ class CaseSurvey:
         """Return the creations for the cases that are not busy, the most useful first."""
         free = (it.field for case, it in self._open.items() if case not in busy)
         by_change = {change: it for it in free if (change := it.next_change)}
-        enough = min(FULL_WORTH, FULL_WORTH // 2 + self._concluded)  # the first results come sooner
         found = list[FollowUp]()
         for group in groups_of(by_change):
             fields = [by_change[each] for each in group]
-            cases = [each.case for each in fields]
-            found.append(FollowUp(cases, self._create(fields), can_wait=worth_of(group) < enough))
+            can_wait = worth_of(group) < FULL_WORTH and not any(it.is_suspicious for it in group)
+            found.append(FollowUp([each.case for each in fields], self._create(fields), can_wait))
         return found
 
     def needs_follow_up(self, case: Case) -> bool:
@@ -159,7 +157,6 @@ class CaseSurvey:
         if doubt and _has_passed(decision) and not _has_passed(doubt.decision):
             self._misled_batches.add(doubt.batch)
         self._decided[case] = decision
-        self._concluded += 1
 
 
 def observations_of(test: PropertyTest, run: PropertyResult) -> Sequence[Sequence[Observation]]:

@@ -21,6 +21,7 @@ from conclave.tools.explore.model.result import PropertyResult, Symptom
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.run.kinds import Creation, FaultRun, PropertyTest, Sweep, is_long
+from conclave.tools.explore.verdict.change import FULL_WORTH
 from conclave.tools.explore.verdict.queue.shares import WEIGHTS
 from conclave.tools.explore.verdict.queue.source import Purpose
 from conclave.tools.explore.verdict.task import OF_FAULTS, Task
@@ -187,7 +188,7 @@ def test_batches_share_their_creations():
 
     sizes = [len(it.tasks) for it in search.runs if isinstance(it.kind, Creation)]
     assert search.decided("updates") == 300
-    assert sum(sizes) / len(sizes) > CASES_PER_RUN
+    assert sum(sizes) / len(sizes) > FULL_WORTH
 
 
 @pytest.mark.parametrize("jobs", [1, 2, 3])
@@ -228,7 +229,7 @@ def test_fields_get_most_of_a_time_limit():
     used_s = Counter()
     for order, (began_s, ended_s) in runs.items():
         used_s[order.task.share] += ended_s - began_s
-    assert 4 < used_s["updates"] / used_s[OF_FAULTS] < 6
+    assert 3 < used_s["updates"] / used_s[OF_FAULTS] < 6
 
 
 def test_crashes_of_the_first_step_may_exceed_the_share_of_the_faults():

@@ -2,9 +2,9 @@
 
 Unlike a sweep, a batch decides its tasks: each case has its own actions, and its own observations.
 
-A creation takes as long for many fields as for one. So while further batches can begin, at most one
-is active, and a small one waits for more fields. The last batches end early enough for all jobs to
-perform the remaining creations. If the fields are slow, a batch adds too few to wait for them.
+A creation takes as long for many fields as for one. So while further batches can begin, a small one
+waits for more fields. The others precede the next batch, because a field that lacks its creation at
+the time limit is lost. If the fields are slow, a batch adds too few to wait for them.
 """
 
 from __future__ import annotations
@@ -135,10 +135,9 @@ class Batches:
             batch, rule = self._next_batch(room, len(creations))
             yield batch, rule
             if batch.fits(room) and fmean(self._case_times_s or [0.0]) <= SLOW_S:
-                is_creating = any(isinstance(it.kind, Creation) for it in self._under_way)
-                creations = [it for it in creations if not (is_creating or it.can_wait)]
-        for follow_up in (*self._survey.second_tries(busy), *creations[:1]):
-            tasks, rule = _by_place(self._undecided[it] for it in follow_up.cases), follow_up.rule
+                creations = [each for each in creations if not each.can_wait]
+        for cases, rule, _ in (*self._survey.second_tries(busy), *creations[:1]):
+            tasks = sorted((self._undecided[it] for it in cases), key=lambda task: task.place)
             yield Order(self, tasks, next(rule).kind, Purpose.FOLLOW_UP), rule
 
     def _next_batch(self, room: Room, due_creations: int) -> tuple[Order, Rule[None]]:
@@ -164,10 +163,6 @@ def _parents_of(task: Task) -> list[str]:
     """Return `spec` and `spec.exporter` for the field `spec.exporter.port`."""
     field = _case_of(task).field
     return list(accumulate(field.name.split(".")[:-1], "{}.{}".format)) if field else []
-
-
-def _by_place(tasks: Iterable[Task]) -> list[Task]:
-    return sorted(tasks, key=lambda task: task.place)
 
 
 def _test_of(task: Task) -> PropertyTest:
