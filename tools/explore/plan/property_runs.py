@@ -32,8 +32,12 @@ def property_runs(
     """Return the runs of some properties, in their order. `updates` finds more than `repair`."""
     cases = (case for it in BY_NAME.values() if it.name in names for case in it.cases(objects))
     runs = dict[PlannedRun, Case]()
-    for case in sorted(cases, key=lambda each: (each.is_late, each.name == Repair.name)):
+    for case in sorted(cases, key=_rank):
         word, subject = BY_NAME[case.name].point(case, clean)
         key = pastable(hide(subject)) if case.title else subject
         runs.setdefault(PlannedRun(case.name, Point("", word, key)), case)
     return runs
+
+
+def _rank(case: Case) -> tuple[object, ...]:
+    return case.is_late, case.name == Repair.name, case.field.rank if case.field else ()

@@ -183,3 +183,12 @@ def test_deletion_may_wait_for_another_sample(search):
     report = search("protects", steps, only=["cleanup of Queue default/mine"], recovery=SHORT)
 
     assert (report.outcome, report.count("passed")) == ("passed", 1), summary_of(report)
+
+
+def test_promising_fields_of_all_samples_precede_the_other_fields(search):
+    steps = create, lambda objects: objects.create(QUEUE | {"metadata": {"name": "other"}})
+
+    report = search("", steps, faults=["none"], properties=["updates"], recovery=SHORT)
+
+    names = [row.name for row in report.runs]
+    assert names.index(SIZE.replace("mine", "other")) < names.index(SIZE.replace("size", "group"))

@@ -47,6 +47,8 @@ class Field(NamedTuple):
     """[] = neither it nor any field within it is tried."""
     mark: str = ""
     """Its made-up texts contain this."""
+    rank: tuple[int, ...] = ()
+    """The most promising fields have the lowest, also among those of several samples."""
 
 
 def fields_in(schema: Document, desired: Document) -> list[Field]:
@@ -63,7 +65,7 @@ def fields_in(schema: Document, desired: Document) -> list[Field]:
         tried.update(islice(((it, edits) for it in group if (edits := _edits_of(it))), limit))
     reached = {each.path[:end] for each in tried for end in range(len(each.path) + 1)}
     return [
-        Field(each.name, tried.get(each, []), mark_of(each.names))
+        Field(each.name, tried.get(each, []), mark_of(each.names), _rank(each))
         for each in (*tried, *_untried(root, [], tried, reached))
     ]
 
@@ -89,10 +91,11 @@ def _is_left_alone(node: Node) -> bool:
     return field_names.is_pause(name) or known_types.is_unsafe(name, node.parent.schema)
 
 
-def _rank(node: Node) -> tuple[bool, int]:
+def _rank(node: Node) -> tuple[bool, bool, int]:
     """The controller often waits for an object with a made-up name, so references come last. The
     sample's own fields count as one level higher."""
-    return field_names.is_reference(node.names), len(node.path) - (node.value is not None)
+    depth = len(node.path) - (node.value is not None)
+    return node.is_made_up, field_names.is_reference(node.names), depth
 
 
 def _edits_of(node: Node) -> list[Edit]:
