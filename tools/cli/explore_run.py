@@ -143,7 +143,7 @@ def explore(
     Raises:
         Failure: it has found a bug, or is inconclusive.
     """
-    choice, least = choice_of(options), min_coverage_of(options["min_coverage"] or "0")
+    choice, least = choice_of(options), min_coverage_of(options["min_coverage"])
     for_s = inf if options["period"] is None else options["period"] / 1e3
     bar = ProgressBar("explore", shown=session.draws, most_s=for_s)
     with open_workspace() as workspace:
@@ -229,13 +229,13 @@ def choice_of(options: Mapping[str, Any]) -> Choice:
     return dataclasses.replace(choice, is_shared=len(set(options["test"])) > 1)
 
 
-def min_coverage_of(text: str) -> MinCoverage:
+def min_coverage_of(text: str | None) -> MinCoverage:
     """Read a number or a percentage.
 
     Raises:
         click.BadParameter: it is neither.
     """
-    found = re.fullmatch(r"([0-9]{1,6})|(100|[0-9]{1,2})%", text)
+    found = re.fullmatch(r"([0-9]{1,6})|(100|[0-9]{1,2})%", "0" if text is None else text)
     if found is None:
         message = "use a number of runs or a percentage, such as 10 or 25%"
         raise click.BadParameter(message, param_hint="--min-coverage")

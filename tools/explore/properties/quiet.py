@@ -52,9 +52,7 @@ class Quiet(Property):
             f"the last write: {write.verb} {hide(write.changes or write.request)}",
             f"the writes did not end in {seen.waited_s:.0f} s",
         )
-        group = (
-            f"{write.service} keeps writing {resource_of(write)}"  # a loop may have several keys
-        )
+        group = f"{write.service} keeps writing {resource_of(write)}"  # with any of its keys
         return Symptom(self.name, f"{text} {hide(seen.when)}", detail, group=group)
 
     def words(self, case: Case, seen: Observation, first: Difference) -> Words:

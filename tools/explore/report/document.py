@@ -329,9 +329,9 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_tried_nothing(self) -> bool:
-        """Whether it has planned fields or faults, and has tried none of them."""
-        rows = self.fields_and_faults
-        return bool(rows) and not any(row.is_covered for row in rows)
+        """Whether it has a plan, but has tried no field and no fault."""
+        has_plan = bool(self.runs or self.covered)
+        return has_plan and not any(row.is_covered for row in self.fields_and_faults)
 
     def without_outdated(self) -> SearchReport:
         """Return the report as its views show it. Only JSON keeps another program's results."""

@@ -30,7 +30,7 @@ DECIDE: Final = (
 SETTLE: Final = (
     "follow the lines under UNCLEAR; if a result is intended, add the 'accept' entry from -v"
 )
-MORE_TIME: Final = "raise --for, or go on with --report FILE --resume FILE"
+MORE_TIME: Final = "give --for a longer time; with --report FILE --resume FILE, the results add up"
 INDEPENDENT: Final = "make the runs independent: keep files in $TMPDIR, or reset them in 'always'"
 
 
@@ -127,7 +127,7 @@ def with_min_coverage(report: SearchReport, least: MinCoverage) -> SearchReport:
     if report.outcome != "passed" or tried >= due:
         return report
     reason = f"{tried} of {len(rows)} fields and faults were tried, but --min-coverage needs {due}"
-    return inconclusive(report, reason, MORE_TIME)
+    return inconclusive(report, reason, MORE_TIME if rows else LIST)
 
 
 def inconclusive(report: SearchReport, reason: str, hint: str) -> SearchReport:

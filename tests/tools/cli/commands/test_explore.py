@@ -58,6 +58,7 @@ REPORTS = ("--html", "it.html", "--junit", "it.xml")
         (["--test", "a", "--scenario", "b", "--", "sh"], "cannot be used together"),
         (["--test", "a", "--test", "b '"], "cannot parse the command"),
         (["app.yaml", "--min-coverage", "101%"], "such as 10 or 25%"),
+        (["app.yaml", "--min-coverage", ""], "such as 10 or 25%"),
         (["--test", ""], "the command is empty"),
         (["--test", "a", "--allow-error", ""], "would match any failure"),
         (["--test", "a", "--ready", "b"], "and a PROGRAM"),

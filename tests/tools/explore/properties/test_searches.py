@@ -7,6 +7,8 @@ import msgspec
 import pytest
 import yaml
 
+from conclave.tools.explore.model.progress import Sign
+from conclave.tools.explore.report.outcome import MinCoverage, with_min_coverage
 from conclave.tools.explore.report.view import brief
 from conclave.tools.explore.report.view.junit import junit_xml
 from conclave.tools.explore.report.view.page import html_page
@@ -192,3 +194,19 @@ def test_promising_fields_of_all_samples_precede_the_other_fields(search):
 
     names = [row.name for row in report.runs]
     assert names.index(SIZE.replace("mine", "other")) < names.index(SIZE.replace("size", "group"))
+
+
+def test_search_that_has_planned_no_field_and_no_fault_misses_its_coverage(search):
+    report = search("", faults=["none"], properties=["cleanup"], recovery=SHORT)
+
+    assert "bugs: unknown, because no field and no fault was tried" in brief.summary_lines(report)
+    assert (report.exit_code, with_min_coverage(report, MinCoverage(10)).exit_code) == (0, 12)
+
+
+def test_finding_of_a_stuck_controller_says_how_to_rule_its_call_out(search):
+    report = search("ignores-owner", only=[OWNER], recovery=SHORT)
+    stuck = msgspec.structs.replace(report, stuck=(Sign("connection", 1, "it cannot connect", ""),))
+
+    texts = ["\n".join(brief.summary_lines(each)) for each in (report, stuck)]
+
+    assert ["retry with `images`" in each for each in texts] == [False, True]

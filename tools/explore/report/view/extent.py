@@ -21,7 +21,7 @@ def partial_text(report: SearchReport) -> str | None:
     if left := sum(each.outcome == "left" for each in report.tests):
         return f"partial search, {left} of {len(report.tests)} tests not started"
     text = f"partial search, {done} of {whole} runs"
-    if report.has_tried_nothing:
+    if report.has_tried_nothing and report.fields_and_faults:
         return f"{text}; {NOTHING_TRIED}"
     if done == whole:
         return None

@@ -184,6 +184,8 @@ def advice_notes(report: SearchReport, *, with_jobs: bool = True) -> Iterator[st
     """Yield the notes that follow from the result of a search."""
     if any(each.differences for each in report.findings):
         yield "if a difference is harmless, list it in `ignore`"
+        if any(each.kind in ("connection", "error") for each in report.stuck):
+            yield "if the operator calls its application before that change, retry with `images`"
     if with_jobs and report.jobs_saving_ms >= SAVING_MIN_MS and report.outcome != "inconclusive":
         saving = f"{report.jobs_saving_ms / 1e3:.0f} s of these {report.duration_ms / 1e3:.0f} s"
         yield f"--jobs auto would save about {saving}"

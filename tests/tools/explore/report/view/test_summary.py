@@ -134,7 +134,7 @@ def test_search_without_a_field_or_a_fault_does_not_say_that_it_found_no_bug(out
         ("passed stuck", "100%", 12),
         ("passed left left", "33%", 0),
         ("passed left left", "34%", 12),
-        ("", "10", 0),
+        ("", "10", 12),
     ],
 )
 def test_min_coverage_decides_the_exit_code(outcomes, least, code):
