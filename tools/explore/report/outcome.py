@@ -123,7 +123,7 @@ def with_min_coverage(report: SearchReport, least: MinCoverage) -> SearchReport:
     ]
     tried = sum(row.is_covered for row in rows)
     due = ceil(least.number * len(rows) / 100) if least.is_percent else min(least.number, len(rows))
-    due = max(due, min(least.number, report.has_tried_nothing))
+    due = max(due, min(least.number, 1) if report.has_tried_nothing else 0)
     if report.outcome != "passed" or tried >= due:
         return report
     reason = f"{tried} of {len(rows)} fields and faults were tried, but --min-coverage needs {due}"

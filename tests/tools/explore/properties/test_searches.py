@@ -200,7 +200,9 @@ def test_search_that_has_planned_no_field_and_no_fault_misses_its_coverage(searc
     report = search("", faults=["none"], properties=["cleanup"], recovery=SHORT)
 
     assert "bugs: unknown, because no field and no fault was tried" in brief.summary_lines(report)
-    assert (report.exit_code, with_min_coverage(report, MinCoverage(10)).exit_code) == (0, 12)
+    guarded = with_min_coverage(report, MinCoverage(10))
+    assert (report.exit_code, guarded.exit_code) == (0, 12)
+    assert guarded.reason.endswith("--min-coverage needs 1")
 
 
 def test_finding_of_a_stuck_controller_says_how_to_rule_its_call_out(search):
