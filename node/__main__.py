@@ -31,6 +31,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
+import msgspec
 import uvloop
 
 from conclave.node.api.handshake import ServerCertificates
@@ -267,8 +268,6 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
         tunnel = peer_ports.tunnel
         wakeups[tunnel.fileno()] = partial(run_guarded, reporter, fatal, tunnel.read_log)
     stopped_by = process.serve(
-        spec.client_host,
-        spec.client_port,
         wakeups,
         context.lifeline_fd,
         listening_sockets=context.listening_sockets or tuple(client_sockets(config)),
@@ -285,19 +284,18 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
 
 
 def client_sockets(config: NodeConfig) -> Iterator[ListeningSocket]:
-    """Open the client port at each address in `config.listen`.
+    """Open the client port at each of its addresses. It shares them with the supervisor, which
+    reserves them while the member is down.
 
     Raises:
         OSError: an address is taken.
     """
-    certified = config.tls is not None and bool(config.tls.trusted_ca_file)
-    for address in config.listen:
-        yield ListeningSocket(
-            bind_shared(address, config.spec.client_port),
-            secure=config.tls is not None,
-            guarded=not (certified or config.open_to_network),
-            guests_only=config.guests_only and address in ANY_ADDRESS,
-        )
+    for address in config.listen or (config.spec.client_host,):
+        audience = config.audience
+        if config.guests_only and address in ANY_ADDRESS:
+            audience = msgspec.structs.replace(audience, machines="none")
+        bound = bind_shared(address, config.spec.client_port)
+        yield ListeningSocket(bound, secure=config.tls is not None, audience=audience)
 
 
 def open_mesh(

@@ -10,6 +10,7 @@ from typing import Literal
 
 import msgspec
 
+from conclave.node.access.audience import EVERYONE, Audience
 from conclave.node.errors import ConfigError
 from conclave.node.options.settings import EtcdSettings
 from conclave.node.release import ETCD_VERSION as ETCD_VERSION
@@ -179,11 +180,11 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Directory of the peer sockets. Their paths are limited to 107 bytes."""
     listen: tuple[str, ...] = ()
     """Addresses of the client port; () = `client_host` of this member."""
+    audience: Audience = EVERYONE
+    """The clients that these addresses admit."""
     guests_only: bool = False
     """At the address 0.0.0.0, always refuse clients of other machines. It is then open for this
     machine and its containers (*guests*) only."""
-    open_to_network: bool = False
-    """Whether clients of other machines may connect although there are no users."""
     peers_on_network: bool = False
     """Peer URLs may name other containers of this machine. Otherwise only its own addresses
     count."""

@@ -90,12 +90,12 @@ from conclave.cluster.resources.served_nodes import ServedNodes, create_record
 from conclave.cluster.services.relay import ServiceRelay
 from conclave.cluster.services.services import Services
 from conclave.cluster.settings import config as configuration
+from conclave.cluster.settings.audience import client_audience
 from conclave.cluster.settings.config import (
     ANY_PORTS,
     ClusterConfig,
     ClusterPaths,
     Identity,
-    open_to,
     reach_of,
 )
 from conclave.cluster.settings.reach import Reach
@@ -186,7 +186,7 @@ class Daemon:
             credentials,
             reach,
             self._forker.fork,
-            open_to(config),
+            client_audience(config),
         )
         self._services = Services(
             paths.data,

@@ -21,6 +21,7 @@ import msgspec
 from conclave import syscalls
 from conclave.cluster.host.kept_code import KEPT
 from conclave.cluster.process.child_main import CRASHED, Descriptor, exit_code_after, leave_parents
+from conclave.transport.tls import ClientFiles
 
 QUARANTINED = 71
 """As for conclave's own nodes."""
@@ -47,6 +48,7 @@ class RelayOrder(msgspec.Struct, frozen=True, tag="relay"):
     """Shared document with the faults (`node.faults.schema.FaultSet`)."""
     directory: str
     log_path: str
+    tls: ClientFiles | None
 
 
 Order: TypeAlias = MemberOrder | RelayOrder
@@ -70,7 +72,13 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
 
                 leave_parents("conclave-relay", order.log_path, lifeline, report)
                 os.chdir(order.directory)
-                run(order.routes_path, order.faults_path, lifeline.fileno(), report.fileno())
+                run(
+                    order.routes_path,
+                    order.faults_path,
+                    order.tls,
+                    lifeline.fileno(),
+                    report.fileno(),
+                )
     except BaseException as error:
         with suppress(OSError):
             os.write(2, traceback.format_exc().encode(errors="replace"))

@@ -25,7 +25,7 @@ class MemberAddress:
     client_url: str
     """Where clients connect."""
     client_listener: str
-    """Where it listens for clients: URLs separated by commas, perhaps behind the relay."""
+    """Where it listens for clients: URLs separated by commas, or a socket behind the relay."""
     peer_url: str
     """Where the other members connect."""
     peer_socket: str

@@ -1,7 +1,7 @@
 """The engine `etcd`: runs real etcds, instead of conclave's own nodes, under the supervisor.
 
 - Each etcd is forked by the zygote, like a node. Its pid, exit code and signals are etcd's own.
-- One *relay* process carries the connections between the members, and applies link faults.
+- One *relay* process carries the members' connections, checks clients and applies link faults.
 - For each member, an *observer* in the supervisor polls etcd's API. It writes the status page and
   the reports that conclave's own nodes write themselves.
 
@@ -37,6 +37,7 @@ from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, advertised_urls
 from conclave.cluster.resources.ports import Reservation, choose_peer_ports, remember, reserve
 from conclave.cluster.resources.shared_memory import SharedMemory
+from conclave.cluster.settings.audience import client_audience, owner_audience
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.cluster.settings.reach import host_and_port, present_addresses
@@ -89,15 +90,15 @@ class EtcdEngine(Engine):
         self._paths = paths
         self._token = f"conclave-{config.name}"
         self._peers = choose_peer_ports(paths.peer_ports, clients)
-        self._client_links = config.client_links
+        self._client_links = config.relays_clients
         self._second_ports: dict[str, Reservation] = {}
-        """A second client port of each member, by name. With `client_links`, the relay listens at
-        the first port and etcd at the second. Otherwise etcd listens at the first, and the relay at
-        the second, for services only."""
+        """A second port of the relay for each member, by name. It is the supervisor's if clients
+        use the relay. Otherwise etcd listens at the first port, and the second is for services."""
         self._clients_served = asyncio.Event()
         """Set once clients can connect to running members."""
-        if not config.client_links:
+        if not self._client_links:
             self._clients_served.set()
+        self._tls_files = tls
         self._tls = None if tls is None else Tls(tls)
         self._pages = SharedMemory()
         self._routes_path = self._pages.create(RELAY, "routes", create_document)
@@ -156,22 +157,24 @@ class EtcdEngine(Engine):
         tls: ServerFiles | None,
     ) -> MemberOrder:
         """The command line. etcd elects the first leader itself."""
-        self._plan_routes(identity, shared)
         scheme = "http" if tls is None else "https"
+        # The relay takes the file for a sign that the member listens.
+        (paths.run_directory / _client_socket(name)).unlink(missing_ok=True)
+        self._plan_routes(config, identity, shared, scheme)
         port = shared[name].port
         # etcd does not start with an address that is gone, such as that of a bridge.
         addresses = present_addresses(shared[name].reach.addresses) or (config.host,)
-        own_port = self._second_port(name) if self._client_links else port
+        listeners = [f"{scheme}://{host_and_port(each, port)}" for each in addresses]
+        if self._client_links:
+            listeners = [f"{'unix' if tls is None else 'unixs'}://{_client_socket(name)}"]
         place = MemberAddress(
             name=name,
             data=str(paths.database(name)),
             client_url=",".join(advertised_urls(name, shared[name], scheme))
             or f"{scheme}://{config.host}:{port}",
-            client_listener=",".join(
-                f"{scheme}://{host_and_port(each, own_port)}" for each in addresses
-            ),
+            client_listener=",".join(listeners),
             peer_url=self.peer_url(name),
-            peer_socket=_socket(name),
+            peer_socket=_peer_socket(name),
         )
         binary, flags = self._programs[config.etcd_path]
         arguments = command(
@@ -284,7 +287,7 @@ class EtcdEngine(Engine):
     async def work(self, fork: Fork, faults_path: str) -> None:
         """Keep a relay running."""
         runtime, log_path = str(self._paths.run_directory), str(self._paths.supervisor_log)
-        order = RelayOrder(self._routes_path, faults_path, runtime, log_path)
+        order = RelayOrder(self._routes_path, faults_path, runtime, log_path, self._tls_files)
         while True:
             try:
                 child = await fork(RELAY, msgspec.msgpack.encode(order))
@@ -332,17 +335,38 @@ class EtcdEngine(Engine):
         start, colon, _ = node.endpoint.rpartition(":")
         return f"{start}{colon}{self._second_port(node.name)}"
 
-    def _plan_routes(self, identity: Identity, shared: dict[str, NodeResources]) -> None:
-        host, ports = self._peers.host, self._peers.ports
+    def _plan_routes(
+        self,
+        config: ClusterConfig,
+        identity: Identity,
+        shared: dict[str, NodeResources],
+        scheme: str,
+    ) -> None:
+        host, owner, audience = self._peers.host, owner_audience(), client_audience(config)
         routes = []
         for name, member in identity.members:
-            ends = self._second_port(name), shared[name].port
-            port, client_port = reversed(ends) if self._client_links else ends
-            routes.append(Route(host, port, "", member, client_port))
-        routes += [
-            Route(host, ports[node_number(name) - 1], _socket(name), member)
-            for name, member in identity.members
-        ]
+            log_path = str(self._paths.for_members().log(name))
+            route = partial(Route, host=host, member=member, audience=owner, log_path=log_path)
+            port, second = shared[name].port, self._second_port(name)
+            peer_port = self._peers.ports[node_number(name) - 1]
+            routes.append(route(port=peer_port, callers="peers", to=_peer_socket(name)))
+            if not self._client_links:
+                routes.append(route(port=second, callers="clients", to=port, audience=audience))
+                continue
+            routes += [
+                route(
+                    host=address,
+                    port=port,
+                    callers="clients",
+                    to=_client_socket(name),
+                    audience=audience,
+                    hidden_endpoint=f"{scheme}://{host_and_port(host, second)}",
+                    page_origins=config.page_origins(),
+                )
+                for address in shared[name].reach.addresses or (host,)
+            ]
+            # This port opens last, so clients can connect once the supervisor can.
+            routes.append(route(port=second, callers="supervisor", to=_client_socket(name)))
         self._planned_routes = routes
         self._post_routes()
 
@@ -375,5 +399,9 @@ def _write_report(pipe: int, event: str, **facts: object) -> None:
         os.write(pipe, json.dumps({"event": event, **facts}).encode() + b"\n")
 
 
-def _socket(name: str) -> str:
+def _peer_socket(name: str) -> str:
     return f"{name}:1"
+
+
+def _client_socket(name: str) -> str:
+    return f"{name}:2"

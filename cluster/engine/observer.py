@@ -38,7 +38,6 @@ from conclave.cluster.model.errors import USER_NAME_EMPTY
 from conclave.node.client.async_connection import AsyncConnection, Endpoint
 from conclave.node.client.connection import Address, ClientError, tls_context
 from conclave.node.client.http import http_context
-from conclave.node.faults.service_sockets import is_listening
 from conclave.node.metrics.status_page import NodeStatus as Page
 from conclave.node.metrics.status_page import StatusPage
 from conclave.node.metrics.totals import Totals
@@ -47,6 +46,7 @@ from conclave.node.raft.ready import Role
 from conclave.transport.errors import ConnectionLost
 from conclave.transport.grpc import Status
 from conclave.transport.http1_client import Answer, fetch
+from conclave.transport.local_socket import is_listening
 from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.stamp import file_stamp
 

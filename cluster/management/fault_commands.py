@@ -62,8 +62,8 @@ from conclave.node.faults.schema import (
     LinkFault,
     PointFault,
 )
-from conclave.node.faults.service_sockets import kernel_answers
 from conclave.transport.impaired_stream import HIDDEN, tcp_part
+from conclave.transport.local_socket import kernel_answers
 from conclave.transport.mesh.fault import Impairment
 
 SHAPES = {"ring": ring, "bridge": bridge}

@@ -1,4 +1,4 @@
-"""Builds the configuration of one node from that of the cluster. Pure: no file is touched."""
+"""Builds the configuration of one node from that of the cluster. No file is changed."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from conclave.cluster.model.names import node_number
+from conclave.cluster.settings.audience import client_audience
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.settings.limits import ANY_ORIGIN
 from conclave.cluster.settings.reach import LOCAL, Reach
@@ -73,7 +74,7 @@ def node_config(
         tls=tls,
         listen=shared[name].reach.addresses,
         guests_only=shared[name].reach.guests_only,
-        open_to_network=config.open_to_network,
+        audience=client_audience(config),
         shared_memory=config.transport == "shared-memory",
         ticks=node_ticks(config),
         repeat_lost_requests=config.leader_loss == "fast",

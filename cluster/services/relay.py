@@ -23,8 +23,9 @@ from conclave.cluster.services.services import Services
 from conclave.cluster.traffic.relay_connection import End, RelayedConnection
 from conclave.node.faults.client_links import combined
 from conclave.node.faults.schema import LinkFault
-from conclave.node.faults.service_sockets import other_end, sockets_of
+from conclave.node.faults.service_sockets import sockets_of
 from conclave.transport.impaired_transport import BothWays
+from conclave.transport.local_socket import other_end
 
 
 class ServiceRelay:

@@ -54,6 +54,7 @@ WAYS: Final[Mapping[str, Way | Refused]] = {
     "port_base": OF_ADDRESSES,
     "listen": OF_ADDRESSES,
     "advertise": OF_ADDRESSES,
+    "share": OF_ADDRESSES,
     "open_to_network": OF_ADDRESSES,
     "client_links": OF_ADDRESSES,
     "restart_policy": Way.AT_ONCE,

@@ -27,7 +27,7 @@ from conclave.cluster.traffic.etcd_json import JsonConnection
 from conclave.cluster.traffic.kube_api import KubeConnection
 from conclave.node.client.connection import Address, describe_error
 from conclave.transport.grpc import GrpcClient
-from conclave.transport.guest_network import is_on_this_machine, is_program_here
+from conclave.transport.guest_network import is_program_here
 from conclave.transport.sniff import protocol_of
 from conclave.transport.tls.connection import TlsConnection
 from conclave.transport.tls.context import (
@@ -48,7 +48,6 @@ class Connection(asyncio.Protocol):
 
     Args:
         check: called if the member may have stopped listening.
-        open_to_network: serve other machines too.
     """
 
     def __init__(
@@ -57,8 +56,6 @@ class Connection(asyncio.Protocol):
         chain: Chain,
         contexts: Contexts,
         check: Callable[[], None],
-        *,
-        open_to_network: bool,
     ) -> None:
         self._origin = origin
         self._chain = chain
@@ -66,7 +63,6 @@ class Connection(asyncio.Protocol):
         self._tls: ssl.SSLContext | None = None
         """For the service's handshake."""
         self._check = check
-        self._open_to_network = open_to_network
         self.member_name = origin.member.name
         self._is_silent = False
         """The service has connected, and its protocol is not known yet."""
@@ -87,12 +83,9 @@ class Connection(asyncio.Protocol):
     # The service's socket.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Refuse other machines if the member might: it would take them for a local client."""
         self._service = cast(asyncio.Transport, transport)
         client, here = (transport.get_extra_info(name) for name in ("peername", "sockname"))
-        if not (
-            client and here and (self._open_to_network or is_on_this_machine(client[0], here[0]))
-        ):
+        if not (client and here):  # it was reset
             self._service.abort()
             return
         self._is_guest, self._is_silent = not is_program_here(client[0], here[0]), True

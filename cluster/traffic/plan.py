@@ -19,6 +19,7 @@ import msgspec
 
 from conclave.cluster.client.permission import Permission
 from conclave.cluster.model.point import Trap
+from conclave.node.access.audience import EVERYONE, Audience
 from conclave.transport.tls import ClientFiles, ServerFiles
 
 
@@ -89,8 +90,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The files with which the proxy accepts connections."""
     permission: Permission | None = None
     """None = the cluster is conclave's own, and all requests pass."""
-    open_to_network: bool = False
-    """The members always serve clients of other machines, so the proxy does too."""
+    audience: Audience = EVERYONE
+    """The clients that the ports for members admit."""
 
 
 decode_plan: Final = msgspec.msgpack.Decoder(Plan).decode

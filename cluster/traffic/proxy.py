@@ -13,6 +13,7 @@ import asyncio
 import gc
 import json
 import os
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -33,13 +34,17 @@ from conclave.cluster.traffic.chain.trap import Kept, Trapper
 from conclave.cluster.traffic.connection import Connection
 from conclave.cluster.traffic.contexts import Contexts
 from conclave.cluster.traffic.delivery import Delivery
-from conclave.cluster.traffic.plan import Member, Order, decode_plan
+from conclave.cluster.traffic.gate import Gate, Rules
+from conclave.cluster.traffic.plan import Member, Order, Tap, decode_plan
+from conclave.node.api.handshake import RefusedClients
 from conclave.node.client.connection import Address
 from conclave.node.faults.active import ActiveFaults
-from conclave.node.faults.service_sockets import is_listening
+from conclave.node.metrics.event_log import EventLog
+from conclave.transport.local_socket import is_listening
 from conclave.transport.shared_memory.document import DocumentReader
 from conclave.transport.tcp_socket import bind_shared
 
+STDERR: Final = 2
 FLUSH_S: Final = 0.1
 """Time between two writes of the traces."""
 RETRY_S: Final = 0.02
@@ -60,7 +65,8 @@ class Proxy:
         self._report = report
         self._faults = ActiveFaults(DocumentReader(order.faults_path), {}, _ignore, _ignore)
         self._contexts = Contexts(order.tls, of_members=order.permission is None)
-        self._open_to_network = order.open_to_network
+        self._audience, self._gate = order.audience, Gate()
+        self._refusals = RefusedClients(EventLog(STDERR, None).log, time.monotonic)
         guard = None
         if order.permission is not None:
             guard = Guard(order.permission, lambda why: report("refused", why=why))
@@ -194,11 +200,16 @@ class Proxy:
         member = next((each for each in plan.members if each.name == member_name), None)
         if tap is None or member is None:
             return _Refusal()
+        if member.plane:  # the API server requires a token, and the proxy adds none
+            return self._connection(tap, member)
+        # A target's port may be a tunnel of the operator, which its users do not open to others.
+        asked = member.endpoint if self._chain.guard is None else ""
+        rules = Rules(self._audience, self._refusals.note, asked, tap.tls)
+        return self._gate.protocol(rules, partial(self._connection, tap, member))
+
+    def _connection(self, tap: Tap, member: Member) -> Connection:
         origin = Origin(tap=tap, member=member, number=next(self._numbers))
-        check = partial(self._check, member)
-        connection = Connection(
-            origin, self._chain, self._contexts, check, open_to_network=self._open_to_network
-        )
+        connection = Connection(origin, self._chain, self._contexts, partial(self._check, member))
         self._connections.add(connection)
         return connection
 

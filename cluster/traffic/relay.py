@@ -1,15 +1,16 @@
-"""The relay: a TCP proxy process in front of real etcds, which applies link faults.
+"""The relay: a TCP proxy process in front of real etcds, which checks clients and applies faults.
 
-A member advertises a port of the relay to its peers, and itself listens on a unix socket to which
-only the relay connects. Services (programs of the user) get another port, which leads to the
-member's client port. Other clients connect directly, so they have no overhead and no faults. With
-the setting `client_links`, the relay listens at the client port instead, and the member at a hidden
-one. For the member n2:
+A real etcd serves every account of the machine. So a member listens on unix sockets in a private
+directory, and the relay has its ports. For the member n2:
 
-    caller   the relay listens at   and connects to     with the faults of
-    n1       n2's peer URL          n2's unix socket    n1:n2 and n2:n1
-    lockd    a port for services    n2's client port    lockd:n2 and n2:lockd
-    client   n2's client URL        n2's hidden port    client:n2 and n2:client
+    caller       the relay listens at   and connects to      with the faults of
+    n1           n2's peer URL          n2's peer socket     n1:n2 and n2:n1
+    client       n2's client URL        n2's client socket   client:n2 and n2:client
+    lockd        the same               the same             also lockd:n2 and n2:lockd
+    supervisor   a hidden port          n2's client socket   none
+
+If the cluster admits all accounts, a member listens at its client URL itself, so clients have no
+overhead and no faults. Services (programs of the user) then get another port of the relay.
 
 A port for clients listens only while its member does. It closes before a client learns that its
 connection has ended, so the next one is refused.
@@ -23,26 +24,34 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from socket import SOMAXCONN
-from typing import Final, NoReturn
+from typing import Final, Literal, NoReturn
 
 import msgspec
 import uvloop
 
 from conclave.cluster.probes.tasks import Tasks
 from conclave.cluster.process.child import wait_exit
+from conclave.cluster.traffic.gate import Gate, Rules
 from conclave.cluster.traffic.relay_connection import End, RelayedConnection
+from conclave.node.access.audience import EVERYONE, Audience
+from conclave.node.api.browser import PageRules
+from conclave.node.api.handshake import RefusedClients
 from conclave.node.faults.active import ActiveFaults
 from conclave.node.faults.client_links import ClientLinks, combined
 from conclave.node.faults.schema import CLIENTS, FaultSet, LinkFault
-from conclave.node.faults.service_sockets import is_exiting, is_listening
+from conclave.node.faults.service_sockets import is_exiting, state_of
+from conclave.node.metrics.event_log import EventLog
 from conclave.transport.impaired_stream import StreamFaults
 from conclave.transport.impaired_transport import BothWays
+from conclave.transport.local_socket import is_listening
 from conclave.transport.shared_memory.document import DocumentReader
 from conclave.transport.tcp_socket import bind_shared
+from conclave.transport.tls import ClientFiles
 
 POLL_S: Final = 0.02
 """Time between two reads of the shared documents."""
@@ -50,24 +59,40 @@ NOTHING: Final = b"\x90"
 """An empty list in msgpack."""
 
 
-class Route(msgspec.Struct, frozen=True):
+class Route(msgspec.Struct, frozen=True, kw_only=True):
     """A port of the relay, and where it leads."""
 
     host: str
     port: int
-    socket: str
-    """Where the member listens for its peers; "" = the port is for clients."""
+    callers: Literal["peers", "clients", "supervisor"]
     member: int
-    client_port: int = 0
-    """Where the member listens for clients at `host`, if there is no socket."""
+    to: str | int
+    """Where the member listens: a unix socket, or a port at `host`."""
     pid: int = 0
     """The last process of the member; 0 = unknown."""
+    audience: Audience = EVERYONE
+    hidden_endpoint: str = ""
+    """The supervisor's port, at which the relay asks whether authentication is enabled."""
+    page_origins: tuple[str, ...] | None = None
+    """Web origins that may use the port, besides those of loopback; None = any."""
+    log_path: str = os.devnull
+    """The member's log, which gets the refusals."""
 
     def is_open(self) -> bool:
-        """Whether the port should listen. A killed etcd closes its own after its connections."""
-        return bool(self.socket) or (
-            not is_exiting(self.pid) and is_listening(self.host, self.client_port) is not False
-        )
+        """Whether the port should listen. A killed etcd closes its own after its connections, and
+        leaves the file of a unix socket behind."""
+        if self.callers == "peers":
+            return True
+        if is_exiting(self.pid):
+            return False
+        if isinstance(self.to, int):
+            return is_listening(self.host, self.to) is not False
+        return os.path.exists(self.to) and bool(state_of(self.pid))
+
+    def log(self, event: str, **facts: object) -> None:
+        """Add a line to the member's log."""
+        with suppress(OSError), open(self.log_path, "ab", buffering=0) as file:
+            EventLog(file.fileno(), None).log(event, **facts)
 
 
 encode_routes: Final = msgspec.msgpack.Encoder().encode
@@ -77,8 +102,18 @@ decode_routes: Final = msgspec.msgpack.Decoder(tuple[Route, ...]).decode
 class Relay:
     """The ports and connections of all members."""
 
-    def __init__(self, routes: DocumentReader, faults: DocumentReader, report: int) -> None:
-        """`report` is the non-blocking end of a pipe, which gets hit counts as JSON lines."""
+    def __init__(
+        self,
+        routes: DocumentReader,
+        faults: DocumentReader,
+        report: int,
+        tls: ClientFiles | None = None,
+    ) -> None:
+        """`report` is the non-blocking end of a pipe, which gets hit counts as JSON lines. `tls`
+        has the files for the relay's own requests."""
+        self._tls = tls
+        self._gate = Gate()
+        self._refusals: dict[tuple[str, int], RefusedClients] = {}
         self._routes = routes
         self._faults = ActiveFaults(faults, {}, self._publish, _ignore)
         self._faults.subscribe(self._update)
@@ -141,6 +176,7 @@ class Relay:
             if route.pid and route != self._members.get(place):
                 self._tasks.spawn(self._close_at_exit(place, route.pid))
             self._members[place] = route
+            self._refusals[place] = RefusedClients(route.log, time.monotonic)
 
     async def _follow_members(self) -> None:
         for place, route in self._members.items():
@@ -161,11 +197,20 @@ class Relay:
         if place in self._servers and not self._members[place].is_open():
             self._servers.pop(place).close()
 
-    def _accept(self, place: tuple[str, int]) -> End:
+    def _accept(self, place: tuple[str, int]) -> asyncio.Protocol:
         route = self._members[place]
-        peers = bool(route.socket)
-        faults_of = partial(self._peer_faults if peers else self._client_faults, route.member)
-        connection = RelayedConnection(faults_of, named=peers)
+        rules = Rules(route.audience, self._refusals[place].note, route.hidden_endpoint, self._tls)
+        return self._gate.protocol(rules, partial(self._connection, place, route))
+
+    def _connection(self, place: tuple[str, int], route: Route) -> End:
+        faults_of = {"peers": self._peer_faults, "clients": self._client_faults}.get(
+            route.callers, lambda *_: (None, None)
+        )
+        connection = RelayedConnection(
+            partial(faults_of, route.member), named=route.callers == "peers"
+        )
+        if route.page_origins is not None:
+            connection.check_pages(PageRules(route.page_origins))
         connection.dialler.on_connected = partial(self._on_connected, connection, route)
         connection.dialler.on_closed = partial(self._open.pop, connection, None)
         connection.listener.on_ending = partial(self._check_member, place)
@@ -192,10 +237,10 @@ class Relay:
         """Connect to the member. If it does not listen, close both ends."""
         loop, listener = asyncio.get_running_loop(), lambda: connection.listener
         with suppress(OSError):
-            if route.socket:
-                await loop.create_unix_connection(listener, route.socket)
+            if isinstance(route.to, str):
+                await loop.create_unix_connection(listener, route.to)
             else:
-                await loop.create_connection(listener, route.host, route.client_port)
+                await loop.create_connection(listener, route.host, route.to)
         connection.join()
 
 
@@ -203,13 +248,15 @@ def _ignore(*_: object, **__: object) -> None:
     """The supervisor reports the first hit of a fault, so the relay need not."""
 
 
-def run(routes_path: str, faults_path: str, lifeline: int, report: int) -> NoReturn:
+def run(
+    routes_path: str, faults_path: str, tls: ClientFiles | None, lifeline: int, report: int
+) -> NoReturn:
     """Relay connections until the supervisor ends."""
     os.set_blocking(report, False)
 
     async def main() -> None:
         asyncio.get_running_loop().add_reader(lifeline, os._exit, 0)
-        await Relay(DocumentReader(routes_path), DocumentReader(faults_path), report).work()
+        await Relay(DocumentReader(routes_path), DocumentReader(faults_path), report, tls).work()
 
     uvloop.run(main())
     os._exit(0)

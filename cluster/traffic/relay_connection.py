@@ -19,15 +19,26 @@ Source: etcd server/etcdserver/api/rafthttp (stream.go, pipeline.go, http.go).
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable
+from email.parser import BytesHeaderParser
+from email.policy import HTTP
+from functools import partial
 from typing import Final, TypeAlias, cast
 
+from conclave.node.access.refusal import forbidden
+from conclave.node.api.browser import PageRules
 from conclave.transport.impaired_stream import ImpairedStream
 from conclave.transport.impaired_transport import BothWays, round_trip_s
+from conclave.transport.sniff import protocol_of
 
 DIALLER: Final = b"X-Server-From: "
 UNKNOWN: Final = 0
 """A connecting member that has not named itself."""
+END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
+HEAD_BYTES_MAX: Final = 1 << 20
+"""As in etcd."""
+_HEADERS: Final = BytesHeaderParser(policy=HTTP)
 
 
 class RelayedConnection:
@@ -61,6 +72,27 @@ class RelayedConnection:
             else:
                 end.join(other)
 
+    def check_pages(self, rules: PageRules) -> None:
+        """Refuse the connection if a foreign web page has opened it. Only the first request is
+        read, because browsers keep the connections of different sites apart."""
+        self.dialler.look = partial(self._look_for_page, rules, bytearray())
+
+    def _look_for_page(self, rules: PageRules, head: bytearray, data: bytes) -> None:
+        """etcd acts on no request before the end of its head, which is held back if it is wrong."""
+        head += data
+        protocol, is_whole = protocol_of(bytes(head[:4])), END_OF_HEAD.search(head)
+        if protocol == "http1" and (is_whole or len(head) > HEAD_BYTES_MAX):
+            fields = head[: is_whole.end() if is_whole else 0].partition(b"\n")[2]
+            headers = {name.lower(): value for name, value in _HEADERS.parsebytes(fields).items()}
+            if not is_whole:
+                self.dialler.refuse(forbidden("the request's headers are too large\n"))
+            elif refusal := rules.refusal(headers, secure=False):
+                self.dialler.refuse(forbidden(refusal))
+        elif protocol in ("http1", "unknown-yet"):
+            return
+        self.dialler.look = None
+        self.dialler.bind()
+
     def _look_for_name(self, data: bytes) -> None:
         _, found, rest = data.partition(DIALLER)
         if found:
@@ -91,6 +123,7 @@ class End(asyncio.BaseProtocol):
         self.data_received: Callable[[bytes], None] = self._take
         """Called by the transport. uvloop reads it in `set_protocol` only."""
         self._other: End | None = None
+        self._is_refused = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -118,7 +151,15 @@ class End(asyncio.BaseProtocol):
     def _take(self, data: bytes) -> None:
         if self.look is not None:
             self.look(data)
-        self.stream.pass_on(data)
+        if not self._is_refused:
+            self.stream.pass_on(data)
+
+    def refuse(self, response: bytes) -> None:
+        """Respond in place of the other end, which gets no more data, and close."""
+        self._is_refused = True
+        if self.transport is not None:
+            self.transport.write(response)
+            self.transport.close()
 
     def eof_received(self) -> bool:
         """This side sends no more, but may still receive."""

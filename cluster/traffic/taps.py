@@ -28,7 +28,7 @@ from conclave.cluster.client.permission import Permission, with_endpoints
 from conclave.cluster.host.ownership import inner_folder, read_own
 from conclave.cluster.host.places import write_json
 from conclave.cluster.host.trace_file import trace_path
-from conclave.cluster.model.document import OpenTo, StatusDocument
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, PortHeld
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.point import Trap
@@ -45,6 +45,7 @@ from conclave.cluster.supervisor.table import Node
 from conclave.cluster.traffic.control_plane import ControlPlane
 from conclave.cluster.traffic.plan import Member, Order, Plan, Tap
 from conclave.cluster.traffic.proxy_process import ProxyProcess
+from conclave.node.access.audience import Audience
 from conclave.transport.shared_memory.document import DOCUMENT_BYTES_MAX
 from conclave.transport.tls import ClientFiles
 
@@ -104,7 +105,7 @@ class Taps:
         credentials: Credentials | None,
         reach: Reach,
         fork: Fork,
-        open_to: OpenTo,
+        audience: Audience,
     ) -> None:
         """The proxy has the cluster's certificate. For a target it has its own, and demands one
         from each client, so that other users of this machine cannot borrow the operator's."""
@@ -117,6 +118,9 @@ class Taps:
         if credentials and engine.permission:
             own = ClusterTls(own=True, client_cert_auth=True)
             credentials = prepare(own, self._data, "proxy", HOST)
+            audience = msgspec.structs.replace(audience, accounts=True)
+        if engine.permission or reach.guests_only:
+            audience = msgspec.structs.replace(audience, machines="none")
         self._credentials = credentials
         self._tls = credentials.document() if credentials else None
         self._taps: dict[str, OpenTap] = {}
@@ -129,8 +133,7 @@ class Taps:
             log_path=str(paths.for_members().supervisor_log),
             tls=credentials.server if credentials else None,
             permission=engine.permission,
-            open_to_network=open_to in ("certificates", "anyone")
-            and not (engine.permission or reach.guests_only),
+            audience=audience,
         )
         self.proxy = ProxyProcess(order, self._plan, fork, supervisor.events, self._on_report)
         if engine.permission:

@@ -6,15 +6,13 @@
 - **TLS.** With certificates, every client has to speak TLS. Without them, none may. A client that
   does otherwise is disconnected, as in etcd. On a socket with `tls_optional`, the first byte
   decides.
+- **Access.** Each socket has an audience (`node.access.audience`), which is checked first.
 - **Plain HTTP** is loaded with its first client, because it adds a quarter to a member's start
   time.
 - **Writes.** The member's loop calls `flush` at the end of each *turn*, one round over its input,
   so that all answers to one client leave in one write. Without a turn, a callback of the event loop
   flushes.
 - **Deadlines** are checked ten times a second. Calls without a deadline cost nothing.
-- **Address.** The port binds with SO_REUSEPORT, because the supervisor reserves the address (bound,
-  not listening) while the member is down. Without a supervisor, the caller passes listening
-  sockets.
 """
 
 from __future__ import annotations
@@ -32,6 +30,8 @@ from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, cast
 
+from conclave.node.access.audience import EVERYONE, Audience, Objection
+from conclave.node.access.refusal import Refusals
 from conclave.node.api.call import Call, StreamCall
 from conclave.node.api.connection import GrpcConnection
 from conclave.node.api.dispatch import OpenStreams
@@ -51,7 +51,6 @@ from conclave.node.kernel import open_files_max
 from conclave.node.machine.steps import Steps
 from conclave.transport.exit_order import ExitOrder
 from conclave.transport.grpc import Status
-from conclave.transport.guest_network import is_on_this_machine
 from conclave.transport.sniff import protocol_of
 from conclave.transport.tls.connection import TlsConnection
 from conclave.transport.tls.context import common_name_of
@@ -74,7 +73,6 @@ WORK_SECONDS = 0.005
 SNIFF_SECONDS = 10.0
 """Time for a client to send its first bytes, including the TLS handshake."""
 TLS_IN_PLAIN = "tls in plain text"
-REMOTE = "another machine"
 HTTP_NOT_LOADED = "http not loaded"
 UNREAD_SECONDS = 120.0
 """Time after which an HTTP/1.1 client that does not read its answer is disconnected, because the
@@ -102,10 +100,7 @@ class ListeningSocket:
     """Clients have to speak TLS."""
     metrics_only: bool = False
     """Clients get /metrics and the health endpoints only."""
-    guarded: bool = False
-    """Clients of other machines are refused while authentication is disabled."""
-    guests_only: bool = False
-    """Clients of other machines are always refused."""
+    audience: Audience = EVERYONE
     after_users: bool = False
     """Clients wait in the socket's queue until authentication is enabled for the first time."""
     tls_optional: bool = False
@@ -158,8 +153,9 @@ class ClientPort:
         self._transports: set[asyncio.Transport] = set()
         self._metrics_clients: set[asyncio.Transport] = set()
         """Connections that may only see metrics."""
-        self._remote: set[asyncio.Transport] = set()
-        """Connections that are refused while authentication is disabled."""
+        self._needing_users: dict[asyncio.Transport, Objection] = {}
+        """Connections that are admitted only while authentication is enabled."""
+        self._unwanted = Refusals()
         self._grpc_connections: set[GrpcConnection] = set()
         self._http_connections: set[HttpConnection] = set()
         self._sniffing: dict[asyncio.Transport, float] = {}
@@ -181,15 +177,11 @@ class ClientPort:
         """gRPC calls that have not ended, including streams."""
         return sum(connection.grpc.open_calls for connection in self._grpc_connections)
 
-    async def start(
-        self, host: str, port: int, listening_sockets: Sequence[ListeningSocket] = ()
-    ) -> int:
-        """Listen on `host` and `port`, or on `listening_sockets` if given.
-
-        Returns the first port number, which the system chose if `port` is 0; 0 for a unix socket.
+    async def start(self, listening_sockets: Sequence[ListeningSocket]) -> int:
+        """Listen on bound sockets. Returns the port of the first; 0 for a unix socket.
 
         Raises:
-            OSError: the address is taken or is not an address of this machine.
+            OSError: another socket listens at one of the addresses.
         """
         self._loop = asyncio.get_running_loop()
         for listener in listening_sockets:
@@ -197,10 +189,7 @@ class ClientPort:
                 self._opening.append(self._loop.create_task(self._listen(listener)))
             else:
                 await self._listen(listener)
-        if not listening_sockets:
-            serve = partial(self._loop.create_server, backlog=BACKLOG, reuse_port=True)
-            self._add_server(await serve(self._create_protocol, host, port))
-        first = listening_sockets[0].socket if listening_sockets else self._servers[0].sockets[0]
+        first = listening_sockets[0].socket
         return 0 if first.family == socket.AF_UNIX else int(first.getsockname()[1])
 
     async def _listen(self, listener: ListeningSocket) -> None:
@@ -216,12 +205,21 @@ class ClientPort:
         self._servers.append(server)
         for listener in server.sockets:
             self._exit_order.add_listener(listener.fileno())
+            if listener.family != socket.AF_UNIX:
+                # Keep-alive finds clients whose host has disappeared. Connections inherit it.
+                listener.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, TCP_KEEP_ALIVE_SECONDS)
+                listener.setsockopt(
+                    socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, TCP_KEEP_ALIVE_SECONDS
+                )
 
     def flush(self) -> None:
         """Write the answers of this turn, with one write for each connection."""
         queued, self._to_flush = self._to_flush, []
         for flush in queued:
             flush()
+        if self._needing_users and not self.member.machine.auth.enabled:
+            self._disconnect_without_users()
 
     async def close(self, grace: float) -> None:
         """Stop: refuse new clients and calls, and end streams and waits for locks. Wait up to
@@ -255,27 +253,13 @@ class ClientPort:
 
     # Called by the connections.
 
-    def accept(
-        self,
-        transport: asyncio.Transport,
-        *,
-        metrics_only: bool,
-        guarded: bool = False,
-        guests_only: bool = False,
-    ) -> bool:
-        """Register a new client. Returns False if it was disconnected: there are too many, or it
-        is on another machine, and `guarded` or `guests_only` keeps those out."""
-        if guests_only and is_remote(transport):
-            self.refusals.note(
-                transport, REMOTE, "this address only accepts connections from containers"
-            )
-            transport.abort()
+    def accept(self, transport: asyncio.Transport, listener: ListeningSocket) -> bool:
+        """Register a new client. Returns False if it was refused: it is not in the socket's
+        audience, or there are too many."""
+        objection = listener.audience.objection(transport)
+        if objection and not (objection.ends_with_users and self.member.machine.auth.enabled):
+            self._unwanted.refuse(transport, objection, self.refusals.note)
             return False
-        if guarded and is_remote(transport):
-            if not self.member.machine.auth.enabled:
-                self._refuse_remote(transport)
-                return False
-            self._remote.add(transport)
         limit = min(self.member.limits.connections_max, client_descriptors())
         if len(self._transports) >= limit:
             self._evict_idle_client()
@@ -289,21 +273,19 @@ class ClientPort:
         client: socket.socket | None = transport.get_extra_info("socket")
         if client is not None:
             self._exit_order.add_connection(client.fileno())
-        if client is not None and client.family != socket.AF_UNIX:
-            # Keep-alive finds clients whose host has disappeared.
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, TCP_KEEP_ALIVE_SECONDS)
-            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, TCP_KEEP_ALIVE_SECONDS)
-        if metrics_only:
+        if objection:
+            self._needing_users[transport] = objection
+        if listener.metrics_only:
             self._metrics_clients.add(transport)
         self._sniffing[transport] = self.member.now() + SNIFF_SECONDS
         return True
 
-    def _refuse_remote(self, transport: asyncio.Transport) -> None:
-        self.refusals.note(
-            transport, REMOTE, "remote clients require authentication or client certificates"
-        )
-        transport.abort()
+    def _disconnect_without_users(self) -> None:
+        """Authentication was disabled, so the clients that it has admitted lose their access."""
+        clients, self._needing_users = self._needing_users, {}
+        for transport, objection in clients.items():
+            self.refusals.note(transport, objection.cause, objection.text)
+            transport.abort()
 
     def _evict_idle_client(self) -> None:
         """Disconnect the HTTP/1.1 client that has been idle for longest, if there is one."""
@@ -371,11 +353,11 @@ class ClientPort:
             yield
 
     def attach_tls(
-        self, transport: asyncio.Transport, first_bytes: bytes, listener: ListeningSocket | None
+        self, transport: asyncio.Transport, first_bytes: bytes, listener: ListeningSocket
     ) -> None:
         """Begin the handshake of a client that did not have to speak TLS. Disconnect it if it
         speaks TLS to a plain-text port, or TLS inside TLS."""
-        if listener is None or not listener.tls_optional or self._certificates is None:
+        if not listener.tls_optional or self._certificates is None:
             self.refusals.note(transport, TLS_IN_PLAIN, "TLS is not enabled on this port")
             transport.close()
             return
@@ -415,17 +397,16 @@ class ClientPort:
         """Forget a client that has disconnected."""
         self._transports.discard(transport)
         self._metrics_clients.discard(transport)
-        self._remote.discard(transport)
+        self._needing_users.pop(transport, None)
         self._sniffing.pop(transport, None)
         self._grpc_connections.discard(connection)
         self._http_connections.discard(connection)
         if self._closing and not self._transports:
             self._all_disconnected.set()
 
-    def _create_protocol(self, listener: ListeningSocket | None = None) -> asyncio.Protocol:
-        """Return the protocol of a new connection; `listener` None = the configured address."""
+    def _create_protocol(self, listener: ListeningSocket) -> asyncio.Protocol:
         sniffing = SniffProtocol(self, listener)
-        if self._certificates is None or not (listener is None or listener.secure):
+        if self._certificates is None or not listener.secure:
             return sniffing
         certificates = self._certificates
         return TlsConnection(
@@ -459,9 +440,6 @@ class ClientPort:
         self.services.poll()
         self._disconnect_silent(now)
         self._check_keep_alives(now)
-        if self._remote and not self.member.machine.auth.enabled:
-            for transport in list(self._remote):
-                self._refuse_remote(transport)
         self.streams.poll()
         self._sweeper = None
         if self._loop is not None and self._transports:
@@ -501,35 +479,19 @@ class ClientPort:
                 plain.transport.abort()
 
 
-def is_remote(transport: asyncio.BaseTransport) -> bool:
-    """Whether the client of a connection runs on another machine."""
-    client, here = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
-    if not isinstance(client, tuple) or not isinstance(here, tuple):
-        return False  # a unix socket
-    return not is_on_this_machine(str(client[0]), str(here[0]))
-
-
 class SniffProtocol(asyncio.Protocol):
     """A new connection until its first bytes show which protocol the client speaks."""
 
-    def __init__(self, port: ClientPort, listener: ListeningSocket | None = None) -> None:
+    def __init__(self, port: ClientPort, listener: ListeningSocket) -> None:
         self._port = port
         self._listener = listener
-        self._metrics_only = listener is not None and listener.metrics_only
-        self._guarded = listener is not None and listener.guarded
-        self._guests_only = listener is not None and listener.guests_only
         self._transport: asyncio.Transport | None = None
         self._first = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports do not inherit from asyncio.Transport.
         client = cast(asyncio.Transport, transport)
-        if self._port.accept(
-            client,
-            metrics_only=self._metrics_only,
-            guarded=self._guarded,
-            guests_only=self._guests_only,
-        ):
+        if self._port.accept(client, self._listener):
             self._transport = client
 
     def data_received(self, data: bytes) -> None:

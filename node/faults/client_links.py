@@ -16,11 +16,11 @@ from conclave.node.faults.service_sockets import (
     IPAddress,
     address_of,
     addresses_of,
-    other_end,
     sockets_of,
 )
 from conclave.transport.impaired_stream import StreamFaults, combine_impairments
 from conclave.transport.impaired_transport import BothWays
+from conclave.transport.local_socket import other_end
 
 
 class ClientLinks:

@@ -53,7 +53,7 @@ class ImpairedClientPort(ClientPort):
         self._connections = connections
         self._impaired_at = -inf
 
-    def _create_protocol(self, listener: ListeningSocket | None = None) -> Protocol:
+    def _create_protocol(self, listener: ListeningSocket) -> Protocol:
         return self._connections.impairable(partial(super()._create_protocol, listener))()
 
     def _disconnect_silent(self, now: float) -> None:

@@ -104,12 +104,10 @@ class Process:
 
     def serve(
         self,
-        host: str,
-        client_port: int,
         wakeups: Mapping[int, Callable[[], None]],
         lifeline_fd: int | None,
         *,
-        listening_sockets: Sequence[ListeningSocket] = (),
+        listening_sockets: Sequence[ListeningSocket],
         tick_seconds: float,
         campaign_first: bool,
     ) -> int:
@@ -119,11 +117,10 @@ class Process:
             wakeups: functions to call when a descriptor becomes readable.
             lifeline_fd: a pipe whose end means that the supervisor has ended, and whose bytes mean
                 that it has published faults; None = no supervisor.
-            listening_sockets: these replace `host` and `client_port`; () = none.
             campaign_first: start an election at once.
 
         Raises:
-            OSError: the client port cannot be bound.
+            OSError: the client port is taken.
         """
         events = self._events
         events.set_exception_handler(self._handle_exception)
@@ -135,9 +132,7 @@ class Process:
         events.add_signal_handler(signal.SIGINT, self._stop, signal.SIGINT)
         # Run the event loop only once: a signal between two runs would be lost.
         opening = events.create_task(
-            self._start_serving(
-                host, client_port, listening_sockets, tick_seconds, campaign_first=campaign_first
-            )
+            self._start_serving(listening_sockets, tick_seconds, campaign_first=campaign_first)
         )
         events.run_forever()
         if opening.done():
@@ -151,8 +146,6 @@ class Process:
 
     async def _start_serving(
         self,
-        host: str,
-        client_port: int,
         listening_sockets: Sequence[ListeningSocket],
         tick_seconds: float,
         *,
@@ -171,7 +164,7 @@ class Process:
         if self._stopping:
             return
         try:
-            bound = await self._port.start(host, client_port, listening_sockets)
+            bound = await self._port.start(listening_sockets)
         except OSError:
             self._events.stop()
             raise

@@ -96,7 +96,7 @@ def main() -> None:
     options = parser.parse_args()
     engines: dict[str, tuple[str, ...]] = {"conclave": ()}
     if options.etcd:
-        engines["etcd"] = ("--engine", "etcd", "--etcd", options.etcd)
+        engines["etcd"] = ("--engine", "etcd", "--etcd", options.etcd, "--share")
 
     runs = defaultdict(list)
     for _ in range(options.rounds):

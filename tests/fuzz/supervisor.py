@@ -43,6 +43,7 @@ from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.traffic.taps import Taps
+from conclave.node.access.audience import EVERYONE
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.metrics.status_page import StatusPageReader, create_page
 from conclave.tools.cli.commands.logs import line_filter
@@ -304,7 +305,7 @@ class DaemonPort:
             fork_service,
             dict,
             lambda _: EtcdClient([]),
-            Taps(supervisor, OwnEngine(), paths, "", None, LOCAL, fork_service, "containers"),
+            Taps(supervisor, OwnEngine(), paths, "", None, LOCAL, fork_service, EVERYONE),
         )
         self._verbs = Commands(supervisor, services, Random(1))
         ClusterCommands(self._verbs, self)

@@ -51,6 +51,7 @@ from conclave.node.requests.reads import Reads
 from conclave.node.storage.backup import Backup
 from conclave.node.storage.spool import Spool
 from conclave.node.watch import WatchHub
+from conclave.transport.tcp_socket import bind_shared
 from conclave.transport.tls import ServerFiles
 
 T = TypeVar("T")
@@ -422,7 +423,9 @@ class ServedMember:
             self.member, certificates=certificates, log=log, page_origins=self._page_origins
         )
         self.member.tick()
-        return await self.member.port.start("127.0.0.1", self.port, self._sockets)
+        secure = certificates is not None
+        sockets = self._sockets or [ListeningSocket(bind_shared("127.0.0.1", self.port), secure)]
+        return await self.member.port.start(sockets)
 
     def _run(self) -> None:
         asyncio.set_event_loop(self._loop)

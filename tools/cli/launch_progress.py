@@ -22,8 +22,9 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.view.colour import PLAIN, Paint
-from conclave.tools.terminal.view.reach_view import reach_lines
+from conclave.tools.terminal.view.reach_view import RESTRICT_ACCOUNTS, open_to_accounts, reach_lines
 from conclave.tools.terminal.view.table import printable
+from conclave.transport.local_socket import why_accounts_are_unknown
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -217,4 +218,7 @@ def launch_cluster(
             line = launched.take(progress, session.err)
             if line:
                 session.note(line, level)
+    is_private = not (config.admits_all_accounts or config.target)
+    if is_private and (obstacle := why_accounts_are_unknown()):
+        session.warn([f"{open_to_accounts(obstacle)}; try: {RESTRICT_ACCOUNTS}"])
     return launched

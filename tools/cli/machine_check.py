@@ -47,8 +47,9 @@ from conclave.store.space import size_of_tree
 from conclave.tools.cli.launch_progress import find_program
 from conclave.tools.kube.stand_in import namespaces
 from conclave.tools.settings.quantity import format_bytes
-from conclave.tools.terminal.view.reach_view import OPEN_TO
+from conclave.tools.terminal.view.reach_view import OPEN_TO, RESTRICT_ACCOUNTS, open_to_accounts
 from conclave.tools.version import DISTRIBUTION
+from conclave.transport.local_socket import why_accounts_are_unknown
 from conclave.transport.shared_memory.region import reserve
 from conclave.transport.shared_memory.ring import RING_BYTES
 
@@ -146,6 +147,13 @@ def check_loopback(refusal: str) -> Finding:
     if refusal:
         return Finding("loopback", "fail", refusal, LOOPBACK_FIX)
     return Finding("loopback", "ok", "127.0.0.1 is reachable")
+
+
+def check_accounts(obstacle: str) -> Finding:
+    """A client port can tell its owner from the other accounts of this machine."""
+    if obstacle:
+        return Finding("accounts", "warn", open_to_accounts(obstacle), RESTRICT_ACCOUNTS)
+    return Finding("accounts", "ok", "client ports can check the account of a client")
 
 
 def check_namespaces(refusal: str) -> Finding:
@@ -404,7 +412,8 @@ def check_clients(cluster: ClusterConfig) -> Finding:
     except BadRequest as error:
         return Finding("clients", "fail", error.message, error.hint)
     if not reach.host:
-        return Finding("clients", "ok", "local clients only")
+        whose = "all accounts" if cluster.share or cluster.open_to_network else "your account"
+        return Finding("clients", "ok", f"local clients only; {whose} without authentication")
     if not is_known(reach.host):
         fix = "conclave up --advertise HOST, with a name that remote clients can resolve"
         return Finding("clients", "warn", f"cannot resolve host {reach.host}", fix)
@@ -490,6 +499,7 @@ def examine(
         check_packages(metadata.requires(DISTRIBUTION) or []),
         check_kernel(needed_calls()),
         check_loopback(loopback_refusal()),
+        check_accounts(why_accounts_are_unknown()),
         check_namespaces(namespaces.refusal()),
         check_open_files(*resource.getrlimit(resource.RLIMIT_NOFILE)),
         check_memory(psutil.virtual_memory().available),

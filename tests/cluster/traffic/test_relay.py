@@ -14,8 +14,8 @@ import pytest
 
 from conclave.cluster.traffic.relay import Relay, Route, encode_routes
 from conclave.node.faults.schema import CLIENTS, LinkFault, encode_faults
-from conclave.node.faults.service_sockets import is_listening
 from conclave.tools.bench.etcd import free_ports
+from conclave.transport.local_socket import is_listening
 from conclave.transport.mesh.fault import Impairment
 from conclave.transport.shared_memory.document import (
     DocumentReader,
@@ -44,8 +44,14 @@ class Harness:
             create_document(path)
         self.faults = DocumentWriter(paths[1])
         routes = [
-            Route("127.0.0.1", self.client_port, "", MEMBER, self.hidden_port),
-            Route("127.0.0.1", self.port, self.socket, MEMBER),
+            Route(
+                host="127.0.0.1",
+                port=self.client_port,
+                callers="clients",
+                member=MEMBER,
+                to=self.hidden_port,
+            ),
+            Route(host="127.0.0.1", port=self.port, callers="peers", member=MEMBER, to=self.socket),
         ]
         DocumentWriter(paths[0]).post(encode_routes(routes))
         self.report, writer = os.pipe2(os.O_NONBLOCK)

@@ -9,12 +9,11 @@ import sys
 import pytest
 
 from conclave.node.faults.service_sockets import (
-    kernel_answers,
-    other_end,
     processes_below,
     sockets_of,
     state_of,
 )
+from conclave.transport.local_socket import kernel_answers, other_end
 
 pytestmark = pytest.mark.skipif(not kernel_answers(), reason="the kernel has no sock_diag")
 CLIENT = "import socket, sys; s = socket.create_connection(sys.argv[1:]); s.recv(1)"

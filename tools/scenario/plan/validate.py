@@ -174,7 +174,7 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
             }
         )
         for path, steps in (("steps", drill.steps), ("always", drill.always)):
-            refuse_unsupported(steps, path, client_links=config.client_links, traced=traced)
+            refuse_unsupported(steps, path, client_links=config.relays_clients, traced=traced)
 
 
 def _kube_names(drill: Drill) -> frozenset[str]:
@@ -193,7 +193,7 @@ def refuse_unsupported(
     """Refuse steps that a real etcd never supports.
 
     Args:
-        client_links: the cluster has the setting of this name.
+        client_links: clients connect through the relay.
         traced: the selectors of services that may be traced.
 
     Raises:

@@ -40,7 +40,7 @@ OPTION_SECTIONS = {
     "Elections and restarts": (
         *("leader", "leader-loss", "heartbeat-interval", "election-timeout", "restart-policy"),
     ),
-    "Network access": ("listen", "advertise", "open-to-network", "cors"),
+    "Network access": ("share", "listen", "advertise", "open-to-network", "cors"),
     "TLS and authentication": (
         *("tls", "client-cert-auth", "cert-file", "key-file", "trusted-ca-file"),
         *("client-cert-file", "client-key-file", "auth-token", "auth-token-ttl", "bcrypt-cost"),
@@ -80,8 +80,8 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--client-links/--no-client-links"],
             default=None,
-            help="With --engine etcd, route clients through a relay so that faults can be "
-            "injected between clients and nodes.",
+            help="With --engine etcd, keep the relay that injects faults between clients and nodes "
+            "despite --share, --open-to-network or client certificates.",
         ),
         click.Option(
             ["-a", "--attach"],
@@ -112,6 +112,12 @@ def up_options() -> list[click.Parameter]:
             help="First port number for the nodes, or `auto` to pick free ports.",
         ),
         click.Option(
+            ["--share/--no-share"],
+            default=None,
+            help="Allow all accounts of this machine to read and write without authentication.  "
+            "[default: only you and root]",
+        ),
+        click.Option(
             ["--listen"],
             metavar="ADDRESS",
             multiple=True,
@@ -126,7 +132,7 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--open-to-network/--no-open-to-network"],
             default=None,
-            help="Allow other machines to read and write without authentication.",
+            help="Allow all accounts and other machines to read and write without authentication.",
         ),
         click.Option(
             ["--restart-policy"],
@@ -211,6 +217,7 @@ def cluster_config(
         "port_base": port_base(options["ports"]),
         "listen": ",".join(options["listen"]) if options["listen"] else None,
         "advertise": options["advertise"],
+        "share": options["share"],
         "open_to_network": options["open_to_network"],
         "restart_policy": options["restart_policy"],
         "first_leader": options["first_leader"],

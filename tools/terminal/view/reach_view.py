@@ -19,6 +19,12 @@ OPEN_TO: Mapping[OpenTo, str] = {
     "certificates": "containers and other machines with a client certificate",
     "anyone": "anyone who can reach this machine, without a password",
 }
+RESTRICT_ACCOUNTS = "conclave up --tls --client-cert-auth, or etcdctl auth enable"
+
+
+def open_to_accounts(obstacle: str) -> str:
+    """The warning for a machine on which a client's account cannot be checked."""
+    return f"all accounts of this machine can read and write the keys, because {obstacle}"
 
 
 def reach_lines(status: StatusDocument) -> list[str]:
