@@ -9,9 +9,13 @@ import signal
 import pytest
 from hypothesis import settings
 
+from tests.support.etcd_choice import name_etcd
+
 # grpcio's handler for fork() waits for its threads, at times for ever, and no alarm ends that wait.
 # No test uses gRPC in a forked child.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+
+name_etcd()
 
 # Python's default of 700 suits small programs. The suite has millions of objects.
 gc.set_threshold(50_000, 20, 100)

@@ -19,7 +19,6 @@ from typing import NoReturn, TypeAlias
 import msgspec
 
 from conclave import syscalls
-from conclave.cluster.host.kept_code import KEPT
 from conclave.cluster.process.child_main import CRASHED, Descriptor, exit_code_after, leave_parents
 from conclave.transport.tls import ClientFiles
 
@@ -96,4 +95,4 @@ def _exec_etcd(order: MemberOrder) -> NoReturn:
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     # The user's ETCD_… variables are for another etcd and would contradict the flags.
     kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
-    os.execve(KEPT.executable(order.command[0]), order.command, kept)  # noqa: S606
+    os.execve(order.command[0], order.command, kept)  # noqa: S606

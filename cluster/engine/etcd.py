@@ -21,7 +21,7 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.engine.binary import find_etcd, flags_of, release_of
+from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
 from conclave.cluster.engine.observer import Observed, Observer, Tls
@@ -82,10 +82,10 @@ class EtcdEngine(Engine):
             BadRequest: etcd does not support a flag that was chosen.
             Conflict: there are no free ports.
         """
-        self._binary = find_etcd(config.etcd_path)
-        flags = flags_of(self._binary) if chosen_limits(config) else frozenset[str]()
+        self._etcd = find_etcd(config.etcd_path)
+        flags = flags_of(self._etcd.path) if chosen_limits(config) else frozenset[str]()
         chosen_flags(config, flags)
-        self._programs = {config.etcd_path: (self._binary, flags)}
+        self._programs = {config.etcd_path: (self._etcd, flags)}
         """The program and its flags, for each `etcd_path` that was checked."""
         self._paths = paths
         self._token = f"conclave-{config.name}"
@@ -121,26 +121,24 @@ class EtcdEngine(Engine):
     def check_settings(self, config: ClusterConfig) -> None:
         """Another program must be of the same minor release, so that the old one can return."""
         known = self._programs.get(config.etcd_path)
-        binary = self._binary if known and known[0] == self._binary else find_etcd(config.etcd_path)
-        if binary != self._binary and (new := release_of(binary)) != (
-            old := release_of(self._binary)
-        ):
+        etcd = self._etcd if known and known[0] == self._etcd else find_etcd(config.etcd_path)
+        if (new := etcd.release.minor) != (old := self._etcd.release.minor):
             raise Conflict(
                 f"etcd cannot change from {old} to {new} while the cluster runs: the old program "
                 "may not open a member's data again",
                 hint=f"use another release of etcd {old}, or follow etcd's upgrade guide",
             )
-        flags = flags_of(binary)
+        flags = flags_of(etcd.path)
         chosen_flags(config, flags)
         check_timeouts(config)
-        self._programs[config.etcd_path] = binary, flags
+        self._programs[config.etcd_path] = etcd, flags
 
     def use(self, config: ClusterConfig) -> None:
-        self._binary = self._programs[config.etcd_path][0]
+        self._etcd = self._programs[config.etcd_path][0]
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
         """Add the program, so that a restore uses the same release."""
-        return {**status, "etcd": self._binary}
+        return {**status, "etcd": self._etcd.path, "etcd_version": self._etcd.release.text}
 
     def process_config(
         self,
@@ -176,9 +174,9 @@ class EtcdEngine(Engine):
             peer_url=self.peer_url(name),
             peer_socket=_peer_socket(name),
         )
-        binary, flags = self._programs[config.etcd_path]
+        etcd, flags = self._programs[config.etcd_path]
         arguments = command(
-            binary,
+            etcd.path,
             config,
             place,
             {member: self.peer_url(member) for member, _ in identity.members},

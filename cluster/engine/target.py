@@ -100,6 +100,7 @@ class ObservedMember:
         self.replaced = attendant.replaced
         self.objection = ""
         """Why the drill has to end, by the last answer."""
+        self.version = ""
 
     def token(self) -> str:
         """The newest token of the user."""
@@ -126,6 +127,7 @@ class ObservedMember:
 
     def answered(self, status: rpc.StatusResponse) -> None:
         """Look at the effect of faults, the alarms, and the size of the database."""
+        self.version = status.version
         if self._node.state is not State.PAUSED:
             self._effect.resumed()
         self._effect.answered(status.raftIndex, time.monotonic())
@@ -229,7 +231,9 @@ class TargetEngine(ExternalEngine[TargetCluster]):
             self._effects[node.name].paused()
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
-        """Add the limits of the drill."""
+        """Add the members' releases, and the limits of the drill."""
+        if versions := {each.version for each in self._observed.values()} - {""}:
+            status["etcd_version"] = ", ".join(sorted(versions))
         status["target"] = {
             "permission": msgspec.structs.asdict(self._cluster.permission),
             "objection": self._objection(),

@@ -527,6 +527,8 @@ class StatusDocument(TypedDict):
     """Only for a connected cluster. `endpoints` then has those at which a member has responded."""
     etcd: NotRequired[str]
     """The path of the program, with the engine `etcd`."""
+    etcd_version: NotRequired[str]
+    """Its release, or those of a target's members."""
     operation: NotRequired[Operation | None]
     """The operation that is unfinished. `health` has the details."""
     causes: NotRequired[list[Cause]]

@@ -23,6 +23,7 @@ from tests.blind.faults import INJECT
 from tests.blind.plan import GROUPS, draw
 from tests.blind.run import INTERRUPTS, Options, run_case
 from tests.blind.score import Result, missed_limits, table
+from tests.support.etcd_choice import name_etcd
 
 SEEDS_PER_CASE_MAX = 100
 ERRORS_MAX = 5
@@ -32,6 +33,7 @@ ERRORS_MAX = 5
 def main() -> int:
     """Run or replay the cases, and return the exit code."""
     chosen = _parser().parse_args()
+    name_etcd()
     for number in INTERRUPTS:
         signal.signal(number, signal.default_int_handler)
     groups = chosen.group or (["single"] if chosen.seed else [*GROUPS])

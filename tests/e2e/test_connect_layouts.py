@@ -51,7 +51,7 @@ def add_users(staging):
 
 
 def test_tokens_expire_unnoticed_where_the_client_port_has_no_http(tmp_path):
-    if "listen-client-http-urls" not in flags_of(find_etcd("")):
+    if "listen-client-http-urls" not in flags_of(find_etcd("").path):
         pytest.skip("needs a newer etcd: make test-connect ETCD=PATH")
     (tmp_path / "key").write_text("0123456789" * 4)
     flags = (

@@ -149,7 +149,7 @@ def test_etcd_that_fails_gets_its_old_settings_and_says_why(fresh: Fresh) -> Non
 @pytest.mark.long
 def test_etcd_is_checked_and_replaced(fresh: Fresh, tmp_path: Path) -> None:
     cluster = fresh(3, *ENGINES["etcd"])
-    other = shutil.copy(find_etcd(""), tmp_path / "etcd")
+    other = shutil.copy(find_etcd("").path, tmp_path / "etcd")
     since = cluster.last_event()
 
     for options in (["--etcd", "/bin/true"], ["--heartbeat-interval", "150"]):

@@ -31,7 +31,7 @@ class ConclaveHome:
         kept = {
             name: value
             for name, value in os.environ.items()
-            if not name.startswith(("CONCLAVE_", "XDG_", "ETCDCTL_"))
+            if name == "CONCLAVE_ETCD" or not name.startswith(("CONCLAVE_", "XDG_", "ETCDCTL_"))
         }
         self.environment = kept | {
             "XDG_RUNTIME_DIR": str(self.runtime),

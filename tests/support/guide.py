@@ -299,7 +299,9 @@ def newcomer_in(
         (home / ".venv" / mark).touch()
     (home / "tests").mkdir()
     (home / "tests" / "test_own.py").write_text(OWN_TEST)
-    kept = {name: os.environ[name] for name in ("LANG", "LC_ALL") if name in os.environ}
+    kept = {
+        name: os.environ[name] for name in ("LANG", "LC_ALL", "CONCLAVE_ETCD") if name in os.environ
+    }
     with tempfile.TemporaryDirectory(prefix="cl-", dir="/tmp") as runtime:  # socket paths are short
         own = {"HOME": str(home), "PATH": search_path(), "XDG_RUNTIME_DIR": runtime}
         newcomer = Newcomer(home, kept | own | SETTINGS | variables, place)

@@ -349,7 +349,7 @@ class Staging:
         first = self.voters if name in self.voters else self.names
         members = ",".join(f"{each}=http://{self.addresses[each]}:2380" for each in first)
         etcd = [
-            self._program or find_etcd(""),
+            self._program or find_etcd("").path,
             f"--name={name}",
             f"--data-dir={folder}/data",
             f"--listen-client-urls={self.endpoint(name)}",

@@ -101,6 +101,8 @@ def ready_lines(launch: Launch, status: StatusDocument, paint: Paint = PLAIN) ->
     """The last lines of `up`: where the data is, and commands to try."""
     count = len(status["nodes"])
     nodes = f"{count} node" if count == 1 else f"{count} nodes"
+    if "etcd_version" in status:
+        nodes += f" of etcd {printable(status['etcd_version'])}"
     place = tilde(status["directory"])
     if launch.already_up:
         head = f"{paint('Already up', 'green', 'bold')}, {nodes}, data {place}"
@@ -221,4 +223,9 @@ def launch_cluster(
     is_private = not (config.admits_all_accounts or config.target)
     if is_private and (obstacle := why_accounts_are_unknown()):
         session.warn([f"{open_to_accounts(obstacle)}; try: {RESTRICT_ACCOUNTS}"])
+    if not launched.already_up and launched.status and (etcd := launched.status.get("etcd")):
+        from conclave.cluster.engine.binary import skipped_script
+
+        if script := skipped_script(config.etcd_path):
+            session.warn([f"{script} is a script, so the members run {etcd}"])
     return launched

@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from conclave.cluster.engine.binary import find_etcd
 from conclave.cluster.host.event import rfc3339
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.jobs.capacity import Capacity
@@ -129,9 +130,13 @@ class Search:
         self._capacity = Capacity(self._pool.machine, scenario.server, scenario.drill.jobs or "1")
         self._dispatcher = Dispatcher(self._pool, self._capacity, self._notes, self._left_s)
         self._schedule = Schedule(self._rules, self._take, is_parallel=False)
+        config = backend.config
         self._head = SearchReport(
             name=scenario.drill.name,
-            engine=backend.config.engine,
+            engine=config.engine,
+            etcd_version=find_etcd(config.etcd_path).release.text
+            if config.engine == "etcd"
+            else "",
             began=rfc3339(datetime.now(UTC)),
             shard=choice.shard,
             source=scenario.source,

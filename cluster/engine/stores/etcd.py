@@ -16,7 +16,7 @@ import subprocess
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
 
@@ -64,8 +64,12 @@ class EtcdStores:
         self._etcd_path = etcd_path
         self._peer_urls = peer_urls
 
+    @cached_property
+    def _etcd(self) -> str:
+        return find_etcd(self._etcd_path).path
+
     def check(self) -> None:
-        find_etcdutl(find_etcd(self._etcd_path))
+        find_etcdutl(self._etcd)
 
     def exists(self, database: Path) -> bool:
         return (database / DATABASE).exists() and bool(log_files(database))
@@ -127,7 +131,7 @@ class EtcdStores:
         self, file: Path, directory: Path, name: str, peers: Mapping[str, str], token: str
     ) -> None:
         command = [
-            find_etcdutl(find_etcd(self._etcd_path)),
+            find_etcdutl(self._etcd),
             *("snapshot", "restore", str(file), "--skip-hash-check"),
             *_member_flags(directory, name, peers),
             f"--initial-cluster-token={token}",
@@ -141,7 +145,7 @@ class EtcdStores:
         self._restore(Path(state.name), directory, "alone", ALONE, "alone")
         last = append_entries(directory, requests)
         command = [
-            find_etcd(self._etcd_path),
+            self._etcd,
             *_member_flags(directory, "alone", ALONE),
             f"--listen-peer-urls={ALONE['alone']}",
             "--listen-client-urls=unix://client:1",

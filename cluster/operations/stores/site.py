@@ -11,7 +11,6 @@ from pathlib import Path
 from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.engine.stores.interface import Changing, Stores
 from conclave.cluster.host.accounts import is_trusted
-from conclave.cluster.host.kept_code import KEPT
 from conclave.cluster.model import external
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
@@ -59,7 +58,7 @@ class Site:
         program = self.config.etcd_path
         if self.status is not None and is_trusted(self.paths.data.stat().st_uid):
             running = self.status.get("etcd", "")  # the supervisor may have another PATH
-            if os.path.exists(KEPT.executable(running)):
+            if os.path.exists(running):
                 program = running
         ports = recall(self.paths.peer_ports)
         if ports is None:

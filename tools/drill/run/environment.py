@@ -52,6 +52,8 @@ def environment(status: StatusDocument | None) -> dict[str, Any]:
     facts["processors"] = os.cpu_count()
     facts["load"] = round(os.getloadavg()[0], 2)
     if status is not None:
+        if "etcd_version" in status:
+            facts["etcd"] = status["etcd_version"]
         facts |= {f"--{name}": value for name, value in status["settings"].items()}
     return facts
 

@@ -83,10 +83,11 @@ PLAN: Final = "The executed drill"
 def verdict(report: Report) -> Verdict:
     """Return the outcome with its reasons, and the data of the run."""
     count = sum(injection.harmful for injection in report.injections)
+    etcd = f"etcd {report.environment.get('etcd', '')}".strip()
     facts = (
         f"seed {report.seed}",
         plural(count, "fault"),
-        plural(report.nodes, "node") + (" (etcd)" if report.engine == "etcd" else ""),
+        plural(report.nodes, "node") + (f" ({etcd})" if report.engine == "etcd" else ""),
         format_measured(report.duration_ms),
     )
     return Verdict(

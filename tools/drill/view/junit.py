@@ -35,6 +35,7 @@ def suite_of(report: Report) -> Suite:
         properties={
             "seed": report.seed,
             "engine": report.engine,
+            **({"etcd": report.environment["etcd"]} if "etcd" in report.environment else {}),
             "leader_loss": report.leader_loss,
             "nodes": report.nodes,
         },

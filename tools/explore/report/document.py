@@ -257,6 +257,8 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     schema: str = SCHEMA
     name: str
     engine: str
+    etcd_version: str = ""
+    """The release, with the engine `etcd`."""
     began: str
     """RFC 3339, in UTC."""
     duration_ms: float = 0.0

@@ -75,7 +75,8 @@ def up_options() -> list[click.Parameter]:
             ["--etcd", "etcd_path"],
             metavar="PATH",
             type=FILE,
-            help="Path to the etcd binary, for --engine etcd.",
+            help="Path to the etcd binary, for --engine etcd.  [default: $CONCLAVE_ETCD, or etcd "
+            "3.5.6 or later on PATH]",
         ),
         click.Option(
             ["--client-links/--no-client-links"],

@@ -27,6 +27,8 @@ NOT_REPEATED: Final = "This run was not repeated. It has the same symptom as thi
 def junit_xml(report: SearchReport) -> str:
     """Return the document of a search."""
     properties: dict[str, object] = {"engine": report.engine, "points": report.points}
+    if report.etcd_version:
+        properties["etcd"] = report.etcd_version
     if partial := partial_text(report):
         properties["partial"] = partial
     if first_pass := first_pass_text(report):

@@ -152,7 +152,7 @@ def _verdict(report: SearchReport) -> Verdict:
             plural(report.clean_runs, "clean run"),
             plural(report.requests, "request"),
             plural(report.points, "point"),
-            f"engine {report.engine}",
+            f"engine {report.engine} {report.etcd_version}".strip(),
             format_measured(report.duration_ms),
         ],
         highlights=list(_highlights(report)) if report.runs else [],

@@ -97,6 +97,8 @@ def _covered(report: SearchReport) -> Iterator[str]:
         yield f"{errors} showed only the injected error"
     if idle := sum(row.remark.kind == "no-effect" for row in rows if row.remark):
         yield f"{counted(idle, 'field')} without a visible effect"
+    if report.etcd_version:
+        yield f"on etcd {report.etcd_version}"
 
 
 def _not_tested(report: SearchReport) -> Iterator[str]:
