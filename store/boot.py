@@ -202,6 +202,7 @@ def _open_verified(
             log = DurableLog(engine)
             image = log.load(config.tail_bytes_max)
             check_against_mark(image, mark.figures, cluster_id, member_id)
+            _raise_format(engine, image.meta)
             floor = Floor(image.boundary, image.swept)
             sweep = Sweep(engine, floor, image.generation, config)
         with _failed_if_refused(medium.mark_name):
@@ -210,6 +211,12 @@ def _open_verified(
         engine.close()
         raise
     return _Verified(engine, mark, log, image, sweep)
+
+
+def _raise_format(engine: Engine, meta: Meta) -> None:
+    """Record the present format before the member writes anything in it."""
+    if engine.get(record.META) != (present := record.encode_meta(meta)):
+        engine.write([(record.META, present)])
 
 
 def first_records(meta: Meta, conf: bytes, position: Position = BEGINNING) -> list[Operation]:

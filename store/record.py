@@ -25,7 +25,9 @@ from msgspec import Struct as Record
 
 from conclave.store.errors import Damaged, FormatTooNew
 
-FORMAT = 1
+FORMAT = 2
+"""2 has references to small values (`node.machine.record`), which a reader of 1 takes for damage.
+Each store of format 1 is also valid in 2."""
 INDEX_MAX = 2**64 - 1
 GENERATIONS = 256
 
@@ -154,7 +156,7 @@ def decode_meta(value: bytes) -> Meta:
     if version > FORMAT:
         raise FormatTooNew(version, FORMAT)
     version, uuid, cluster_id, member_id = _unpack_exactly(_META, body, "meta")
-    if version != FORMAT:
+    if version < 1:
         raise Damaged(f"record meta has unknown format {version}")
     return Meta(uuid, cluster_id, member_id)
 

@@ -20,25 +20,6 @@ from tests.support.ports import free_block
 
 pytestmark = pytest.mark.e2e
 
-LATE_IMPORTS = """
-import os, re, sys
-import conclave.cluster.__main__ as server
-
-link, new, *first = sys.argv[1:]
-assert not server.load([*server.SHARED_MODULES, *first])
-late = set()
-for name, module in sys.modules.items():
-    if name.startswith("conclave.") and module is not server and name != "conclave.cluster":
-        source = re.sub(r"if TYPE_CHECKING:\\n( .*\\n|\\n)*", "", open(module.__file__).read())
-        late.update(re.findall(r"(?m)^ +(from conclave\\.\\S+ import (?:\\([^)]*\\)|.*))", source))
-os.unlink(link)
-os.symlink(new, link)
-assert late
-for statement in sorted(late):
-    exec(statement)
-"""
-"""Loads modules, installs another version, and runs the imports in the old modules' functions."""
-
 
 @pytest.fixture
 def home(tmp_path: Path) -> Iterator[ConclaveHome]:
@@ -92,20 +73,6 @@ def test_cluster_outlives_the_installation_that_started_it(home: ConclaveHome) -
     assert "was deleted after the cluster had started" in home("status").stdout
 
 
-def test_commands_work_with_a_replaced_0_7_0(home: ConclaveHome, release_0_7_0: Path) -> None:
-    start(home, release_0_7_0, "2").install()
-
-    use_late_imports(home)
-
-    assert "conclave down, then conclave up" in home("status").stdout
-    for command in ("health --heartbeat-max 1s", "kill n1 --lose-disk"):
-        assert "if conclave was upgraded: conclave down" in home(*command.split()).stderr
-    assert "conclave down" in home("recover", "--yes").stderr
-    home.done("down")
-    home.done("up", "--timeout", "50s")
-    assert home.done("kv", "get", "key", "--print-value-only") == "kept\n"
-
-
 def test_hints_save_an_ephemeral_cluster_before_a_restart(
     home: ConclaveHome, release_0_7_0: Path
 ) -> None:
@@ -116,15 +83,23 @@ def test_hints_save_an_ephemeral_cluster_before_a_restart(
         assert "conclave snapshot save FILE, then conclave down" in ran.stdout + ran.stderr
 
 
-def test_supervisor_of_0_7_0_can_import_the_new_files(tmp_path: Path, release_0_7_0: Path) -> None:
-    """A failed import in a command would end that supervisor, and its cluster."""
-    installation = Installation(tmp_path / "venv", release_0_7_0)
-    # A supervisor chooses its engine at the start.
-    first = [
-        f"conclave.cluster.{name}" for name in ("daemon.daemon", "engine.etcd", "engine.target")
-    ]
-    command = [installation.python, "-I", "-c", LATE_IMPORTS, installation.site / "conclave"]
+def test_data_of_0_10_0_opens_and_is_then_refused_by_it(home: ConclaveHome, tmp_path: Path) -> None:
+    old = start(home, package_at("f0551039", tmp_path), "1")
+    home.done("kv", "put", "key", "kept")
+    data = Path(home.client().status()["directory"])
+    home.done("down")
+    settings = (data / "cluster.json").read_bytes()
 
-    ran = subprocess.run([*command, PACKAGE, *first], capture_output=True, text=True)
+    def refusal() -> str:
+        up = [old.python, "-P", "-m", "conclave.tools.cli", "up"]
+        ran = subprocess.run(up, env=home.environment, capture_output=True, text=True, timeout=120)
+        assert ran.returncode
+        return ran.stderr
 
-    assert ran.returncode == 0, ran.stderr
+    home.done("up")
+    assert home.done("kv", "get", "key", "--print-value-only") == "kept\n"
+    home.done("down")
+
+    assert "format 3" in refusal()
+    (data / "cluster.json").write_bytes(settings)
+    assert "format 2" in refusal()

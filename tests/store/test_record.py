@@ -82,7 +82,7 @@ def test_meta_of_a_newer_format_is_refused(monkeypatch: pytest.MonkeyPatch) -> N
         newer_release.setattr(record, "FORMAT", record.FORMAT + 1)
         value = record.encode_meta(Meta(bytes(16), 1, 1))
 
-    with pytest.raises(FormatTooNew, match="format 2, but this release supports up to 1"):
+    with pytest.raises(FormatTooNew, match="format 3, but this release supports up to 2"):
         record.decode_meta(value)
 
 

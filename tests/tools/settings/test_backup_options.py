@@ -1,6 +1,5 @@
 """The options of scheduled backups, and how `cluster.json` stores them."""
 
-import json
 from dataclasses import replace
 
 import pytest
@@ -10,7 +9,6 @@ from conclave.cluster.settings.config import (
     OF_BACKUPS,
     ClusterConfig,
     Identity,
-    load,
     paths_of,
     save,
 )
@@ -59,13 +57,6 @@ def test_remembered_directory_that_is_away_does_not_prevent_a_start():
     stored(replace(config_from("backed", []), backup_every_ms=1_000, backup_to="/dev/null/b"))
 
     assert config_from("backed", []).backup_to == "/dev/null/b"
-
-
-def test_file_without_backups_has_no_field_that_earlier_releases_refuse():
-    path = stored(config := config_from("backed", []))
-
-    assert json.loads(path.read_text())["config"].keys().isdisjoint(OF_BACKUPS)
-    assert load(path)[0] == config
 
 
 @pytest.mark.parametrize(
