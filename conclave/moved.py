@@ -43,7 +43,7 @@ _PACKAGES = {
     ("cluster", "cluster.management.members"): "membership=commands",
     ("cluster.management", "cluster.management.members"): "member_commands=commands",
     ("cluster.management", "cluster.management.data"): (
-        "caches disk_loss recovery_commands saved_states seeding snapshot_import"
+        "caches disk_loss recovery_commands saved_states seeding"
     ),
     ("cluster.operations", "cluster.operations.members"): "change next_step",
     ("cluster.operations", "cluster.operations.stores"): (

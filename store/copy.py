@@ -20,10 +20,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave import progress
+from conclave.store.commit import figures_of
 from conclave.store.config import OFFLINE
 from conclave.store.directory import DataDirectory, sync_path
 from conclave.store.mark import Mark
-from conclave.store.record import META, Meta, encode_meta
+from conclave.store.record import META, Head, Meta, encode_meta
 
 _OWN: Final = frozenset({"LOCK", "LOG", "LOG.old"})
 """LevelDB's files without data."""
@@ -90,20 +91,12 @@ def link_member(settled: Path, target: Path, *, sync: bool = True) -> None:
         sync_path(path)
 
 
-def place_member(copy: Path, target: Path) -> None:
-    """Move a copy to the place of a member that does not run. If this is interrupted, repeat it.
-
-    Only a running supervisor of version 0.7.0 calls this. It imports the installed file.
-
-    Raises:
-        OSError: a file cannot be deleted or moved.
-    """
-    if copy.exists():
-        shutil.rmtree(target, ignore_errors=True)
-        os.rename(copy, target)
-    mark = DataDirectory(copy).mark_path
-    if mark.exists():
-        os.replace(mark, DataDirectory(target).mark_path)
+def renew_mark(database: Path, meta: Meta, head: Head) -> None:
+    """Replace the mark of a closed copy that has got this identity and head, and sync it."""
+    path = DataDirectory(database).mark_path
+    with closing(Mark.create(path, meta.uuid, meta.member_id)) as mark:
+        mark.update(figures_of(meta, head))
+        mark.sync()
 
 
 def clone_founder(source: Path, target: Path, cluster_id: int, member_id: int) -> None:

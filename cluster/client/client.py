@@ -323,9 +323,13 @@ class ClusterClient:
         """Save the state of all members under a name. An earlier one of this name is replaced."""
         return self.call("save", name=name)
 
-    def restore(self, name: str) -> dict[str, Any]:
+    def restore(
+        self, name: str, *, keep_revisions: bool = False, disable_auth: bool = False
+    ) -> dict[str, Any]:
         """Restart all members with a saved state; returns when the cluster is ready."""
-        return self.call("restore", name=name)
+        return self.call(
+            "restore", name=name, keep_revisions=keep_revisions, disable_auth=disable_auth
+        )
 
     def save_snapshot(self, path: str, *, compress: bool = False) -> SavedSnapshot:
         """Save a snapshot at an absolute path."""
@@ -340,12 +344,11 @@ class ClusterClient:
         return cast("SnapshotStatus", self.call("snapshot.status", path=path))
 
     def restore_snapshot(
-        self, path: str, *, bump_revision: bool | int = False, dry_run: bool = False
+        self, path: str, *, bump_revision: bool | int = True, **flags: bool
     ) -> RestoredSnapshot:
-        """Replace the data of all nodes with the snapshot at an absolute path."""
-        done = self.call(
-            "snapshot.restore", path=path, bump_revision=bump_revision, dry_run=dry_run
-        )
+        """Replace the data of all nodes with the snapshot at an absolute path. `flags` are further
+        parameters of `snapshot.restore`."""
+        done = self.call("snapshot.restore", path=path, bump_revision=bump_revision, **flags)
         return cast("RestoredSnapshot", done)
 
     def restore_keys(
@@ -358,6 +361,7 @@ class ClusterClient:
         snapshot: str | None = None,
         until: int | None = None,
         delete_extras: bool = False,
+        skip_hash_check: bool = False,
         dry_run: bool = False,
     ) -> RestoredKeys:
         """Write keys again as they were at a revision, at a time, or in a snapshot."""
@@ -371,6 +375,7 @@ class ClusterClient:
             snapshot=snapshot,
             until=until,
             delete_extras=delete_extras,
+            skip_hash_check=skip_hash_check,
             dry_run=dry_run,
         )
         return cast("RestoredKeys", done)

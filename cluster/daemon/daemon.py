@@ -214,7 +214,7 @@ class Daemon:
         )
         replacement = Replacement(self._commands, self._registry, paths, self._turns)
         worker = Worker(self._forker.fork, paths.supervisor_log, self.status, self._token)
-        SavedStates(self._commands, self._registry, replacement)
+        SavedStates(self._commands, self._registry, replacement, requests)
         RecoveryCommands(self._commands, replacement, worker)
         MaintenanceCommands(self._commands, requests, worker, self.status, self._token)
         self._revisions = RevisionRecorder(
@@ -841,7 +841,7 @@ def _resolve_config(
     if stored is not None and may_begin_again(wanted, stored, paths):
         stored, identity = None, None
     if stored is None and wanted.seed_path:
-        wanted = replace(wanted, seed_digest=_digest_of(wanted.seed_path))
+        wanted = replace(wanted, seed_digest=_seed_digest(wanted))
     if identity is not None:
         if wanted.nodes in changes.sizes(identity.names):
             wanted = wanted.resized(len(identity.names))
@@ -853,23 +853,26 @@ def _resolve_config(
     return config, identity, config.port_base if config.port_base != known_base else 0
 
 
-def _digest_of(path: str) -> str:
+def _seed_digest(config: ClusterConfig) -> str:
     """The digest of the snapshot that a new cluster starts with. The file must not change
     afterwards.
 
     Raises:
-        BadRequest: the file is no snapshot.
+        BadRequest: the file is not a valid snapshot.
     """
-    from conclave.node.storage.restore import digest_of
-    from conclave.node.storage.snapshot_file import Compressed
+    from conclave.cluster.operations.backups.read import check_checksum
+    from conclave.node.storage.snapshot_file import Compressed, SnapshotFile
 
+    path = config.seed_path
     try:
-        return digest_of(Path(path))
+        snapshot = SnapshotFile.at(Path(path))
     except Compressed as error:
         hint = f"{error.program} -dk {quote(path)}, then use the file without its extension"
         raise BadRequest(str(error), hint=hint) from error
     except ConfigError as error:
         raise BadRequest(str(error), hint="use another backup") from error
+    check_checksum(snapshot, skip=config.skip_hash_check)
+    return snapshot.digest
 
 
 def describe_defect(error: BaseException, paths: ClusterPaths) -> str:

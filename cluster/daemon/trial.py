@@ -83,7 +83,8 @@ class Trial:
         """Forget a snapshot that has failed at once. After an interruption, it is kept."""
         if self._fallback is not None and self._is_first:
             forgotten = dict.fromkeys(("seed_path", "seed_digest", "etcd_path"), "")
-            settings = {**self._fallback.settings, **forgotten}
+            options = dict.fromkeys(("keep_revisions", "skip_hash_check"), False)
+            settings = {**self._fallback.settings, **forgotten, **options}
             self._record(self._fallback._replace(settings=settings))
 
     def end(self) -> None:

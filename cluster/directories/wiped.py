@@ -97,7 +97,7 @@ def return_command(name: str, place: Path) -> str:
     has the name, the command restores the data into that one."""
     known = describe(name)
     if known.state == "running" or is_whole(known.directory):
-        return f"conclave snapshot restore {quote(str(place))} -c {name} --bump-revision"
+        return f"conclave snapshot restore {quote(str(place))} -c {name}"
     return f"conclave up -c {name} --data {quote(str(place))}"
 
 
@@ -121,6 +121,7 @@ def delete(name: str) -> None:
     """
     for place in places(name):
         (place / "cluster.json").unlink(missing_ok=True)  # no cluster starts on the remains
+        sync_path(place)
         shutil.rmtree(place)
         with suppress(OSError):  # not empty
             place.parent.rmdir()

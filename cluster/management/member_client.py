@@ -101,6 +101,18 @@ class Members:
             return denied or _needs_user(error)
         return True
 
+    def has_auth(self, endpoints: Sequence[str]) -> bool:
+        """Whether authentication is enabled, by the first member that responds.
+
+        Raises:
+            Degraded, ClusterError: as for `add_learner`.
+        """
+        try:
+            with self._client(endpoints, PROBE_TIMEOUT_S) as client:
+                return client.has_auth()
+        except ClientError as error:
+            raise _refusal("read the status of authentication", error, repeatable=True) from error
+
     def move_leader(self, endpoint: str, member_id: int, timeout_s: float) -> None:
         """Ask the leader at `endpoint` to transfer leadership.
 

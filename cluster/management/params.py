@@ -263,7 +263,13 @@ class Save(SavedState, frozen=True):
 
 
 class Restore(SavedState, frozen=True):
-    """Restart all members from a saved state. Responds when the cluster is ready."""
+    """Restart all members from a saved state. Responds when the cluster is ready. The revision
+    jumps ahead, and the history counts as compacted."""
+
+    keep_revisions: bool = False
+    """Keep the state's revisions and history. Clients that resume a watch miss changes."""
+    disable_auth: bool = False
+    """Accept a state that turns authentication off. An ephemeral cluster always does."""
 
 
 class Recover(Params, frozen=True):
@@ -329,9 +335,15 @@ class RestoreSnapshot(OnSnapshot, frozen=True):
     directory that was set aside, or `latest` for the newest scheduled backup. The restore goes on
     if the client disconnects."""
 
-    bump_revision: bool | Annotated[int, msgspec.Meta(ge=0, le=2**61)] = False
-    """Add this many revisions, and mark the history as compacted. `true` = pass every revision that
-    clients may have seen."""
+    bump_revision: bool | Annotated[int, msgspec.Meta(ge=0, le=2**61)] = True
+    """Add at least this many revisions, and mark the history as compacted. `true` = pass every
+    revision that clients may have seen. `false` is the same as `keep_revisions`."""
+    keep_revisions: bool = False
+    """Keep the snapshot's revisions and history. Clients that resume a watch miss changes."""
+    skip_hash_check: bool = False
+    """Accept a file without a checksum."""
+    disable_auth: bool = False
+    """Accept a snapshot that turns authentication off."""
     dry_run: bool = False
     """Only check the snapshot, and return the warnings."""
 
@@ -361,6 +373,8 @@ class RestoreKeys(Params, frozen=True):
     """Keep the keys that have changed after this revision."""
     delete_extras: bool = False
     """Delete the keys that were created since."""
+    skip_hash_check: bool = False
+    """Accept a `snapshot` without a checksum."""
     dry_run: bool = False
     """Only return what would change."""
 

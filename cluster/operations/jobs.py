@@ -81,13 +81,12 @@ def _cluster(order: Order) -> tuple[str, Path]:
 
 
 def _restore(site: Site, order: Order) -> object:
-    """Without a directory for new stores, only check the source."""
-    dry_run = "folder" not in order
-    source = restore.read_source(site, Path(order["path"]), order["bump"], dry_run=dry_run)
-    source = restore.with_consequences(source, site, found := survey(site))
-    if dry_run:
-        return source.planned("restore")
-    return prepare.prepare_restore(site, source, order["bump"], Path(order["folder"]), found)
+    options = msgspec.convert(order["options"], restore.Options)
+    source = restore.read_source(site, Path(order["path"]), options)
+    source = restore.with_consequences(source, options, site, found := survey(site))
+    if options.dry_run:
+        return prepare.plan_restore(site, source, options.bump, found)
+    return prepare.prepare_restore(site, source, options.bump, Path(order["folder"]), found)
 
 
 def _seed(site: Site, order: Order) -> None:

@@ -65,9 +65,8 @@ def node_config(
         page_path=shared[name].page_path,
         faults_path=faults_path,
         bootstrap=bootstrap,
-        join=identity.changed,
-        seed_path=config.seed_path,
-        seed_digest=config.seed_digest,
+        # The supervisor creates all stores from a snapshot. A node that lacks its own gets a copy.
+        join=identity.changed or bool(config.seed_path),
         own_token=own_token,
         unsafe_no_fsync=config.unsafe_no_fsync,
         campaign_first=campaign_first,

@@ -82,7 +82,7 @@ ANY_PORTS = -1
 """Value of `port_base`: any free block, whatever ports the cluster had before."""
 OF_THE_DATA = frozenset(
     {"name", "nodes", "engine", "target", "directory", "ephemeral", "unsafe_no_fsync"}
-    | {"first_leader", "seed_path", "seed_digest"}
+    | {"first_leader", "seed_path", "seed_digest", "keep_revisions", "skip_hash_check"}
 )
 """The fields that say which data a cluster has, and where. A failed start does not undo them."""
 OF_BACKUPS = ("backup_every_ms", "backup_keep", "backup_to")
@@ -141,6 +141,10 @@ class ClusterConfig(ClusterLimits):
     """An etcd snapshot to start the cluster with; "" = start with an empty keyspace."""
     seed_digest: str = ""
     """SHA-256 of that file, stored when the cluster is created."""
+    keep_revisions: bool = False
+    """Keep that snapshot's revisions and history, instead of a jump past all earlier revisions."""
+    skip_hash_check: bool = False
+    """Accept that snapshot without a checksum."""
     tls: ClusterTls = PLAIN
     """TLS between clients and nodes; off by default."""
     leader_loss: str = "fast"
@@ -678,6 +682,7 @@ def settle(wanted: ClusterConfig, stored: ClusterConfig | None) -> ClusterConfig
         wanted,
         first_leader=stored.first_leader,
         seed_digest=stored.seed_digest,
+        keep_revisions=stored.keep_revisions,
         port_base=wanted.port_base or stored.port_base,
     )
 

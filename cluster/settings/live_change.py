@@ -48,6 +48,8 @@ WAYS: Final[Mapping[str, Way | Refused]] = {
     "first_leader": OF_CREATION._replace(hint="conclave transfer NODE"),
     "seed_path": OF_CREATION._replace(hint="conclave snapshot restore FILE"),
     "seed_digest": OF_CREATION,
+    "keep_revisions": OF_CREATION,
+    "skip_hash_check": OF_CREATION,
     "tls": Refused("a client has the same TLS settings for all members"),
     "auth_token": Refused("members would reject each other's tokens"),
     "host": OF_ADDRESSES,

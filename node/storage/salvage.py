@@ -4,7 +4,7 @@ A follower learns of a commit after the client does. So an acknowledged write ca
 and neither be applied nor be marked as committed there. A recovery keeps all entries. The clients
 of the other entries got no response, so they have to expect both outcomes.
 
-The database is changed, and no member can start with it afterwards. Use a copy.
+The database is changed, and no member can start with it before `commit_all`. Use a copy.
 """
 
 from __future__ import annotations
@@ -46,12 +46,13 @@ from conclave.node.raft.membership import with_change
 from conclave.node.raft.message import ConfChange, EntryKind
 from conclave.node.release import SNAPSHOT_VERSION
 from conclave.node.storage.cross_check import CrossCheck
-from conclave.node.storage.disk import STAGED_RECORDS_MAX, decode_conf
+from conclave.node.storage.disk import STAGED_RECORDS_MAX, decode_conf, encode_conf
 from conclave.node.storage.snapshot_file import RECORD_OVERHEAD_BYTES, write_snapshot
+from conclave.store import record
 from conclave.store.engine import Engine
 from conclave.store.log import DurableLog
 from conclave.store.overlay import StateView
-from conclave.store.record import LogEntry
+from conclave.store.record import HardState, Head, LogEntry, Meta
 
 RECORDS_PER_REPORT = 500
 BATCH_BYTES = 8 << 20
@@ -84,6 +85,27 @@ class Salvaged:
         first = self.image.last.index + 1
         for index, request in enumerate(requests, first):
             self._stage(self.machine.apply(index, *request), index, first + len(requests))
+
+    def commit_all(self, meta: Meta, bump_to: int) -> Head:
+        """Make the database that of a member whose whole log is committed and applied.
+
+        Args:
+            bump_to: the revision at which the history counts as compacted; 0 = no change.
+        """
+        image, last = self.image, self.image.last
+        if bump_to:
+            self._view.stage([(COMPACT_REVISION, number(bump_to))])
+        head = Head(image.write_seq, HardState(image.hard_state.term, 0, last.index), last)
+        self._engine.write(
+            [
+                *self._view.seal(last.index + 1),
+                (record.META, record.encode_meta(meta)),
+                (record.HEAD, record.encode_head(head)),
+                (record.APPLIED, record.encode_applied(last, b"")),
+                (record.CONF, record.encode_conf(last.index, encode_conf(self.conf))),
+            ]
+        )
+        return head
 
     def records_alone(self) -> Iterator[list[Operation]]:
         """All records in batches, as they are after the removal of all other members."""
@@ -167,9 +189,9 @@ class Salvaged:
 def _in_batches(records: Iterator[tuple[bytes, bytes]]) -> Iterator[list[Operation]]:
     batch: list[Operation] = []
     size = 0
-    for record in _reported("copying the records", records):
-        batch.append(record)
-        size += len(record[0]) + len(record[1]) + RECORD_OVERHEAD_BYTES
+    for each in _reported("copying the records", records):
+        batch.append(each)
+        size += len(each[0]) + len(each[1]) + RECORD_OVERHEAD_BYTES
         if size >= BATCH_BYTES:
             yield batch
             batch, size = [], 0

@@ -198,6 +198,13 @@ class SnapshotFile:
             state_bytes=sizes.state_bytes(keys),
         )
 
+    def revision(self) -> int:
+        """The revision, from a few pages."""
+        with self.decoding():
+            last = self.database.last_up_to(b"key", b"\xff")
+            newest = int.from_bytes(last[0][:8], "big") if last else 1
+            return max(newest, compact_revision(self.database.items) or 1)
+
     def has_auth(self) -> bool:
         """Whether authentication is enabled."""
         with self.decoding():

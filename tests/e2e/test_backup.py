@@ -101,7 +101,7 @@ def test_cluster_begins_where_an_etcd_was(
         there = [etcd.call(RANGE, everything(at), rpc.RangeResponse) for at in (0, 3, 5)]
         etcdctl.done("snapshot", "save", str(saved))
 
-    cluster = fresh(3, "--from-snapshot", str(saved))
+    cluster = fresh(3, "--from-snapshot", str(saved), "--keep-revisions")
 
     etcdctl = Etcdctl(cluster.endpoints)
     assert lease in etcdctl.done("lease", "list")

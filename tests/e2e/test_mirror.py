@@ -357,7 +357,7 @@ def test_restored_source_ends_the_mirror_until_it_copies_again(
     restorable.kv.put("undone", "1")
     until(lambda: state(dest))
 
-    restorable.restore("empty")
+    restorable.restore("empty", keep_revisions=True)
     assert running.failure()["exit"] == Exit.CONFLICT
     for key in ("a", "b"):
         restorable.kv.put(key, "1")

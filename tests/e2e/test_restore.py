@@ -3,19 +3,25 @@
 import gzip
 import json
 import lzma
+import os
 import shutil
+import signal
 import socket
 from pathlib import Path
 
 import pytest
 
-from conclave import BadRequest
+from conclave import BadRequest, Conflict
 from conclave.cluster.model.recovery import BUMP
-from conclave.cluster.operations.backups.restore import read_source
+from conclave.cluster.operations.backups.restore import Options, read_source
+from conclave.cluster.operations.keys import timeline_file
 from conclave.cluster.operations.stores.drive import Driver
+from conclave.node.proto import rpc
 from tests.support.etcdctl import Etcdctl
+from tests.support.etcdutl import etcdutl
 from tests.support.recovery import (
     BOTH_ENGINES,
+    client_of,
     conclave,
     document,
     follow,
@@ -72,7 +78,8 @@ def test_restore_without_a_quorum_keeps_the_settings_and_can_be_undone(fresh, fi
     done = document(cluster, "snapshot", "restore", file, "--yes")
 
     assert (keys(cluster), shape_of(cluster)) == ({"saved"}, shape)
-    assert document(cluster, "kv", "get", "saved")["header"]["revision"] == done["revision"] == 2
+    assert document(cluster, "kv", "get", "saved")["header"]["revision"] == done["bumped_to"]
+    assert (done["revision"], done["bumped_to"]) == (2, BUMP + 3)
     cluster.down()
     follow(cluster, done["undo"])
     assert (keys(cluster), shape_of(cluster)) == ({"saved", "later"}, shape)
@@ -83,7 +90,6 @@ def test_bump_passes_an_earlier_one_after_all_disks_are_lost(fresh, file):
     put(cluster, "k")
     follow(cluster, f"conclave snapshot save - | gzip > {file}")
     restore = ("snapshot", "restore", file, "--yes")
-    assert "--bump-revision" in conclave(cluster, *restore).stderr
     assert document(cluster, *restore, "--bump-revision", 5 * BUMP)["bumped_to"] == 5 * BUMP + 2
     lose_disks(cluster, "n1")
 
@@ -91,7 +97,7 @@ def test_bump_passes_an_earlier_one_after_all_disks_are_lost(fresh, file):
     follow(cluster, f"cat {file} | {refused['hint'].replace('FILE', '-')} --yes")
 
     assert document(cluster, "kv", "get", "k")["header"]["revision"] == 6 * BUMP + 2
-    assert "too short" in conclave(cluster, *restore, "--bump-revision=9").stderr
+    assert "a larger one is used" in conclave(cluster, *restore, "--bump-revision=9").stderr
 
 
 @BOTH_ENGINES
@@ -112,6 +118,64 @@ def test_up_warns_of_a_newer_snapshot_until_it_is_restored(fresh, file, engine):
     follow(cluster, warning[warning.index("conclave snapshot restore") :] + " --yes")
     assert keys(cluster) == {"first", "second"}
     assert "warnings" not in document(cluster, *up)
+
+
+@BOTH_ENGINES
+def test_clusters_from_one_snapshot_share_no_revision(fresh, file, engine):
+    file.write_bytes(snapshot_bytes([b"v"]))
+    cluster = fresh(1, engine, f"--from-snapshot={file}")
+    seen = document(cluster, "kv", "put", "k", "v")["header"]["revision"]
+    document(cluster, "down", "--wipe", "--yes")
+
+    successor = fresh(1, engine, f"--from-snapshot={file}")
+
+    assert document(successor, "kv", "get", "k2")["header"]["revision"] > seen
+    assert "compacted" in conclave(successor, "kv", "get", "k2", "--rev", seen).stderr
+
+
+def test_bump_passes_an_etcd_that_was_killed_with_writes_in_its_log(fresh, file):
+    file.write_bytes(snapshot_bytes([b"v"], compacted=5 * BUMP))
+    cluster = fresh(1, "--engine=etcd", f"--from-snapshot={file}", "--keep-revisions")
+    with client_of(cluster) as client:
+        seen = client.put(rpc.PutRequest(key=b"k")).header.revision
+        os.kill(cluster.pid("n1"), signal.SIGKILL)
+    cluster.down()
+    for record in (cluster.data / "saved/.bumped.json", cluster.data / timeline_file.NAME):
+        record.unlink(missing_ok=True)
+    file.write_bytes(snapshot_bytes([b"old"]))
+
+    done = document(cluster, "snapshot", "restore", file, "--yes")
+
+    assert 5 * BUMP < seen < done["bumped_to"] < 7 * BUMP
+
+
+def test_file_without_a_checksum_needs_an_option(fresh, file):
+    cluster = fresh(1)
+    put(cluster, "old")
+    file.write_bytes(snapshot_bytes([b"v"])[:-32])
+    restore = ("snapshot", "restore", file, "--yes")
+    others = [("kv", "restore", "k2", "--from", file, "--yes")]
+    others += [("up", "1", "-c", "new", "--ports=auto", "--from-snapshot", file)]
+
+    for words in (restore, *others):
+        assert "add --skip-hash-check" in conclave(cluster, *words).stderr
+    assert keys(cluster) == {"old"}
+
+    assert "no checksum" in document(cluster, *restore, "--skip-hash-check")["warnings"][0]
+    assert keys(cluster) == {"k2"}
+
+
+def test_database_that_etcdutl_has_checked_needs_no_option(fresh, file):
+    cluster, restored = fresh(1), file.with_name("restored")
+    file.write_bytes(snapshot_bytes([b"v"]))
+    etcdutl("snapshot", "restore", str(file), "--data-dir", str(restored))
+
+    document(cluster, "snapshot", "restore", restored / "member/snap/db", "--yes")
+
+    assert keys(cluster) == {"k2"}
+    shutil.rmtree(restored / "member/wal")
+    refused = conclave(cluster, "snapshot", "restore", restored / "member/snap/db", "--yes")
+    assert "add --skip-hash-check" in refused.stderr
 
 
 def test_doctor_lists_the_data_that_was_set_aside(fresh):
@@ -136,7 +200,8 @@ def test_store_from_before_a_restore_cannot_return_alone(fresh, file):
     document(cluster, "snapshot", "save", file)
     cluster.client.transfer()  # the old stores have the higher term
     put(cluster, "undone")
-    place = Path(document(cluster, "snapshot", "restore", file, "--yes")["set_aside"])
+    done = document(cluster, "snapshot", "restore", file, "--yes", "--keep-revisions")
+    place = Path(done["set_aside"])
     lose_disks(cluster, "n1")
     shutil.copytree(place / "n1", cluster.data / "n1", dirs_exist_ok=True)
 
@@ -146,15 +211,18 @@ def test_store_from_before_a_restore_cannot_return_alone(fresh, file):
 
 
 def test_saved_state_outlasts_a_restore(fresh, file):
-    cluster = fresh(1)
+    cluster = fresh(3)
     document(cluster, "snapshot", "save", file)
     put(cluster, "k")
     cluster.client.save("state")
-    document(cluster, "snapshot", "restore", file, "--yes")
+    done = document(cluster, "snapshot", "restore", file, "--yes")
 
     cluster.client.restore("state")
 
     assert keys(cluster) == {"k"}
+    assert document(cluster, "kv", "get", "k")["header"]["revision"] > done["bumped_to"]
+    cluster.client.replace(["n2"])
+    cluster.assert_equal_contents()
 
 
 def test_each_of_two_restores_names_the_data_that_it_has_replaced(fresh, file):
@@ -164,7 +232,8 @@ def test_each_of_two_restores_names_the_data_that_it_has_replaced(fresh, file):
         put(cluster, each.name)
         document(cluster, "snapshot", "save", each)
 
-    both = [cluster.home.start("snapshot", "restore", str(f), "--yes", "--json") for f in files]
+    restore = ("snapshot", "restore", "--yes", "--json", "--keep-revisions")
+    both = [cluster.home.start(*restore, str(each)) for each in files]
 
     results = [json.loads(each.communicate(timeout=120)[0]) for each in both]
     assert [result["keys"] for result in results] == [1, 2]
@@ -178,7 +247,9 @@ def test_restore_warns_beforehand_of_authentication_and_quota(fresh, file, engin
         etcdctl.done(*words.split())
     file.write_bytes(snapshot_bytes([bytes(300_000)] * 4))
 
-    running = cluster.client.restore_snapshot(str(file), dry_run=True)
+    with pytest.raises(Conflict, match="has authentication and the snapshot has none"):
+        cluster.client.restore_snapshot(str(file))
+    running = cluster.client.restore_snapshot(str(file), dry_run=True, disable_auth=True)
     cluster.client.authenticate("root", "secret")
     saved = cluster.client.save_snapshot(str(file.with_name("root.db")))
     assert cluster.client.call("compact")["revision"] == saved["revision"] == 1
@@ -186,7 +257,8 @@ def test_restore_warns_beforehand_of_authentication_and_quota(fresh, file, engin
         cluster.client.call("alarm.list") == cluster.client.call("alarm.disarm") == {"alarms": []}
     )
     cluster.down()
-    stopped = conclave(cluster, "snapshot", "restore", file, "-q")
+    assert "add --disable-auth" in conclave(cluster, "snapshot", "restore", file, "--yes").stderr
+    stopped = conclave(cluster, "snapshot", "restore", file, "-q", "--disable-auth")
 
     auth, quota = running["warnings"]
     assert "turns authentication off" in auth
@@ -199,7 +271,7 @@ def test_restore_installs_the_bytes_that_it_has_checked(fresh, file):
     cluster = fresh(1)
     file.write_bytes(snapshot_bytes([b"checked"]))
     driver = Driver(cluster.client)
-    source = read_source(driver.site(), file, 0)
+    source = read_source(driver.site(), file, Options())
     file.write_bytes(snapshot_bytes([b"another", b"backup"]))
 
     driver.restore(source, 0)

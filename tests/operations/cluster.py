@@ -278,7 +278,7 @@ class Cluster:
 
     def _check_history(self, now: Observation) -> None:
         rebuilds = [command for command in self._commands if command.startswith(REBUILDS)]
-        may_go_back = any("restore" in each and "--bump" not in each for each in rebuilds)
+        may_go_back = any("--keep-revisions" in each for each in rebuilds)
         if now.revision < self.seen.revision and not may_go_back:
             self.shell.report(f"the revision went back from {self.seen.revision} to {now.revision}")
         for name, _ in self.seen.member_ids.items() - now.member_ids.items():

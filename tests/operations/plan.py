@@ -16,7 +16,7 @@ from tests.operations.steps.commands import Interruption, Operation
 STEPS = 3
 """Between the first `up` and the final restart."""
 OF_MANY_STEPS = ("replace", "replace", "replace", "add", "remove", "wipe", "restore")
-DESTRUCTIVE = ("wipe", "wipe", "wipe", "restore", "bump", "save")
+DESTRUCTIVE = ("wipe", "wipe", "wipe", "restore", "copy", "save")
 MAINTENANCE = ("save", "save", "save-beside-data", "defrag", "defrag", "compact", "restore")
 ENDING_WITH_START = (
     commands.create_from_backup,

@@ -477,13 +477,18 @@ class Cluster(Nodes):
         self.client.save(name)
         return self
 
-    def restore(self, name: str) -> Self:
-        """Restore a saved state: keys, history, revisions, leases and users.
+    def restore(
+        self, name: str, *, keep_revisions: bool = False, disable_auth: bool = False
+    ) -> Self:
+        """Restore a saved state: keys, leases and users. Later writes are rolled back.
 
-        Client connections and watches are closed. Writes after the save are rolled back, and their
-        revisions are reused.
+        The revision jumps ahead and the history counts as compacted, so watchers list again.
+
+        Args:
+            keep_revisions: keep the history. The revisions after the save are then used again.
+            disable_auth: accept that this turns off the authentication of a lasting cluster.
         """
-        self.client.restore(name)
+        self.client.restore(name, keep_revisions=keep_revisions, disable_auth=disable_auth)
         return self
 
     def save_snapshot(
@@ -513,7 +518,10 @@ class Cluster(Nodes):
         self,
         path: str | os.PathLike[str],
         *,
-        bump_revision: bool | int = False,
+        bump_revision: bool | int = True,
+        keep_revisions: bool = False,
+        skip_hash_check: bool = False,
+        disable_auth: bool = False,
         dry_run: bool = False,
     ) -> RestoredSnapshot:
         """Replace all data with a backup, as `conclave snapshot restore --yes`.
@@ -523,12 +531,20 @@ class Cluster(Nodes):
         that name.
 
         Args:
-            bump_revision: let the revision jump ahead, so that watchers list again. `True` passes
-                every revision that clients may have seen.
+            bump_revision: the revision jumps ahead by at least this number, so that watchers list
+                again. `True` passes every revision that clients may have seen.
+            keep_revisions: keep the snapshot's revisions and history instead.
+            skip_hash_check: accept a file without a checksum.
+            disable_auth: accept a backup that turns authentication off.
             dry_run: only check the backup, and return the warnings.
         """
         return self.client.restore_snapshot(
-            _backup(path), bump_revision=bump_revision, dry_run=dry_run
+            _backup(path),
+            bump_revision=bump_revision,
+            keep_revisions=keep_revisions,
+            skip_hash_check=skip_hash_check,
+            disable_auth=disable_auth,
+            dry_run=dry_run,
         )
 
     def restore_keys(
@@ -541,6 +557,7 @@ class Cluster(Nodes):
         snapshot: str | os.PathLike[str] | None = None,
         until: int | None = None,
         delete_extras: bool = False,
+        skip_hash_check: bool = False,
         dry_run: bool = False,
     ) -> RestoredKeys:
         """Write keys again as they were, as `conclave kv restore --yes`. Other keys stay.
@@ -551,6 +568,7 @@ class Cluster(Nodes):
             snapshot: as they are in this file, or in the `"latest"` scheduled backup.
             until: keep the keys that have changed after this revision.
             delete_extras: delete the keys that were created since.
+            skip_hash_check: accept a `snapshot` without a checksum.
             dry_run: only return what would change.
 
         Raises:
@@ -564,6 +582,7 @@ class Cluster(Nodes):
             snapshot=None if snapshot is None else _backup(snapshot),
             until=until,
             delete_extras=delete_extras,
+            skip_hash_check=skip_hash_check,
             dry_run=dry_run,
         )
 

@@ -91,6 +91,7 @@ class EtcdStores:
             term=log.term,
             index=log.index,
             revision=None if requests_of(log) else revision,
+            revision_min=revision,
             cluster_id=cluster,
             member_id=member,
             voters=voters,

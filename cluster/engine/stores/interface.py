@@ -43,6 +43,8 @@ class Contents:
     """The last log entry. For a lost store, the last one that it is known to have had."""
     revision: int | None = None
     """The revision after that entry; None = unknown."""
+    revision_min: int = 0
+    """If it is unknown: the revision before the entries that were not applied."""
     digest: bytes = b""
     """Equal for stores with the same keys, leases and users; b"" = unknown."""
     uuid: str = ""

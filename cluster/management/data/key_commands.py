@@ -52,6 +52,7 @@ class KeyCommands:
                 "snapshot": params.snapshot or "",
                 "until": params.until or 0,
                 "delete_extras": params.delete_extras,
+                "skip_hash_check": params.skip_hash_check,
             },
             "at": at,
             "dry_run": params.dry_run,

@@ -15,6 +15,7 @@ from conclave.cluster.model.backup import LATEST, RestoredSnapshot, SnapshotList
 from conclave.cluster.model.errors import BadRequest, ClusterError
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, RecoveryPlan, Replaced
 from conclave.cluster.operations.stores import scratch
+from conclave.cluster.operations.stores.revisions import chosen_bump
 from conclave.cluster.operations.worker import Worker
 
 
@@ -96,7 +97,12 @@ class RecoveryCommands:
 
     async def _restore(self, params: RestoreSnapshot) -> RestoredSnapshot:
         replacement, began_ms = self._replacement, self._supervisor.events.now_ms()
-        bump = "auto" if params.bump_revision is True else params.bump_revision or 0
+        options = {
+            "bump": chosen_bump(params.bump_revision, keep_revisions=params.keep_revisions),
+            "skip_hash_check": params.skip_hash_check,
+            "disable_auth": params.disable_auth,
+            "dry_run": params.dry_run,
+        }
         path, warnings = params.path, list[str]()
         if path == LATEST:
             from conclave.cluster.operations.backups.catalogue import choose_latest
@@ -104,7 +110,7 @@ class RecoveryCommands:
             found = cast("SnapshotList", await self._worker.run("list", directory=None))
             snapshot, warnings = choose_latest(self._supervisor.config.name, found)
             path = snapshot["path"]
-        order = {"path": path, "bump": bump}
+        order = {"path": path, "options": options}
 
         async def restore() -> Replaced:
             if params.dry_run:

@@ -1,16 +1,15 @@
 """The commands `save` and `restore`, which bring a running cluster back to an earlier state.
 
     save      suspend all nodes ─► copy their databases ─► resume
-    restore   link the saved files into a scratch directory ─► `replacement`
+    restore   link saved files into a scratch directory ─► `replacement`
 
-A saved state has the files of all members. So Raft continues as after a power failure of all
-members at the moment of the save: with the same keys, revisions, leases, users and members.
+A saved state has the files of all members. A restore continues with their keys, leases, users and
+members, and bumps the revision (`cluster.operations.stores.revisions`).
 
 The folders below `saved/`, and what the next start does with them after a crash:
 
     NAME/        saved.json, and n1/db … of each node
     .replaced/   the earlier state of a name during a save; put back if the new one is missing
-    import-…/    made from a snapshot file for one restore, marked by the file `imported`; deleted
     .next/       a state that version 0.8.0 or earlier was copying; deleted
 """
 
@@ -19,30 +18,36 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from shlex import quote
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from conclave.cluster.directories.space import keeping_reserve
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.host.refusal import usable
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.data.replacement import Replacement
-from conclave.cluster.management.params import SavedState
+from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.management.params import Restore, Save, SavedState
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
-from conclave.cluster.operations.stores import intent
+from conclave.cluster.operations.stores import intent, revisions
+from conclave.cluster.operations.stores.aside import sync_tree
 from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.progress import report
 from conclave.store.directory import sync_path
+from conclave.store.errors import StoreError
 from conclave.store.space import size_of_tree
 
-IMPORTED: Final = "imported"
-"""This file is in a state that was made from a snapshot file, and is deleted after its use."""
+if TYPE_CHECKING:
+    from conclave.cluster.engine.stores.saved import Saved
+
+P = TypeVar("P", bound=SavedState)
 
 
 def check_engine(engine: str) -> None:
@@ -103,11 +108,24 @@ def put_back(replaced: Path) -> None:
     shutil.rmtree(replaced, ignore_errors=True)
 
 
+@contextmanager
+def _reading(name: str) -> Iterator[None]:
+    try:
+        yield
+    except StoreError as error:
+        text = f"cannot restore state {name!r}: {error}"
+        raise Conflict(text, hint="save the state again") from error
+
+
 class SavedStates:
     """The saved states of one cluster."""
 
     def __init__(
-        self, commands: Commands, registry: NodeRegistry, replacement: Replacement
+        self,
+        commands: Commands,
+        registry: NodeRegistry,
+        replacement: Replacement,
+        requests: Requests,
     ) -> None:
         """Clean up after an interrupted save, and register the commands.
 
@@ -116,34 +134,35 @@ class SavedStates:
         """
         self._supervisor = commands.supervisor
         self._registry = registry
+        self._requests = requests
+        self._newest: dict[str, Saved] = {}
+        """By the state's name, because tests restore one state many times."""
         self._replacement = replacement
         self._paths = paths = replacement.paths
         self._replaced = paths.saved / ".replaced"
         with usable(paths.saved):
             put_back(self._replaced)
-            imported = (file.parent for file in paths.saved.glob(f"*/{IMPORTED}"))
-            for left in (paths.saved / ".next", *imported):
-                shutil.rmtree(left, ignore_errors=True)
+            shutil.rmtree(paths.saved / ".next", ignore_errors=True)
         commands.register(
             save=self._run("save", self._save), restore=self._run("restore", self._restore)
         )
 
     def _run(
-        self, command: str, act: Callable[[str], Awaitable[Result]]
-    ) -> Callable[[SavedState], Awaitable[Result]]:
+        self, command: str, act: Callable[[P], Awaitable[Result]]
+    ) -> Callable[[P], Awaitable[Result]]:
         """Make a handler that runs in its turn."""
 
-        async def alone(name: str) -> Result:
+        async def alone(params: P) -> Result:
             began_ms = self._supervisor.events.now_ms()
             self._check_all_members()
-            done = await act(name)
+            done = await act(params)
             ms = round(self._supervisor.events.now_ms() - began_ms, 3)
-            return {"name": name, "ms": ms, **done}
+            return {"name": params.name, "ms": ms, **done}
 
-        async def run(params: SavedState) -> Result:
+        async def run(params: P) -> Result:
             if not NAME.fullmatch(params.name):
                 raise BadRequest(f"invalid state name {params.name!r}: use a-z 0-9 - _")
-            return await self._replacement.alone(command, partial(alone, params.name))
+            return await self._replacement.alone(command, partial(alone, params))
 
         return run
 
@@ -171,8 +190,9 @@ class SavedStates:
 
     # Save.
 
-    async def _save(self, name: str) -> Result:
-        paths = self._paths
+    async def _save(self, params: Save) -> Result:
+        paths, name = self._paths, params.name
+        self._newest.pop(name, None)
         members = {node.name: node.member_id for node in self._supervisor.nodes}
         needed = sum(size_of_tree(paths.database(member)) for member in members)
 
@@ -201,31 +221,63 @@ class SavedStates:
 
     # Restore.
 
-    async def _restore(self, name: str) -> Result:
-        nodes, identity = list(self._supervisor.nodes), self._registry.identity
-        wanted = intent.Intent(
-            old=identity,
-            new=identity,
-            learners=[node.name for node in nodes if node.learner],
-            seed_digest=self._registry.config.seed_digest,
-            state=name,
-            changed_at=int(self._find(name)["changed_at"]),
-        )
-        with Scratch(self._paths) as scratch:
-            links = (asyncio.to_thread(self._link, name, node.name, scratch.path) for node in nodes)
-            await asyncio.gather(*links)  # together, because syncs wait
+    async def _restore(self, params: Restore) -> Result:
+        from conclave.cluster.engine.stores.saved import convert, create_store  # loads LevelDB
+
+        supervisor, identity, name = self._supervisor, self._registry.identity, params.name
+        nodes, document = list(supervisor.nodes), self._find(name)
+        learners = [node.name for node in nodes if node.learner]
+        has_same_ids = document["members"] == {node.name: f"{node.member_id:x}" for node in nodes}
+        # The data of an ephemeral cluster do not outlive a power cut anyway.
+        is_lasting = not supervisor.config.ephemeral
+        with Scratch(self._paths) as scratch, _reading(name):
+            saved = await self._newest_store(name, scratch.path)
+            if is_lasting and not (saved.has_auth or params.disable_auth):
+                await self._check_no_auth(name)
+            shown = (page.revision for node in nodes if (page := node.page.status()))
+            seen = revisions.highest_seen(self._paths, [saved.revision, *shown])
+            bump_to = 0 if params.keep_revisions else revisions.bumped(saved.revision, seen)
+            if has_same_ids:
+                create = partial(
+                    create_store, saved, scratch.path, bump_to=bump_to, sync=is_lasting
+                )
+                stores = [asyncio.to_thread(create, identity, node.name) for node in nodes]
+                await asyncio.gather(*stores)  # together, because syncs wait
+            else:  # after a snapshot's restore, a recovery or a replacement
+                await asyncio.to_thread(convert, saved, scratch.path, identity, learners, bump_to)
+                await asyncio.to_thread(sync_tree, scratch.path)
+            wanted = intent.Intent(
+                old=identity,
+                new=identity,
+                learners=learners,
+                seed_digest=self._registry.config.seed_digest,
+                state=name,
+                changed_at=int(document["changed_at"]) if has_same_ids else 0,
+                highest_revision=max(seen, bump_to),
+            )
             await asyncio.to_thread(intent.write, scratch.path, wanted)
             self._replacement.commit(scratch.path)
         after = await self._replacement.complete()
-        await asyncio.gather(*map(self._supervisor.ready, nodes))
+        await asyncio.gather(*map(supervisor.ready, nodes))
         return {"restarted": after.restarted}
 
-    def _link(self, name: str, node: str, folder: Path) -> None:
-        from conclave.store.copy import link_member
+    async def _newest_store(self, name: str, scratch: Path) -> Saved:
+        from conclave.cluster.engine.stores.saved import newest_store
 
-        # The data of an ephemeral cluster do not outlive a power cut anyway.
-        sync = not self._supervisor.config.ephemeral
-        link_member(self._paths.saved / name / node / "db", folder / node / "db", sync=sync)
+        if name not in self._newest:
+            folder = self._paths.saved / name
+            databases = [folder / each / "db" for each in self._registry.identity.names]
+            self._newest[name] = await asyncio.to_thread(newest_store, databases, scratch)
+        return self._newest[name]
+
+    async def _check_no_auth(self, name: str) -> None:
+        """Only a lasting cluster is checked. A test may leave any state behind."""
+        endpoints = [node.direct_endpoint for node in self._supervisor.nodes]
+        if await asyncio.to_thread((await self._requests.client()).has_auth, endpoints):
+            raise Conflict(
+                f"the state {name!r} has no authentication, so its restore would turn that off",
+                hint="to accept that, pass disable_auth",
+            )
 
     def _find(self, name: str) -> Mapping[str, Any]:
         """The document of a saved state.
@@ -237,14 +289,14 @@ class SavedStates:
         path = self._paths.saved / name / "saved.json"
         try:
             saved: Mapping[str, Any] = read_json(path)
-            members, _ = saved["members"], int(saved["changed_at"])  # both are checked here
+            members, _ = set(saved["members"]), int(saved["changed_at"])  # both are checked here
         except FileNotFoundError:
             known = sorted(each.parent.name for each in self._paths.saved.glob("*/saved.json"))
             text = f"saved states: {', '.join(known)}" if known else "save a state first"
             raise BadRequest(f"saved state {name!r} not found; {text}") from None
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise Conflict(f"{path} is corrupt: {error}", hint="save the state again") from error
-        if members != {node.name: f"{node.member_id:x}" for node in self._supervisor.nodes}:
+        if members != {node.name for node in self._supervisor.nodes}:
             raise Conflict(
                 f"cannot restore state {name!r}: the members have changed since it was saved",
                 hint=f"conclave snapshot restore {quote(str(path.parent))} "

@@ -20,7 +20,7 @@ from conclave.cluster.model.backup import SavedSnapshot
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.operations.backups.compression import COMPRESSING, compressed, has_content
 from conclave.cluster.operations.backups.label import PLAIN_HEADER
-from conclave.cluster.operations.backups.lineage import reason_to_keep, revision_of
+from conclave.cluster.operations.backups.lineage import reason_to_keep
 from conclave.cluster.operations.backups.newest import Newest
 from conclave.cluster.operations.backups.read import facts, open_snapshot
 from conclave.node.errors import ConfigError
@@ -130,7 +130,7 @@ def _keep_previous(path: Path, new: SnapshotFile) -> Iterator[str]:
         return
     try:
         old = open_snapshot(path)
-        reason, suffix = reason_to_keep(old, new), f"revision-{revision_of(old)}"
+        reason, suffix = reason_to_keep(old, new), f"revision-{old.revision()}"
     except (ConfigError, DiskLow) as error:
         if not isinstance(error, Compressed | NoCopy | DiskLow) and os.access(path, os.R_OK):
             return  # it is damaged, or not a snapshot

@@ -31,20 +31,13 @@ COMPARED_VERSIONS_MAX: Final = 10_000
 """Two histories differ at their ends, so only the latest versions are compared."""
 
 
-def revision_of(snapshot: SnapshotFile) -> int:
-    """The revision of a snapshot, from a few of its pages. Raises `ConfigError`."""
-    with snapshot.decoding():
-        last = snapshot.database.last_up_to(b"key", END)
-        return max(1, _number(last[0]) if last else 0, compacted(snapshot))
-
-
 def reason_to_keep(old: SnapshotFile, new: SnapshotFile) -> str:
     """Why `old` may have data that `new` lacks; "" = it has none. Raises `ConfigError`."""
-    revision = revision_of(old)
+    revision = old.revision()
     with old.decoding():
         if revision == 1 and _auth_revision(old) <= 1:
             return ""
-        if revision > revision_of(new):
+        if revision > new.revision():
             return f"had the higher revision {revision}"
         if (members := _members(old)) and members.isdisjoint(_members(new)):
             return "is of another cluster, or from before a recovery or a restore"
@@ -56,7 +49,7 @@ def reason_to_keep(old: SnapshotFile, new: SnapshotFile) -> str:
 def has_all(old: SnapshotFile, new: SnapshotFile) -> bool:
     """Whether `new` adds nothing to `old`. Leases, users and members change without a new revision.
     The time that a lease has left does not count. Raises `ConfigError`."""
-    if revision_of(old) != revision_of(new):
+    if old.revision() != new.revision():
         return False
     with old.decoding():
         before, after = old.database.items, new.database.items

@@ -38,6 +38,27 @@ def status(file: Input) -> SnapshotStatus:
     return {**facts(name_of(file), summary, warnings), "checksum": summary.has_checksum}
 
 
+def check_checksum(snapshot: SnapshotFile, *, skip: bool) -> list[str]:
+    """Check that the values of a snapshot can be trusted. Returns the warnings.
+
+    Raises:
+        BadRequest: it has no checksum, and the user has not chosen to `skip` it.
+    """
+    if not (snapshot.has_checksum or skip or _is_from_etcdutl(Path(snapshot.name))):
+        raise BadRequest(
+            f"cannot use {snapshot.name}: {NO_CHECKSUM}",
+            hint="use a file from snapshot save; if you trust this one, add --skip-hash-check",
+        )
+    return [] if snapshot.has_checksum else [NO_CHECKSUM]
+
+
+def _is_from_etcdutl(file: Path) -> bool:
+    """`etcdutl snapshot restore` verifies a checksum and then removes it."""
+    from conclave.cluster.engine.stores.etcd_log import is_as_restored  # rarely needed
+
+    return file.match("member/snap/db") and is_as_restored(file.parents[2])
+
+
 def open_snapshot(file: Input) -> SnapshotFile:
     """Open a snapshot. A stream or a compressed file is copied to $TMPDIR.
 

@@ -10,13 +10,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from conclave.cluster.client.etcd_access import connect
 from conclave.cluster.directories.space import check_room, keeping_reserve
 from conclave.cluster.host.log_file import size_of
-from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError
+from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Conflict
 from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, for_cluster
-from conclave.cluster.operations.backups.read import NO_CHECKSUM, Input, private_copy, reading
-from conclave.cluster.operations.stores.prepare import Bump, Source, bytes_for, source_in
+from conclave.cluster.operations.backups.read import Input, check_checksum, private_copy, reading
+from conclave.cluster.operations.stores.prepare import Source, bytes_for, source_in
+from conclave.cluster.operations.stores.revisions import Bump
 from conclave.cluster.operations.stores.scratch import disk_refusal
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survivor import Survey, choose
@@ -27,15 +30,35 @@ from conclave.node.storage.snapshot_file import NoCopy, SnapshotFile
 AUTH_S: Final = 2.0
 ENABLE_AGAIN: Final = "add the users, and run etcdctl auth enable"
 AUTH_WARNINGS: Final = {
-    (True, False): "the restore turns authentication off, so every client can read and write "
-    f"without a password; to turn it on again, {ENABLE_AGAIN}",
+    (True, False): "the restore turns authentication off, so clients need no password; "
+    f"to turn it on again, {ENABLE_AGAIN}",
     (None, False): f"authentication is off in the snapshot; if the cluster had it, {ENABLE_AGAIN}",
     (False, True): "the restore turns authentication on, so clients need the snapshot's users",
 }
 """By whether the cluster and the snapshot have authentication; None = no store tells."""
 
 
-def read_source(site: Site, file: Input, bump: Bump, *, dry_run: bool = False) -> Source:
+class Options(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of a restore."""
+
+    bump: Bump = "auto"
+    skip_hash_check: bool = False
+    disable_auth: bool = False
+    dry_run: bool = False
+
+    def words(self) -> str:
+        """The same on a command line that asks no question."""
+        bump = {"auto": "", 0: "--keep-revisions"}.get(self.bump, f"--bump-revision {self.bump}")
+        words = (
+            "--dry-run" if self.dry_run else "--yes",
+            bump,
+            "--skip-hash-check" * self.skip_hash_check,
+            "--disable-auth" * self.disable_auth,
+        )
+        return " ".join(filter(None, words))
+
+
+def read_source(site: Site, file: Input, options: Options) -> Source:
     """Read and check a snapshot, or the stores in a directory.
 
     Raises:
@@ -44,11 +67,11 @@ def read_source(site: Site, file: Input, bump: Bump, *, dry_run: bool = False) -
     if isinstance(file, Path) and file.is_dir():
         with site.explaining():
             return source_in(site, file)
-    options = ("--dry-run" if dry_run else "--yes") + (f" --bump-revision {bump}" if bump else "")
-    with reading(file, site.command(f"snapshot restore - {options}")):
+    with reading(file, site.command(f"snapshot restore - {options.words()}")):
         snapshot = copy_for(site, file)
         summary = snapshot.summary()
-    return Source(snapshot.name, snapshot, summary, [] if summary.has_checksum else [NO_CHECKSUM])
+    warnings = check_checksum(snapshot, skip=options.skip_hash_check)
+    return Source(snapshot.name, snapshot, summary, warnings)
 
 
 def copy_for(site: Site, file: Input) -> SnapshotFile:
@@ -67,18 +90,24 @@ def copy_for(site: Site, file: Input) -> SnapshotFile:
         raise disk_refusal(error.error, site.paths) from error
 
 
-def with_consequences(source: Source, site: Site, found: Survey) -> Source:
+def with_consequences(source: Source, options: Options, site: Site, found: Survey) -> Source:
     """Add a warning for each way in which the restore changes more than the keys.
 
     Raises:
-        ClusterError: the new stores do not fit on the disk.
+        ClusterError: the new stores do not fit on the disk, or it would turn authentication off.
     """
     with site.explaining():
         needed = bytes_for(site, site.stores.size_for(source.summary))
         check_room("the new stores", site.paths.data, needed)
-        auth = AUTH_WARNINGS.get((_has_auth(site, found), source.snapshot.has_auth()), "")
-        warnings = filter(None, (auth, _quota_warning(site, source)))
-    return replace(source, warnings=[*source.warnings, *warnings])
+        auth = _has_auth(site, found), source.snapshot.has_auth()
+        warnings = filter(None, (AUTH_WARNINGS.get(auth), _quota_warning(site, source)))
+    if auth == (True, False) and not options.disable_auth:
+        raise Conflict(
+            "the cluster has authentication and the snapshot has none, so nothing was restored",
+            hint=f"to restore it anyway, add --disable-auth; afterwards, {ENABLE_AGAIN}",
+        )
+    warnings_now = [*source.warnings, *warnings]
+    return replace(source, warnings=warnings_now, turns_auth_on=auth == (False, True))
 
 
 def _has_auth(site: Site, found: Survey) -> bool | None:

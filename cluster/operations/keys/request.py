@@ -22,6 +22,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     until: int = 0
     """Keys that have changed after this revision of the cluster stay; 0 = the newest."""
     delete_extras: bool = False
+    skip_hash_check: bool = False
     connection: tuple[str, ...] = ()
     """The options with which a command reaches the same cluster. They have no password."""
 
@@ -37,6 +38,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         for name, value in (("from", own.snapshot), ("rev", own.revision), ("until", own.until)):
             words += [f"--{name}", str(value)] if value else []
         words += ["--delete-extras"] if own.delete_extras else []
+        words += ["--skip-hash-check"] if own.snapshot and own.skip_hash_check else []
         return self.key_command("restore", *words, *options)
 
     def source_advice(self) -> str:

@@ -16,7 +16,7 @@ from google.protobuf.message import DecodeError
 
 from conclave import progress
 from conclave.cluster.model.errors import BadRequest, Conflict
-from conclave.cluster.operations.backups.read import NO_CHECKSUM, open_snapshot, reading
+from conclave.cluster.operations.backups.read import check_checksum, open_snapshot, reading
 from conclave.cluster.operations.keys.ranges import is_transient, paged
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.spool import RECORD_BYTES, Spool
@@ -121,10 +121,9 @@ class Snapshot:
         database = self._file.database
         with self._decoding():
             self.oldest = compact_revision(database.items) or 1
-            last = database.last_up_to(b"key", b"\xff")
-            self.newest = max(self.oldest, _main_of(last[0]) if last else 1)
+            self.newest = self._file.revision()
             self.lease_ttls = dict(map(_lease_ttl, database.items(b"lease")))
-        self.warnings = [] if self._file.has_checksum else [NO_CHECKSUM]
+        self.warnings = check_checksum(self._file, skip=request.skip_hash_check)
 
     def check(self, revision: int) -> None:
         """Raise `BadRequest` if the file lacks a revision."""

@@ -69,12 +69,12 @@ def create(place: Path, cluster_id: int) -> None:
 
 def restore_command(source: Path | str, cluster: str) -> str:
     """The restore that follows a loss of data. It names even `default`, which may be stopped."""
-    return f"conclave snapshot restore {quote(str(source))} --bump-revision -c {cluster}"
+    return f"conclave snapshot restore {quote(str(source))} -c {cluster}"
 
 
-def undo_command(place: Path, cluster: str, *, bump: bool) -> str:
+def undo_command(place: Path, cluster: str, *, disables_auth: bool) -> str:
     """The command that brings the data back. It sets the newer data aside in turn."""
-    option = " --bump-revision" if bump else ""
+    option = " --disable-auth" if disables_auth else ""
     return f"conclave snapshot restore {quote(str(place))} -c {cluster}{option} --yes"
 
 

@@ -21,21 +21,23 @@ from conclave.cluster.directories.known_clusters import expect_down
 from conclave.cluster.directories.lock import claim
 from conclave.cluster.directories.missing import check_location, check_no_stores, unused_name
 from conclave.cluster.directories.removal import is_half_wiped
+from conclave.cluster.host.places import read_json
 from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
 from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.stores.prepare import (
-    Bump,
     Source,
     prepare_recovery,
     prepare_restore,
 )
 from conclave.cluster.operations.stores.readings import Readings
 from conclave.cluster.operations.stores.rescue import endangered_files
+from conclave.cluster.operations.stores.revisions import Bump
 from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survey import survey
 from conclave.cluster.operations.stores.survivor import Survey, plan
+from conclave.cluster.settings.config import FORMAT_VERSION
 
 START_S: Final = 600.0
 RECENT_S: Final = 1.0
@@ -83,8 +85,8 @@ class Driver:
     def recover(self, *, dry_run: bool = False) -> Recovery:
         """Recover a lost quorum, or complete an unfinished operation."""
         site = self.site()
-        if has_old_supervisor(site):
-            raise old_supervisor_error(site)
+        if site.status is not None and "operation" not in site.status:
+            raise _restart_error(site)
         if site.status is not None:
             self.has_begun = not dry_run
             return self._client.recover(dry_run=dry_run)
@@ -105,6 +107,7 @@ class Driver:
     def examine(self) -> tuple[Site, Survey]:
         """Read the stores. A restore that follows at once does not read them again."""
         site = self.site()
+        check_can_install(site)
         if intent.pending(site.paths) is not None:  # its stores are being moved
             return site, Survey(cluster=site.config.name, nodes=())
         with site.explaining():
@@ -120,6 +123,7 @@ class Driver:
             _, site, found = recent
         else:
             site, found = self.site(), None
+            check_can_install(site)
         if _is_unfinished(site):
             earlier = self._complete(site)
             if _is_same(earlier, source, bump):
@@ -165,12 +169,17 @@ def _is_unfinished(site: Site) -> bool:
     return committed is not None and committed.result is not None
 
 
-def has_old_supervisor(site: Site) -> bool:
-    """Whether the cluster runs under a version without these operations."""
-    return site.status is not None and "operation" not in site.status
+def check_can_install(site: Site) -> None:
+    """Check that a running supervisor's nodes can open the stores that this process builds.
+
+    Raises:
+        Conflict: it has written an earlier format.
+    """
+    if site.status is not None and read_json(site.paths.config)["format"] < FORMAT_VERSION:
+        raise _restart_error(site)
 
 
-def old_supervisor_error(site: Site) -> ClusterError:
+def _restart_error(site: Site) -> ClusterError:
     """Advise to stop such a supervisor, unless data would end with it."""
     nodes = site.status["nodes"] if site.status else ()
     hint = f"{site.command('down')}, then run the command again with -c {site.config.name}"
@@ -187,5 +196,5 @@ def old_supervisor_error(site: Site) -> ClusterError:
 def _is_same(earlier: Replaced, source: Source, bump: Bump) -> bool:
     """Whether an operation has done what this restore would do."""
     jump = (earlier["bumped_to"] or earlier["revision"]) - earlier["revision"]
-    same_jump = jump > 0 if bump == "auto" else jump == bump
+    same_jump = jump >= (1 if bump == "auto" else bump) if bump else jump == 0
     return earlier["sha256"] == source.summary.sha256 and same_jump

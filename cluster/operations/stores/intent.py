@@ -2,7 +2,7 @@
 
     saved/.scratch-…/    new stores (n1/db …) and intent.json; deleted if their command is killed
     saved/.operation/    the same directory after `commit`, until the nodes have started
-    saved/.bumped.json   the highest revision to which an operation has jumped
+    saved/.bumped.json   the highest revision that an operation has seen, or has jumped to
 
 Each step can be repeated after an interruption, and no node may start during one.
 Only the holder of `supervisor.lock` may commit, install or finish.
@@ -14,7 +14,7 @@ import os
 import shutil
 import time
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from shlex import quote
@@ -28,7 +28,7 @@ from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations.keys import timeline_file
-from conclave.cluster.operations.stores import aside
+from conclave.cluster.operations.stores import aside, revisions
 from conclave.cluster.operations.stores.rescue import RESCUED
 from conclave.cluster.operations.stores.scratch import discard
 from conclave.cluster.resources import restored_stores
@@ -60,6 +60,8 @@ class Intent(msgspec.Struct, frozen=True, kw_only=True):
     """The name of a saved state."""
     changed_at: int = 0
     """The log index of the last membership change in the new stores."""
+    highest_revision: int = 0
+    """The highest revision of the old and the new stores; 0 = unknown."""
 
 
 def write(folder: Path, intent: Intent) -> None:
@@ -158,7 +160,7 @@ def tell_of_old(error: ClusterError, paths: ClusterPaths, result: Replaced) -> N
 def move_stores(paths: ClusterPaths, intent: Intent) -> None:
     """Move the old stores away, and the new ones into their places."""
     place = _place_of_old(paths, intent.result) if intent.result else None
-    (paths.data / timeline_file.NAME).unlink(missing_ok=True)  # the revisions are used again
+    (paths.data / timeline_file.NAME).unlink(missing_ok=True)  # it describes the old history
     for name in unmoved(paths, intent):
         new, folder = _committed(paths) / name, paths.folder(name)
         if place and not aside.cluster_id_of(place):
@@ -179,9 +181,10 @@ def move_stores(paths: ClusterPaths, intent: Intent) -> None:
 def record_ids(paths: ClusterPaths, intent: Intent) -> None:
     """Record the IDs and the revision of the stores that were moved."""
     restored_stores.record(paths, {intent.new.member_id(n): u for n, u in intent.uuids.items()})
-    if intent.result and (revision := intent.result["bumped_to"] or 0) > highest_bump(paths):
-        write_json(_bumped(paths), {"revision": revision})
     stored = configuration.load(paths.config)
+    bumped_to = (intent.result and intent.result["bumped_to"]) or 0
+    is_lasting = stored is not None and not stored[0].ephemeral
+    revisions.record(paths, max(intent.highest_revision, bumped_to), is_lasting=is_lasting)
     if stored is not None and stored[1] == intent.old:
         wanted = replace(stored[0], seed_digest=intent.seed_digest), intent.new
         if wanted != stored:
@@ -191,13 +194,6 @@ def record_ids(paths: ClusterPaths, intent: Intent) -> None:
 def finish(paths: ClusterPaths) -> None:
     """Forget an intent that is installed."""
     discard(_committed(paths))
-
-
-def highest_bump(paths: ClusterPaths) -> int:
-    """Clients may have seen this revision, even if no store is left that shows it."""
-    with suppress(OSError, ValueError, KeyError, TypeError):
-        return int(read_json(_bumped(paths))["revision"])
-    return 0
 
 
 def check_movable(paths: ClusterPaths, names: tuple[str, ...]) -> None:
@@ -265,10 +261,6 @@ def _earlier(paths: ClusterPaths) -> Path:
 
 def _committed(paths: ClusterPaths) -> Path:
     return paths.saved / ".operation"
-
-
-def _bumped(paths: ClusterPaths) -> Path:
-    return paths.saved / ".bumped.json"
 
 
 @contextmanager

@@ -12,12 +12,12 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Literal
 
 from conclave.cluster.directories.space import DiskLow, check_room, keeping_reserve
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
-from conclave.cluster.model.recovery import BUMP, OperationName, RecoveryPlan, Replaced
+from conclave.cluster.model.recovery import OperationName, RecoveryPlan, Replaced
 from conclave.cluster.operations.stores import aside, intent
+from conclave.cluster.operations.stores.revisions import Bump, bumped, highest_seen
 from conclave.cluster.operations.stores.scratch import Scratch, give_to_owner
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survey import database_in, export_store, read_store, survey
@@ -26,11 +26,6 @@ from conclave.cluster.settings.config import Identity
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.mark import Mark
 from conclave.store.space import size_of_tree
-
-REVISION_MAX: Final = 1 << 62
-"""Leaves half of etcd's revisions for later writes."""
-Bump = int | Literal["auto"]
-"""The revisions to add to those of a snapshot. `auto` passes all that clients may have seen."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,10 +36,8 @@ class Source:
     snapshot: SnapshotFile
     summary: Summary
     warnings: Sequence[str] = ()
-
-    def planned(self, operation: OperationName) -> Replaced:
-        """The result of an operation that has not replaced anything yet."""
-        return _planned(operation, self.name, self.summary, self.warnings)
+    turns_auth_on: bool = False
+    """The way back from its restore turns authentication off."""
 
 
 def source_in(site: Site, place: Path) -> Source:
@@ -110,7 +103,9 @@ def prepare_recovery(site: Site, folder: Path) -> RecoveryPlan:
     if not _try_copy(site, found, survivor, made["warnings"], folder):
         snapshot = export_store(site, site.paths.folder(survivor))
         source = Source(survivor, snapshot, snapshot.summary(), made["warnings"])
-        _convert(site, found, source, folder, "recover", "auto")
+        bump_to = bumped(source.summary.revision, _seen(site, found))
+        planned = _planned("recover", survivor, source.summary, source.warnings)
+        _convert(site, found, source, {**planned, "bumped_to": bump_to}, folder)
     return made
 
 
@@ -119,16 +114,33 @@ def prepare_restore(
 ) -> Replaced:
     """Build stores from a snapshot. The nodes may run. `found` is a recent survey."""
     _check_site(site)
-    return _convert(site, found or survey(site), source, folder, "restore", bump)
+    found = found or survey(site)
+    return _convert(site, found, source, plan_restore(site, source, bump, found), folder)
+
+
+def plan_restore(site: Site, source: Source, bump: Bump, found: Survey) -> Replaced:
+    """The result of a restore that has not replaced anything yet."""
+    bump_to = bumped(source.summary.revision, _seen(site, found), bump)
+    warnings = [*source.warnings]
+    if bump != "auto" and bump and bump_to != source.summary.revision + bump:
+        warnings.append(f"a bump by {bump} would use revisions again, so a larger one is used")
+    planned = _planned("restore", source.name, source.summary, warnings)
+    return {**planned, "bumped_to": bump_to or None}
 
 
 def prepare_first(site: Site, snapshot: SnapshotFile, folder: Path) -> None:
     """Build the first stores of a cluster."""
     _check_site(site)
-    old = site.identity
+    old, revision = site.identity, snapshot.revision()
+    bump_to = 0 if site.config.keep_revisions else bumped(revision, 0)
     with keeping_reserve("the new stores", site.paths.data, bytes_for(site, 0)):
-        new = site.stores.create(snapshot, folder, old, learners=(), bump_to=0, may_keep_ids=True)
-    _seal(site, folder, intent.Intent(old=old, new=new, seed_digest=snapshot.digest))
+        new = site.stores.create(
+            snapshot, folder, old, learners=(), bump_to=bump_to, may_keep_ids=True
+        )
+    record = intent.Intent(
+        old=old, new=new, seed_digest=snapshot.digest, highest_revision=bump_to or revision
+    )
+    _seal(site, folder, record)
 
 
 def bytes_for(site: Site, store_bytes: int) -> int:
@@ -180,7 +192,7 @@ def _try_copy(
         check_room(what, data, size_of_tree(database) + bytes_for(site, contents.state_bytes))
     except DiskLow:
         return False
-    bump_to = _bumped(contents.revision or 0, _seen(site, found), "auto")
+    bump_to = bumped(contents.revision or 0, _seen(site, found))
     try:
         with keeping_reserve(what, data, 0), Scratch(site.paths) as scratch:
             identity, summary = create_from_store(
@@ -193,16 +205,16 @@ def _try_copy(
             shutil.rmtree(folder / name)
         return False
     planned = _planned("recover", survivor, summary, warnings)
-    _record(site, found, planned, identity, bump_to, folder)
+    _record(site, found, {**planned, "bumped_to": bump_to}, identity, folder)
     return True
 
 
 def _convert(
-    site: Site, found: Survey, source: Source, folder: Path, operation: OperationName, bump: Bump
+    site: Site, found: Survey, source: Source, planned: Replaced, folder: Path
 ) -> Replaced:
-    bump_to = _bumped(source.summary.revision, _seen(site, found), bump)
-    # Like etcdutl, a plain restore keeps the IDs, so that saved states and faults remain valid. New
-    # IDs shut out members elsewhere, and tell clients that a bump is more than a compaction.
+    bump_to = planned["bumped_to"] or 0
+    # Like etcdutl, a restore without a bump keeps the IDs, so that saved states and faults remain
+    # valid. New IDs shut out members elsewhere, and tell clients that a bump is no mere compaction.
     stores = found.stores.values()
     all_here = all(each.condition == "intact" for each in stores) and not found.external_members
     needed = bytes_for(site, site.stores.size_for(source.summary))
@@ -215,13 +227,12 @@ def _convert(
             bump_to=bump_to,
             may_keep_ids=all_here and not bump_to,
         )
-    return _record(site, found, source.planned(operation), identity, bump_to, folder)
+    return _record(site, found, planned, identity, folder, turns_auth_on=source.turns_auth_on)
 
 
 def _seen(site: Site, found: Survey) -> int:
-    """The highest revision that clients may have seen."""
-    revisions = (each.revision or 0 for each in found.stores.values())
-    return max(intent.highest_bump(site.paths), *revisions)
+    stores = found.stores.values()
+    return highest_seen(site.paths, (each.revision or each.revision_min for each in stores))
 
 
 def _learners(found: Survey) -> list[str]:
@@ -230,21 +241,21 @@ def _learners(found: Survey) -> list[str]:
 
 
 def _record(
-    site: Site, found: Survey, planned: Replaced, identity: Identity, bump_to: int, folder: Path
+    site: Site,
+    found: Survey,
+    planned: Replaced,
+    identity: Identity,
+    folder: Path,
+    *,
+    turns_auth_on: bool = False,
 ) -> Replaced:
     """Seal the new stores with the result of their operation."""
     warnings = list(dict.fromkeys([*planned["warnings"], *member_changes(found)]))
-    if 0 < bump_to <= (seen := _seen(site, found)):
-        warnings.append(
-            f"clients may have seen revision {seen}, so a jump to {bump_to} is too short; "
-            "--bump-revision without a number jumps far enough"
-        )
     config, place = site.config, aside.new_place(site.paths, planned["operation"])
     is_seed = os.path.realpath(planned["source"]) == config.seed_path
-    undo = aside.undo_command(place, config.name, bump=bool(bump_to))
+    undo = aside.undo_command(place, config.name, disables_auth=turns_auth_on)
     result: Replaced = {
         **planned,
-        "bumped_to": bump_to or None,
         "nodes": list(identity.names),
         "set_aside": str(place),
         "undo": undo if choose(found.stores) else "",
@@ -257,6 +268,7 @@ def _record(
         seed_digest=planned["sha256"] if is_seed else config.seed_digest,
         uuids={name: _uuid(folder / name) for name in identity.names if identity == site.identity},
         result=result,
+        highest_revision=max(_seen(site, found), planned["revision"]),
     )
     _seal(site, folder, record)
     return result
@@ -272,15 +284,3 @@ def _seal(site: Site, folder: Path, record: intent.Intent) -> None:
 def _uuid(node_folder: Path) -> str:
     with closing(Mark(node_folder / "db.mark")) as mark:
         return mark.figures.uuid.hex()
-
-
-def _bumped(revision: int, seen: int, bump: Bump) -> int:
-    """The revision at which new stores continue; 0 = that of the snapshot."""
-    if not bump:
-        return 0
-    bumped = max(revision, seen) + BUMP if bump == "auto" else revision + bump
-    if bumped > REVISION_MAX:
-        raise BadRequest(
-            f"the revision {bumped} would be too high", hint=f"use --bump-revision {BUMP}"
-        )
-    return bumped

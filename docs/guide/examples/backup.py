@@ -10,5 +10,5 @@ saved = cluster.save_snapshot(file)
 assert cluster.snapshot_status(file)["sha256"] == saved["sha256"]
 if warnings := cluster.restore_snapshot(file, dry_run=True)["warnings"]:
     sys.exit("\n".join(warnings))
-restored = cluster.restore_snapshot(file, bump_revision=True)
+restored = cluster.restore_snapshot(file)
 sys.stdout.write(f"restored revision {restored['revision']} as {restored['bumped_to']}\n")

@@ -12,7 +12,7 @@ OPERATIONS = {
     "promote": ("promote {learner}{login}", 2),
     "wipe": ("down --wipe --yes", 36),
     "restore": ("snapshot restore backup.db --yes", 80),
-    "bump": ("snapshot restore backup.db --bump-revision --yes", 80),
+    "copy": ("snapshot restore backup.db --keep-revisions --yes", 80),
     "save": ("snapshot save copy.db{login}", 8),
     "save-beside-data": ("snapshot save disk/home/copy.db{login}", 8),
     "compact": ("compact{login}", 3),

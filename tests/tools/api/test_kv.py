@@ -143,7 +143,7 @@ def test_watcher_notices_a_restore_that_has_passed_its_revision(c: Cluster) -> N
     c.save("before")
     c.kv.put("k", "undone")
     with c.kv.watch("k", timeout="1m") as changes:
-        c.restore("before")
+        c.restore("before", keep_revisions=True)
         c.kv.put("k", "missed")
         revision = c.kv.put("k", "later")
 

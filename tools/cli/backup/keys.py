@@ -16,7 +16,7 @@ from conclave.cluster.operations.keys.moment import parse_moment
 from conclave.cluster.operations.keys.request import Request, as_bytes, check_arguments
 from conclave.cluster.operations.keys.restore import KeyRestore, check_permitted
 from conclave.tools.cli.deletion import confirm
-from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election
+from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect, status_after_election
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import QUIET, STEPS, Session, write_error
 from conclave.tools.cli.options.connection import connected
@@ -31,6 +31,8 @@ FILES = {"cacert": "--cacert", "cert": "--cert", "key_file": "--key"}
 def restore_keys(session: Session, options: Mapping[str, Any]) -> None:
     """Run the command."""
     check_arguments(*(options[name] for name in ("key", "prefix", "rev", "at", "snapshot")))
+    if not options["endpoints"]:
+        chosen_name(session, writes=not options["dry_run"])
     at = None if options["at"] is None else _revision_at(session, options)
     status: StatusDocument | None = None
     if not options["endpoints"]:
@@ -43,6 +45,7 @@ def restore_keys(session: Session, options: Mapping[str, Any]) -> None:
         snapshot=_path(options["snapshot"]),
         until=options["until"] or 0,
         delete_extras=options["delete_extras"],
+        skip_hash_check=options["skip_hash_check"],
         connection=_connection(options, status),
     )
     with (

@@ -35,7 +35,10 @@ WATCH_ENDED = "the server canceled the watch"
 
 @click.group("kv", cls=CommandGroup)
 def kv_command() -> None:
-    """Read, write and watch keys, using the same flags as etcdctl, or restore them."""
+    """Read, write and watch keys, using the same flags as etcdctl, or restore them.
+
+    To write, a connected cluster needs `conclave connect --allow-maintenance`.
+    """
 
 
 key_options = option_group(
@@ -121,7 +124,10 @@ def get_command(session: Session, /, **options: Any) -> None:
 @connection_options
 @pass_session
 def put_command(session: Session, /, **options: Any) -> None:
-    """Write VALUE to KEY. Without VALUE, or if VALUE is -, the value is read from stdin."""
+    """Write VALUE to KEY. Without VALUE, or if VALUE is -, the value is read from stdin.
+
+    Empty input is refused. For an empty value, pass ''.
+    """
     put(session, options)
 
 
@@ -183,6 +189,7 @@ def del_command(session: Session, /, **options: Any) -> None:
     "deleted again since then counts as unchanged.",
 )
 @click.option("--delete-extras", is_flag=True, help="Delete the keys that were created since.")
+@click.option("--skip-hash-check", is_flag=True, help="Accept a SNAPSHOT without a checksum.")
 @click.option("--dry-run", is_flag=True, help="Only print the plan. With -v, it lists all keys.")
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @connection_options
@@ -193,8 +200,6 @@ def restore_command(session: Session, /, **options: Any) -> None:
     The command prints its plan, asks, and then prints the command that undoes it. A key that
     changes after the plan is not overwritten, and the exit code is then 5. Keys whose lease has
     expired are left out. A plan above one transaction's limit is not atomic, and can be repeated.
-
-    A connected cluster needs `conclave connect --allow-maintenance`.
     """
     from conclave.tools.cli.backup.keys import restore_keys  # so that `--help` stays fast
 

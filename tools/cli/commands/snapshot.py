@@ -35,7 +35,7 @@ from conclave.tools.terminal.progress_bar import WorkBar
 
 if TYPE_CHECKING:
     from conclave.cluster.model.backup import SnapshotFacts
-    from conclave.cluster.operations.stores.prepare import Bump
+    from conclave.cluster.operations.stores.revisions import Bump
     from conclave.node.storage.snapshot_file import Summary
 
 # The commands import most modules themselves, so that `--help` stays fast.
@@ -46,18 +46,9 @@ LIST_SCHEMA = "conclave/snapshot.ls.v1"
 RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
 DIRECTORY = PathType(exists=True, file_okay=False, resolve_path=True)
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
-OLD_SUPERVISOR = (
-    "the supervisor is of an earlier version, so the data that is set aside lacks the writes of "
-    "the last second; stop the writers first, or restart the cluster"
-)
-MAY_BE_RESTORED = "interrupted: the data may have been replaced; conclave doctor lists the old"
 RESTORE_GOES_ON = (
     "interrupted too late: the restore goes on, and replaces the data; conclave doctor lists the "
     "old stores; to wait for its end: conclave up, then conclave wait healthy"
-)
-NO_BUMP = (
-    "note: the revisions after the snapshot are used again, so a client that resumes a watch, as "
-    "those of Kubernetes do, misses changes. Restart such clients, or use --bump-revision."
 )
 
 
@@ -80,6 +71,8 @@ def save_command(session: Session, /, **options: Any) -> None:
     An existing FILE is replaced only after the snapshot is complete. A backup of another cluster,
     or a newer one, is kept beside it. Use `-` to write to stdout. If stdout is a terminal or --json
     is set, `-` is treated as a file name.
+
+    Without a quorum, the snapshot may lack acknowledged writes. The exit code is then 5.
     """
     from conclave.cluster.operations.backups.compression import compressed
     from conclave.cluster.operations.backups.files import hold, save
@@ -106,10 +99,12 @@ def save_command(session: Session, /, **options: Any) -> None:
             write_bytes(piece)
         session.note(f"Snapshot of node {member.node}, {summary_text(summary)}")
         session.warn(filter(None, [member.doubt]))
-        return
-    lines = [f"Snapshot saved at {path}", f"  node {saved['node']}, {facts_text(saved)}"]
-    session.done({"schema": SCHEMA, **saved}, lines)
-    session.warn(saved["warnings"])
+    else:
+        lines = [f"Snapshot saved at {path}", f"  node {saved['node']}, {facts_text(saved)}"]
+        session.done({"schema": SCHEMA, **saved}, lines)
+        session.warn(saved["warnings"])
+    if member.doubt:
+        click.get_current_context().exit(Exit.PARTLY_DONE)
 
 
 @snapshot_command.command("ls", cls=Command, short_help="List the scheduled backups.")
@@ -186,30 +181,45 @@ def parse_bump(text: str) -> Bump:
     type=click_type("[n]", parse_bump),
     is_flag=False,
     flag_value="auto",
-    help="Add N to the snapshot's revision, and mark the history as compacted, so that watchers "
-    f"list again. Without N: {BUMP:,} above the highest known revision.",
+    help=f"Add at least N to the snapshot's revision.  [default: {BUMP:,} above the highest known "
+    "revision]",
 )
-@click.option("--mark-compacted", is_flag=True, help="As in etcdutl; implies --bump-revision.")
+@click.option("--mark-compacted", is_flag=True, help="As in etcdutl; implied by any bump.")
+@click.option(
+    "--keep-revisions",
+    is_flag=True,
+    help="Keep the snapshot's revisions and history, for a copy. A client of the present data "
+    "that resumes a watch then misses changes.",
+)
+@click.option("--skip-hash-check", is_flag=True, help="Accept a FILE without a checksum.")
+@click.option("--disable-auth", is_flag=True, help="Accept a FILE that turns authentication off.")
 @click.option("--dry-run", is_flag=True, help="Only check FILE, and print the warnings.")
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @pass_session
-def restore_command(
-    session: Session, file: str, bump: Bump | None, mark_compacted: bool, dry_run: bool, yes: bool
-) -> None:
+def restore_command(session: Session, /, file: str, **given: Any) -> None:
     """Replace a cluster's keys, history, leases and users with the snapshot in FILE.
 
     The cluster may be in any state, and keeps its settings. All nodes start again, which closes
-    client connections and watches. The old data is set aside, and the output says how to get it
-    back.
+    client connections. The revision jumps ahead and the history counts as compacted, so watchers
+    list again. The old data is set aside, and the output says how to get it back.
 
     FILE may be compressed with gzip, or be a directory that was set aside. Use `-` for stdin.
     `latest` is the newest scheduled backup that has keys, unless a file has that name.
     """
-    from conclave.cluster.operations.backups.restore import read_source, with_consequences
-    from conclave.cluster.operations.stores.drive import Driver, has_old_supervisor
+    from conclave.cluster.operations.backups.restore import Options, read_source, with_consequences
+    from conclave.cluster.operations.stores.drive import Driver
+    from conclave.cluster.operations.stores.prepare import plan_restore
+    from conclave.cluster.operations.stores.revisions import chosen_bump
     from conclave.tools.cli.backup.arguments import input_of
 
-    client, bump = connect(session), bump or ("auto" if mark_compacted else 0)
+    bump: Bump | None = given["bump"]
+    if given["mark_compacted"]:
+        bump = bump or "auto"
+    options = Options(
+        bump=chosen_bump(bump, keep_revisions=given["keep_revisions"]),
+        **{name: given[name] for name in ("skip_hash_check", "disable_auth", "dry_run")},
+    )
+    client = connect(session, writes=not options.dry_run)
     file, doubts = chosen_file(session, file)
     driver = Driver(client, conclave_command())
     try:
@@ -225,30 +235,22 @@ def restore_command(
             hint=f"conclave ls, or {create}" if Path(file).is_file() else "conclave ls",
         ) from error
     with working(session, driver, "reading the snapshot"):
-        source = read_source(site, input_of(file), bump, dry_run=dry_run)
-        source = with_consequences(source, *driver.examine())
+        source = read_source(site, input_of(file), options)
+        site, found = driver.examine()
+        source = with_consequences(source, options, site, found)
     source = replace(source, warnings=[*doubts, *source.warnings])
-    if is_old := has_old_supervisor(site):
-        source = replace(source, warnings=[*source.warnings, OLD_SUPERVISOR])
-    session.warn(source.warnings)
-    if not bump:
-        session.note(NO_BUMP)
+    planned = plan_restore(site, source, options.bump, found)
+    session.warn(planned["warnings"])
     contents = summary_text(source.summary)
     question = f"replace all data in {client.name} with the snapshot {file} ({contents})"
     document = {"schema": RESTORE_SCHEMA, "path": str(Path(file)), "ms": 0.0}
-    if dry_run:
-        session.result({**document, **source.planned("restore")}, [f"Plan: {question}."])
+    if options.dry_run:
+        session.result({**document, **planned}, [f"Plan: {question}."])
         return
-    confirm(session, question, yes, no="nothing was changed")
+    confirm(session, question, given["yes"], no="nothing was changed")
     began = time.monotonic()
-    with working(session, driver, "restoring", MAY_BE_RESTORED if is_old else RESTORE_GOES_ON):
-        if is_old:
-            from conclave.cluster.management.data.snapshot_import import restore_as_saved_state
-
-            driver.has_begun = True
-            result = restore_as_saved_state(client, driver.site(), source, bump)
-        else:
-            result = driver.restore(source, bump)
+    with working(session, driver, "restoring", RESTORE_GOES_ON):
+        result = driver.restore(source, options.bump)
     ms = round((time.monotonic() - began) * 1e3, 3)
     session.done({**document, "ms": ms, **result}, result_lines(client.name, result))
     if is_guess(session) and session.verbosity <= QUIET and result["undo"]:
@@ -256,7 +258,7 @@ def restore_command(
             f"cluster {client.name} was not named with -c, and its data was replaced\n"
             f"  to bring it back: {result['undo']}"
         )
-    session.warn(text for text in result["warnings"] if text not in source.warnings)
+    session.warn(text for text in result["warnings"] if text not in planned["warnings"])
 
 
 def summary_text(summary: Summary) -> str:

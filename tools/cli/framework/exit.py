@@ -40,7 +40,7 @@ MEANINGS: Mapping[Exit, str] = {
     Exit.NOT_RUNNING: "the cluster or node was not found, or is not running",
     Exit.TIMED_OUT: "the command timed out",
     Exit.PARTLY_DONE: "some nodes or requests failed; `conclave health`: degraded; "
-    "`conclave diagnose` found a cause",
+    "`conclave diagnose` found a cause; `conclave snapshot save` had no quorum",
     Exit.DEGRADED: "the cluster is not ready (for example, quorum is lost), "
     "or `conclave health` reports it as unavailable",
     Exit.CONFLICT: "the command conflicts with the cluster's current state",

@@ -152,7 +152,7 @@ class Snapshot(DataStep, frozen=True, kw_only=True):
 
 
 class Restore(DataStep, frozen=True, kw_only=True):
-    """Restore a snapshot of this run, as `conclave snapshot restore --bump-revision` does. The
+    """Restore a snapshot of this run, as `conclave snapshot restore` does. The
     writes after the snapshot are given up."""
 
     harmful: ClassVar[bool] = True

@@ -76,8 +76,6 @@ class DataSteps:
         if name not in self._snapshots:
             raise StepFailed("no step has taken this snapshot", hint="add a 'snapshot' step")
         driver, began_ns = drive.Driver(self._cluster), time.monotonic_ns()
-        if drive.has_old_supervisor(site := driver.site()):
-            raise drive.old_supervisor_error(site)
         source, asked_ns = self._snapshots[name]
         result = driver.restore(source, "auto")
         return self._record(result, began_ns, source.summary.revision, snapshot_ns=asked_ns)

@@ -160,7 +160,20 @@ def up_options() -> list[click.Parameter]:
             ["--from-snapshot", "seed_path"],
             metavar="FILE",
             type=SnapshotPath(exists=True, dir_okay=False, resolve_path=True),
-            help="Initialize the data from an etcd snapshot.",
+            help="Initialize the data from an etcd snapshot. The revision jumps past those of any "
+            "earlier cluster, so that its clients list again.",
+        ),
+        click.Option(
+            ["--keep-revisions"],
+            is_flag=True,
+            default=None,
+            help="With --from-snapshot, keep its revisions and history, for a copy.",
+        ),
+        click.Option(
+            ["--skip-hash-check"],
+            is_flag=True,
+            default=None,
+            help="With --from-snapshot, accept a file without a checksum.",
         ),
         *backup_options(),
         *tls_options(),
@@ -224,6 +237,8 @@ def cluster_config(
         "first_leader": options["first_leader"],
         "transport": options["transport"],
         "seed_path": options["seed_path"],
+        "keep_revisions": options["keep_revisions"] or None,
+        "skip_hash_check": options["skip_hash_check"] or None,
         "etcd_path": options["etcd_path"],
         "client_links": options["client_links"],
     }
@@ -245,6 +260,8 @@ def cluster_config(
     chosen |= chosen_ticks(options, base.tick_ms)
     chosen |= chosen_backups(options, base)
     wanted = replace(base, tls=chosen_tls(options, base.tls), **chosen)
+    if not wanted.seed_path and {"keep_revisions", "skip_hash_check"} & (chosen.keys() - preset):
+        raise click.UsageError("--keep-revisions and --skip-hash-check require --from-snapshot")
     check_new_backup_directory(wanted, base)
     return wanted
 

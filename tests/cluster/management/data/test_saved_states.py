@@ -15,6 +15,7 @@ from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from conclave.store.copy import link_member
 from tests.support.conclave_process import ConclaveHome
+from tests.support.etcdctl import Etcdctl
 from tests.support.home import at_home
 
 pytestmark = pytest.mark.e2e
@@ -51,7 +52,7 @@ def test_restore_brings_back_keys_history_and_leases(c: Cluster) -> None:
         c.kv.put("k", "later")
         c.kv.delete(prefix="")
         changes = c.kv.watch("k")
-        c.restore("seeded")
+        c.restore("seeded", keep_revisions=True)
 
         assert (c.kv.get("k"), c.kv.revision()) == (b"saved", saved)
         with EtcdClient(c.endpoints) as client:
@@ -62,6 +63,35 @@ def test_restore_brings_back_keys_history_and_leases(c: Cluster) -> None:
     assert c.wait_converged(PATIENCE).check_consistent() == saved
     assert c.kv.put("k", "again") == saved + 1
     assert contents(Path(c.status()["directory"], "saved", "seeded")) == files
+
+
+def test_restore_uses_no_revision_twice(c: Cluster) -> None:
+    c.kv.put("k", "saved")
+    c.save("state")
+
+    for _ in range(2):
+        seen = c.kv.put("k", "later")
+        c.restore("state")
+
+        assert c.kv.get("k") == b"saved"
+        assert c.wait_converged(PATIENCE).check_consistent() > seen
+        with pytest.raises(Conflict, match="compacted"):
+            next(c.kv.watch("k", since=seen + 1))
+
+
+def test_lasting_cluster_keeps_authentication_unless_asked(home: ConclaveHome) -> None:
+    settings = {"port_base": ANY_PORTS, "ready_timeout": PATIENCE, "bcrypt_cost": 4}
+    with Cluster.up(1, name="lasting", **settings) as cluster:
+        cluster.save("open")
+        etcdctl = Etcdctl(cluster.endpoints)
+        for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+            etcdctl.done(*words.split())
+
+        with pytest.raises(Conflict, match="would turn that off"):
+            cluster.restore("open")
+        cluster.restore("open", disable_auth=True)
+
+        assert cluster.kv.get("k") is None
 
 
 def test_state_of_other_members_is_refused(c: Cluster) -> None:
@@ -88,7 +118,7 @@ def test_running_cluster_takes_the_data_of_a_file(
 
     refused = home("snapshot", "restore", str(damaged), "--yes", "-c", "saved")
     assert (refused.returncode, c.kv.get("k")) == (2, b"later")
-    home.document("snapshot", "restore", str(file), "--yes", "-c", "saved")
+    home.document("snapshot", "restore", str(file), "--yes", "--keep-revisions", "-c", "saved")
 
     assert (c.kv.get("k"), c.kv.revision()) == (b"saved", saved)
     assert c.wait_converged(PATIENCE).check_consistent() == saved
@@ -121,8 +151,6 @@ def test_interrupted_restore_is_completed_or_dropped_as_a_whole(tmp_path: Path) 
             cluster.kv.put("k", "later")
             data = Path(cluster.status()["directory"])
         os.rename(data / "saved/seeded", data / "saved/import-seeded")
-        shutil.copytree(data / "saved/import-seeded", data / "saved/import-x1")
-        (data / "saved/import-x1/imported").touch()  # by a `snapshot restore` that was killed
         prepared = data / "saved" / ".next"
         for node in ("n1", "n2", "n3"):
             link_member(data / "saved/import-seeded" / node / "db", prepared / node / "db")

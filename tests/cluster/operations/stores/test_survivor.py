@@ -84,7 +84,7 @@ def test_known_loss_is_named():
 def test_foreign_store_beside_the_survivor_is_offered():
     warnings = planned([log(2, 5), log(2, 9, "foreign")])["warnings"]
 
-    assert warnings[-1].endswith("conclave snapshot restore n2 --bump-revision -c default")
+    assert warnings[-1].endswith("conclave snapshot restore n2 -c default")
 
 
 def test_corrupt_majority_cannot_replace_itself():

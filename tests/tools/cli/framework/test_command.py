@@ -59,13 +59,16 @@ def sections_of(text: str) -> dict[str, list[str]]:
     [
         (
             "up",
-            {"Options": "nodes attach data ephemeral timeout retain ports from-snapshot rolling"},
+            {
+                "Options": "nodes attach data ephemeral timeout retain ports from-snapshot"
+                " keep-revisions skip-hash-check rolling"
+            },
         ),
         (
             "run",
             {
-                "Options": "nodes data ephemeral timeout ports from-snapshot trace kube"
-                " install deployment file unmounted image",
+                "Options": "nodes data ephemeral timeout ports from-snapshot keep-revisions"
+                " skip-hash-check trace kube install deployment file unmounted image",
                 "Drill": "drill service probe budget",
             },
         ),
