@@ -121,6 +121,7 @@ class Timeline:
         if kind == "cluster.stopping":
             self.is_watching, self._is_stopping = False, True
         elif (state := kind.removeprefix("health.")) in STATES:
+            state = "healthy" if event.get("only_backups") else state  # no incident of the members
             self._take_health(STATES[STATES.index(state)], at, str(event.get("reasons", "")))
         elif not self.is_watching:
             return

@@ -21,6 +21,7 @@ from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTi
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.catching_up import reporting
+from conclave.cluster.supervisor.health import of_members
 from conclave.cluster.supervisor.health_warnings import strictly
 from conclave.cluster.supervisor.status import leader_document
 from conclave.cluster.supervisor.table import Node
@@ -251,7 +252,7 @@ class ClusterCommands:
                 status["health"], _ = self._supervisor.health.look_with_limit(limit_ms, 0)
             error.data = {"condition": text, "status": status}
             if text.strip() in ("healthy", "ready"):
-                reasons = [reason["text"] for reason in status["health"]["reasons"]]
+                reasons = [reason["text"] for reason in of_members(status["health"])]
                 if text.strip() == "healthy" and not reasons:
                     reasons = without_contact(status["health"], params.timeout_ms)
                 causes = self._daemon.explained(status["health"]).get("causes", [])

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from conclave.cluster.model.document import Event, HealthDocument, StatusDocument, service_rows
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.state import DOWN, LIVE, State
+from conclave.cluster.supervisor.health import of_members
 
 COMPARE = {
     ">": operator.gt,
@@ -145,7 +146,7 @@ class Healthy:
         if self._asked_ms is None:
             self._asked_ms = status["uptime_ms"]
         health, waited_ms = status["health"], status["uptime_ms"] - self._asked_ms
-        return health["state"] == "healthy" and not without_contact(health, waited_ms)
+        return not (of_members(health) or without_contact(health, waited_ms))
 
 
 def without_contact(health: HealthDocument, waited_ms: float) -> list[str]:

@@ -19,6 +19,7 @@ from conclave.cluster.model.diagnosis import Cause
 from conclave.cluster.model.document import HealthDocument, Reign, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.supervisor.health import of_members
 
 if TYPE_CHECKING:
     from conclave.cluster.measurement.access import Access
@@ -77,7 +78,7 @@ class DiagnosisCommands:
     def explained(self, health: HealthDocument) -> HealthDocument:
         """Add `HealthDocument.causes`."""
         with _only_logged():
-            if health["state"] != "healthy" and (causes := self._recorder.explain(health)):
+            if of_members(health) and (causes := self._recorder.explain(health)):
                 health["causes"] = causes
         return health
 

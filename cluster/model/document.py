@@ -49,13 +49,14 @@ ReasonCode: TypeAlias = Literal[
     "no-quorum",
     "no-commit",
     "alarm",
+    "backup-overdue",
     "unseen",
     "unfinished",
     "certificate",
     "unreachable",
     "warning",
 ]
-WarningCode: TypeAlias = Literal["disk-low", "quota-near", "backup-overdue", "certificate-expiring"]
+WarningCode: TypeAlias = Literal["disk-low", "quota-near", "certificate-expiring"]
 Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore", "reconfigure"]
 EVENT_SNAPSHOT = "snapshot"
 """Type of the first line of a followed event stream, which has `seq` and `status`."""
@@ -119,6 +120,8 @@ class HealthDocument(TypedDict):
     serving."""
     may_fail: int
     """Failure tolerance: how many members can fail, in any combination, without losing quorum."""
+    refusal: NotRequired[str]
+    """A sentence that says which writes an alarm refuses. Absent without an alarm."""
     not_seen: NotRequired[list[str]]
     """Links and members that the result relies on but that are not monitored, as human-readable
     text."""

@@ -16,8 +16,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations
 
+from conclave.cluster.diagnosis.finding import duration, listed
 from conclave.cluster.model.document import (
     HEALTH_SCHEMA,
+    BackupsDocument,
     HealthDocument,
     HealthReason,
     HealthState,
@@ -29,7 +31,7 @@ from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
 
 STILL_SERVING: frozenset[ReasonCode] = frozenset(
-    {"late", "behind", "cut", "alarm", "unseen", "unfinished"}
+    {"late", "behind", "cut", "alarm", "unseen", "unfinished", "backup-overdue"}
 )
 """Reasons that degrade. All others make a member or the cluster unavailable."""
 
@@ -129,6 +131,9 @@ class ClusterFacts:
     not_seen: Sequence[str] = ()
     """What the result assumes, besides links."""
     free_space_hint: str = FREE_SPACE_HINT
+    backups: BackupsDocument | None = None
+    runs_etcd: bool = False
+    """Under a CORRUPT alarm, all members of a real etcd refuse writes."""
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
@@ -165,12 +170,13 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
     cut, unchecked = _doubtful_links(cluster, members, limits)
     general += [_cluster_reason("cut", f"{a} and {b} are not connected") for a, b in cut]
     general += [_cluster_reason("unfinished", text) for text in cluster.unfinished]
+    general += _backup_reasons(cluster)
     state = _state(general)
     if state == "healthy" and reasons:
         state = "degraded"
     may_fail = 0 if state == "unavailable" or stalled else _may_fail(members, leader, cut)
     assumed = may_fail > 0 and _may_fail(members, leader, cut + unchecked) < may_fail
-    return {
+    health: HealthDocument = {
         "schema": HEALTH_SCHEMA,
         "cluster": cluster.name,
         "state": state,
@@ -182,6 +188,38 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
         "reasons": general + reasons,
         "members": members,
     }
+    if refusal := _refusal(cluster):
+        health["refusal"] = refusal
+    return health
+
+
+def of_members(health: HealthDocument) -> list[HealthReason]:
+    """The reasons that concern the members. An overdue backup must not hold up their repair."""
+    return [each for each in health["reasons"] if each["code"] != "backup-overdue"]
+
+
+def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
+    if (backups := cluster.backups) is None or not backups["overdue"]:
+        return
+    age_ms, error = backups["age_ms"], backups["error"]
+    last = "none has succeeded yet" if age_ms is None else f"the last is {duration(age_ms)} old"
+    text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
+    hint = backups["hint"] or for_cluster(cluster.name, "conclave logs supervisor")
+    yield {**_cluster_reason("backup-overdue", text), "hint": hint}
+
+
+def _alarms(cluster: ClusterFacts) -> list[str]:
+    running = (member for member in cluster.members if member.process is State.RUNNING)
+    return sorted({alarm for member in running for alarm in member.alarms})
+
+
+def _refusal(cluster: ClusterFacts) -> str:
+    """Return `HealthDocument.refusal`; "" = there is no alarm."""
+    alarms = _alarms(cluster)
+    if alarms == ["CORRUPT"] and not cluster.runs_etcd:
+        corrupt = [member.name for member in cluster.members if member.corrupt]
+        return f"writes are refused by {listed(corrupt) if corrupt else 'one member'} (CORRUPT)"
+    return f"writes are refused ({', '.join(alarms)})" if alarms else ""
 
 
 def disk_stalled_ms(disk_wait_ms: float, limits: Limits) -> float | None:
@@ -309,7 +347,7 @@ def _cluster_reasons(
         yield _cluster_reason(
             "unseen", f"alarms are unknown because etcd refused the request: {refusal}"
         )
-    for alarm in sorted({alarm for member in running for alarm in member.alarms}):
+    for alarm in _alarms(cluster):
         reason = _cluster_reason("alarm", f"the {alarm} alarm is active")
         if alarm == "NOSPACE":
             reason["hint"] = for_cluster(cluster.name, cluster.free_space_hint)

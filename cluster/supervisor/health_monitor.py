@@ -16,14 +16,14 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import combinations
 from math import inf
-from typing import Protocol
+from typing import Any, Protocol
 
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import BackupsDocument, HealthDocument, HealthReason
 from conclave.cluster.model.expiry import Expiry
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
-from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge
+from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge, of_members
 from conclave.cluster.supervisor.health_disks import EVERY_S, Disks
 from conclave.cluster.supervisor.health_warnings import Certificate, Database, Outlook, warnings_of
 from conclave.cluster.supervisor.heartbeats import Heartbeats, apply_limit, recent
@@ -118,7 +118,7 @@ class HealthMonitor:
         self.expiring: Callable[[float], list[tuple[Expiry, str]]] = lambda _: []
         """Returns `Expiries.expiring` at a time."""
         self.backups: Callable[[], BackupsDocument | None] = lambda: None
-        """Returns `Outlook.backups`."""
+        """Returns `ClusterFacts.backups`."""
         self.remote: RemoteView | None = None
         self._disks = Disks()
         self._sizes: dict[str, tuple[float, int, int]] = {}
@@ -149,10 +149,13 @@ class HealthMonitor:
         essence = health["state"], health["may_fail"], [(r["member"], r["code"]) for r in reasons]
         if self._recording and essence != self._recorded:
             self._recorded = essence
+            only_backups = reasons and not of_members(health)
+            marks: dict[str, Any] = {"only_backups": True} if only_backups else {}
             self._events.append(
                 f"health.{health['state']}",
                 may_fail=health["may_fail"],
                 reasons="; ".join(reason["text"] for reason in reasons),
+                **marks,
             )
         return health
 
@@ -251,7 +254,6 @@ class HealthMonitor:
                 for node in self._nodes.serving
                 if (totals := node.page.totals())
             ],
-            backups=self.backups(),
             certificates=[Certificate(*each) for each in self.expiring(now_s)],
             is_external=bool(self._config.target),
             allows_maintenance=not self._config.target,
@@ -291,6 +293,8 @@ class HealthMonitor:
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
             unfinished=self.unfinished(),
             access=self.certificates(),
+            backups=self.backups(),
+            runs_etcd=self._config.engine == "etcd",
         )
 
     def _link_ages_ms(self, links: Links) -> dict[Pair, float]:

@@ -2,7 +2,6 @@
 
     disk-low               a file system with a node's store is short of space or of inodes
     quota-near             a database is close to its quota
-    backup-overdue         the scheduled backups have not succeeded for too long
     certificate-expiring   a certificate in use expires soon
 
 A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
@@ -16,10 +15,9 @@ from math import ceil
 from shlex import quote
 from typing import Final, NamedTuple
 
-from conclave.cluster.diagnosis.finding import duration, listed, percent, size
+from conclave.cluster.diagnosis.finding import listed, percent, size
 from conclave.cluster.diagnosis.space import HALF_FULL, NEARLY_FULL
 from conclave.cluster.model.document import (
-    BackupsDocument,
     HealthDocument,
     HealthReason,
     HealthWarning,
@@ -87,7 +85,6 @@ class Outlook:
     """Seconds since 1970."""
     disks: Sequence[Disk] = ()
     databases: Sequence[Database] = ()
-    backups: BackupsDocument | None = None
     certificates: Sequence[Certificate] = ()
     is_external: bool = False
     allows_maintenance: bool = True
@@ -97,7 +94,6 @@ def warnings_of(outlook: Outlook) -> list[HealthWarning]:
     return [
         *(warning for disk in outlook.disks for warning in _of_disk(disk)),
         *_of_quota(outlook),
-        *_of_backups(outlook),
         *_of_certificates(outlook),
     ]
 
@@ -156,16 +152,6 @@ def _quota_hint(outlook: Outlook, quota_bytes: int, *, is_fragmented: bool) -> s
     mib = ceil(2 * quota_bytes / (1 << 20))
     doubled = f"{mib}MiB" if mib % 1024 else f"{mib // 1024}GiB"
     return f"conclave up --rolling --quota-backend-bytes {doubled}, or {compact}"
-
-
-def _of_backups(outlook: Outlook) -> Iterator[HealthWarning]:
-    if (backups := outlook.backups) is None or not backups["overdue"]:
-        return
-    age_ms, error = backups["age_ms"], backups["error"]
-    last = "none has succeeded yet" if age_ms is None else f"the last is {duration(age_ms)} old"
-    text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
-    hint = backups["hint"] or for_cluster(outlook.name, "conclave logs supervisor")
-    yield _warning("backup-overdue", None, text, hint)
 
 
 def _of_certificates(outlook: Outlook) -> Iterator[HealthWarning]:

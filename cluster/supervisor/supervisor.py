@@ -37,6 +37,7 @@ from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.exit_cause import NOTHING, cause_of
+from conclave.cluster.supervisor.health import of_members
 from conclave.cluster.supervisor.health_monitor import HealthMonitor
 from conclave.cluster.supervisor.memory import MemoryKills
 from conclave.cluster.supervisor.readiness import Probe, Readiness
@@ -227,7 +228,7 @@ class Supervisor(Processes[Node]):
 
     def with_obstacles(self, message: str) -> str:
         """Add the likely causes to the message of a timeout."""
-        reasons = self.health.look()["reasons"]
+        reasons = of_members(self.health.look())
         return "; ".join([message, *(r["text"] for r in reasons if r["code"] != "unfinished")])
 
     async def _until_started(self, process: Node, started: Callable[[], bool], what: str) -> None:

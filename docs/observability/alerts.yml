@@ -17,13 +17,20 @@ groups:
         annotations:
           summary: The cluster is unavailable.
           next: conclave health
+      - alert: ConclaveWritesRefused
+        expr: conclave_health_reason{code="alarm"} == 1
+        for: 10s
+        labels: { severity: critical }
+        annotations:
+          summary: The NOSPACE or the CORRUPT alarm is active, so writes are refused.
+          next: conclave health; conclave alarm list
       - alert: ConclaveDegraded
         # Also while it alternates between degraded and unavailable.
         expr: conclave_health{state="healthy"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: A member is unhealthy, a link is down, or an alarm is active.
+          summary: A member is unhealthy, a link is down, an alarm is active, or a backup is overdue.
           next: conclave health
       - alert: ConclaveNoLeader
         expr: conclave_has_leader == 0
@@ -111,7 +118,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A corruption check on {{ $labels.instance }} found inconsistent data between members."
-          limitation: Cannot fire with --engine etcd, which lacks this metric. Its CORRUPT alarm fires ConclaveDegraded.
+          limitation: Cannot fire with --engine etcd, which lacks this metric. Its CORRUPT alarm fires ConclaveWritesRefused.
           next: conclave status; conclave replace CORRUPT_NODE
       - alert: ConclaveFaultForgotten
         expr: conclave_fault_active > 0

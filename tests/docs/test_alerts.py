@@ -52,6 +52,7 @@ CASES: dict[str, tuple[dict[str, str], list[str]]] = {
         {**NOT_HEALTHY, 'conclave_health{state="unavailable"}': "1x240"},
         ["Degraded", "Unavailable"],
     ),
+    "alarm": ({'conclave_health_reason{code="alarm"}': "1x240"}, ["WritesRefused"]),
     "no leader": ({"conclave_has_leader": "0x240"}, ["NoLeader"]),
     "no quorum": ({"conclave_quorum_up": "1x240"}, ["QuorumLost"]),
     "dead node": ({'conclave_node_up{node="n3"}': "0x240"}, ["NodeDown"]),

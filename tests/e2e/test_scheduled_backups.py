@@ -89,7 +89,7 @@ def test_ordinary_changes_stay_in_one_history_and_a_restore_begins_another(home,
     await_confirmation(cluster)
     assert [each["keys"] for each in cluster.snapshots()] == [3, 4]
 
-    cluster.restore_snapshot(first, bump_revision=True)
+    cluster.restore_snapshot(first)
     for keys in (2, 3, 4):
         cluster.kv.put(f"later{keys}", "v")
         await_backup(cluster, keys)
@@ -133,7 +133,13 @@ def test_failing_backups_become_overdue_and_recover(home):
 
     assert "backup.failed" in kinds_of_events(home)
     assert "conclave_backup_failing 1.0" in cluster.metrics()
-    assert "backup-overdue" in [each["code"] for each in cluster.health()["warnings"]]
+    health = cluster.health()
+    assert (health["state"], health["reasons"][0]["code"]) == ("degraded", "backup-overdue")
+    assert home("health").returncode == 5
+    home.done("add")
+    home.done("add")
+    home.done("restart", "all", "--rolling")
+    home.done("wait", "healthy")
     assert "OVERDUE" in home.done("status")
     directory.unlink()
     away.rename(directory)

@@ -36,7 +36,7 @@ def root_login(user: str | None) -> tuple[str, str] | None:
 @contextmanager
 def changing(session: Session, command: str, user: str | None) -> Iterator[None]:
     """Log in before the block. If the block is interrupted, say what has happened."""
-    client, began = connect(session), time.monotonic()
+    client, began = connect(session, writes=command in ("remove", "replace")), time.monotonic()
     if login := root_login(user):
         client.authenticate(*login)
         session.call_login = client.call_login

@@ -66,10 +66,10 @@ def run_on_nodes(session: Session, command: str, **params: Any) -> None:
     Raises:
         Failure: nodes failed. Its code is PARTLY_DONE if others did not.
     """
-    failure = None
+    failure, client = None, connect(session, writes=bool(params.get("lose_disk")))
     try:
         with WorkBar(" ".join([command, *params.get("nodes", ())]), shown=session.draws):
-            affected = cast(Affected, connect(session).call(command, **params))
+            affected = cast(Affected, client.call(command, **params))
     except (KeyboardInterrupt, Terminated) as interruption:
         if params.get("rolling") or params.get("gap_ms"):
             report_interruption(session, command, interruption, params.get("restart_after_ms"))

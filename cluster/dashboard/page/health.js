@@ -19,6 +19,7 @@ export function makeHealth() {
   return { element, redraw };
 }
 
-function verdictOf({ state, may_fail }) {
-  return state === "unavailable" ? state : `${state}, tolerates ${may_fail || "no"} ${may_fail === 1 ? "failure" : "failures"}`;
+function verdictOf({ state, may_fail, refusal }) {
+  if (state === "unavailable") return state;
+  return refusal ? `${state}, ${refusal}` : `${state}, tolerates ${may_fail || "no"} ${may_fail === 1 ? "failure" : "failures"}`;
 }

@@ -11,7 +11,9 @@ code=0
 health=$(conclave health --heartbeat-max "${HEARTBEAT_MAX:-100ms}" --json 2>&1) || code=$?
 if [ "$code" != 0 ]; then
     alert "$(printf %s "$health" | jq -r '.message // .reasons[].text')"
-    exit "$code"
+    # Go on if the only reason is that a scheduled backup is overdue.
+    codes=$(printf %s "$health" | jq -c '[.reasons[]?.code]')
+    [ "$codes" = '["backup-overdue"]' ] || exit "$code"
 fi
 
 conclave snapshot save "$backup" -q

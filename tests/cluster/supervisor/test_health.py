@@ -10,6 +10,7 @@ import pytest
 
 from conclave.cluster.model.document import HealthDocument
 from conclave.cluster.model.state import State
+from conclave.cluster.supervisor.health import of_members
 from conclave.cluster.supervisor.health_monitor import MARKS_MAX, LogGrowth
 from tests.support.status_document import health_document
 
@@ -197,6 +198,42 @@ def test_alarm_is_one_reason_and_costs_no_vote() -> None:
     full = {"alarms": ("NOSPACE",)}
 
     assert verdict(health_document(n1=full, n2=full)) == ("degraded", 1, [(None, "alarm")])
+
+
+@pytest.mark.parametrize(
+    ("alarm", "runs_etcd", "refusal"),
+    [
+        ("NOSPACE", False, "writes are refused (NOSPACE)"),
+        ("CORRUPT", True, "writes are refused (CORRUPT)"),
+        ("CORRUPT", False, "writes are refused by n3 (CORRUPT)"),
+    ],
+)
+def test_alarm_means_that_writes_are_refused(alarm: str, runs_etcd: bool, refusal: str) -> None:
+    ill = {"alarms": (alarm,), "corrupt": alarm == "CORRUPT"}
+
+    assert health_document(n3=ill, runs_etcd=runs_etcd)["refusal"] == refusal
+    assert "refusal" not in health_document(runs_etcd=runs_etcd)
+
+
+@pytest.mark.parametrize(
+    ("backups", "expected"),
+    [
+        ({"overdue": False, "error": "it failed once"}, []),
+        ({}, [("the last is 3 h old", "conclave logs supervisor")]),
+        (
+            {"age_ms": None, "error": "the disk is full", "hint": "free it"},
+            [("none has succeeded yet; the disk is full", "free it")],
+        ),
+    ],
+)
+def test_overdue_backup_degrades_the_cluster_but_no_member(backups, expected) -> None:
+    usual = {"overdue": True, "age_ms": 3 * 3_600_000, "error": "", "hint": ""}
+
+    health = health_document(backups=usual | backups)
+
+    assert [(e["text"].partition(": ")[2], e["hint"]) for e in health["reasons"]] == expected
+    assert verdict(health)[:2] == ("degraded" if expected else "healthy", 1)
+    assert of_members(health) == []
 
 
 def test_alarm_on_the_page_of_a_dead_node_does_not_count() -> None:

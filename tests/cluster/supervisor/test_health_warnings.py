@@ -100,25 +100,6 @@ def test_quota_names_only_the_fullest_database():
 
 
 @pytest.mark.parametrize(
-    ("backups", "expected"),
-    [
-        ({"overdue": False, "error": "it failed once"}, []),
-        ({}, [("the last is 3 h old", "conclave logs supervisor")]),
-        (
-            {"age_ms": None, "error": "the disk is full", "hint": "free it"},
-            [("none has succeeded yet; the disk is full", "free it")],
-        ),
-    ],
-)
-def test_backup_is_named_once_it_is_overdue(backups, expected):
-    usual = {"overdue": True, "age_ms": 3 * 3_600_000, "error": "", "hint": ""}
-
-    warnings = found(backups=usual | backups)
-
-    assert [(e["text"].partition(": ")[2], e["hint"]) for e in warnings] == expected
-
-
-@pytest.mark.parametrize(
     ("life_days", "left_days", "is_near"),
     [
         (3_650, 31, False),

@@ -96,7 +96,7 @@ EVENTS: Mapping[str, str] = {
     "quorum.lost, quorum.regained": "`up` voters are running, quorum requires `needed`",
     "health.healthy, health.degraded, health.unavailable": "the health or its `reasons` have "
     "changed; the cluster tolerates "
-    "`may_fail` more failures",
+    "`may_fail` more failures. With `only_backups`, all members are healthy",
     "node.starting, node.spawned, node.serving": "a node starts",
     "node.signalled, node.stopping, node.exited": "a node stops or exits; `exited` has the keys "
     "of [Exit](#exit)",

@@ -27,13 +27,13 @@ def health_command(ctx: click.Context, /, **options: Any) -> None:
     """Print the cluster's health, the reasons for it, and how many more failures it tolerates.
 
     The exit code is 0 if the cluster is healthy, 5 if it is degraded, and 6 if it is unavailable. A
-    degraded cluster still serves requests, but a member is unhealthy, a link is cut or an alarm is
-    active. An expired certificate makes the cluster unavailable.
+    degraded cluster still serves requests, but a member is unhealthy, a link is cut, an alarm is
+    active or a backup is overdue. An expired certificate makes the cluster unavailable.
 
     If the supervisor knows the cause, such as a slow disk, it is printed below the reasons.
     `conclave diagnose` looks for one.
 
-    Warnings name a low disk, a nearly full quota, an overdue backup, and a certificate that expires
-    soon. They change the exit code only with --strict.
+    Warnings name a low disk, a nearly full quota, and a certificate that expires soon. They change
+    the exit code only with --strict.
     """
     ctx.exit(health(ctx.ensure_object(Session), options))

@@ -38,7 +38,7 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
 
     if session.cluster is None:
         session.require_settings()  # they may name the cluster
-    driver = Driver(connect(session), conclave_command())
+    driver = Driver(connect(session, writes=not dry_run), conclave_command())
     with working(session, driver, "reading the stores"):
         planned = driver.recover(dry_run=True)
     plan, name = planned["plan"], planned["cluster"]

@@ -66,12 +66,15 @@ def verdict(health: HealthDocument) -> str:
     state, count = printable(health["state"]), health["may_fail"]
     if state == "unavailable":
         return state
+    if "refusal" in health:
+        return f"{state}, {printable(health['refusal'])}"
     return f"{state}, tolerates {count or 'no'} failure{'' if count == 1 else 's'}"
 
 
 def painted_verdict(health: HealthDocument, paint: Paint) -> str:
     """The verdict in the colour of its state."""
-    return paint(verdict(health), HEALTH_COLOURS.get(health["state"], ""), "bold")
+    colour = "red" if "refusal" in health else HEALTH_COLOURS.get(health["state"], "")
+    return paint(verdict(health), colour, "bold")
 
 
 def reason_lines(health: HealthDocument) -> list[str]:
