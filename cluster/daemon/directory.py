@@ -31,7 +31,6 @@ from conclave.cluster.host import exit_message
 from conclave.cluster.host.ownership import make_folder, private_folder
 from conclave.cluster.host.places import (
     ephemeral_location_file,
-    location_file,
     read_json,
     write_json,
 )
@@ -93,10 +92,9 @@ class ClaimedDirectories:
         locked."""
 
     def record_location(self) -> None:
-        """Let later commands find a directory that was chosen with `--data`."""
-        if not self._ephemeral and self._paths.data != location_file(self._name).parent:
-            with suppress(OSError):  # the home directory may be read-only
-                missing.record_location(self._name, self._paths.data)
+        """Let later commands find this data directory. Raises like `missing.record_location`."""
+        if not self._ephemeral:
+            missing.record_location(self._name, self._paths.data)
 
     def leave(self, *, wipe: bool) -> None:
         """Delete the sockets, and with `wipe` the data too, then release the locks."""

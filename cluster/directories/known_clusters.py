@@ -24,6 +24,7 @@ from conclave.cluster.host.places import (
     parse_json,
     read_json,
     runtime_root,
+    spare_location_file,
 )
 from conclave.cluster.model.errors import Held
 
@@ -135,11 +136,24 @@ def expect_down(name: str, patience_s: float = EXIT_TIMEOUT_S) -> KnownCluster:
 
 
 def recorded_directory(name: str) -> Path | None:
-    """The data directory that `up --data` chose, whether it exists or not. None also if the default
-    directory has a cluster of this name."""
-    if os.path.exists(data_root() / name / "cluster.json"):
-        return None
-    return _read_location(location_file(name))
+    """The directory of `up --data` from which a cluster was served last, whether it exists or not.
+    The default directory may still have an older copy."""
+    return None if _is_outdated(name) else _read_location(location_record(name))
+
+
+def location_record(name: str) -> Path:
+    """The file that has the `recorded_directory`, if there is one."""
+    return spare if _read_location(spare := spare_location_file(name)) else location_file(name)
+
+
+def _is_outdated(name: str) -> bool:
+    """A record without `is_last` was not deleted by later starts in the default directory. Each
+    start writes the lock file there."""
+    file, usual = location_record(name), data_root() / name
+    with suppress(OSError, ValueError, TypeError):
+        if os.path.exists(usual / "cluster.json") and "is_last" not in read_json(file):
+            return (usual / "supervisor.lock").stat().st_mtime >= file.stat().st_mtime
+    return False
 
 
 def custom_directory(name: str) -> Path | None:

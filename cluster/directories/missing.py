@@ -6,42 +6,78 @@ name it again to get a new cluster. Two records in the default data directory te
     elsewhere.json   the directory, and the mount point of its file system
     elsewhere.link   a hard link to its lock file, if both are on one file system. While the link
                      count is above 1, the directory exists under some name
+
+The first record also keeps a start from serving the copy that a move has left behind.
 """
 
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from glob import glob
 from itertools import chain, count
 from pathlib import Path
 from shlex import quote
 
-from conclave.cluster.directories.known_clusters import custom_directory, recorded_directory
-from conclave.cluster.host.ownership import make_folder
+from conclave.cluster.directories.known_clusters import (
+    custom_directory,
+    location_record,
+    recorded_directory,
+)
+from conclave.cluster.directories.removal import remove_location_file
+from conclave.cluster.host.ownership import make_folder, private_folder
 from conclave.cluster.host.places import (
     backups_location_file,
     data_root,
     is_mount_point,
     location_file,
     read_json,
+    spare_location_file,
     write_json,
 )
 from conclave.cluster.model.errors import Conflict, StartFailed
 
 
 def record_location(name: str, directory: Path) -> None:
-    """Record that a cluster has its data outside of the default directory.
+    """Record where a cluster is served from, so that a later start takes the same data.
 
     Raises:
-        OSError: the record cannot be written.
+        StartFailed: that is impossible, and a later start would take other data.
     """
-    file = location_file(name)
-    make_folder(file.parent)
-    write_json(file, {"directory": str(directory), "mount": mount_point(directory)})
+    file, spare = location_file(name), spare_location_file(name)
+    if os.path.realpath(directory) == os.path.realpath(file.parent):
+        remove_location_file(name)
+        return
+    document = {"directory": str(directory), "mount": mount_point(directory), "is_last": True}
+    try:
+        make_folder(file.parent)
+        write_json(file, document)
+    except OSError:
+        if os.path.exists(file.with_name("cluster.json")) or recorded_directory(name):
+            _write_spare(name, document, file)
+        return
+    with suppress(OSError):  # it is another user's
+        spare.unlink(missing_ok=True)
     file.with_suffix(".link").unlink(missing_ok=True)
     with suppress(OSError):  # another file system
         os.link(directory / "supervisor.lock", file.with_suffix(".link"))
+
+
+def _write_spare(name: str, document: Mapping[str, object], file: Path) -> None:
+    if str(recorded_directory(name)) == document["directory"] and location_record(name) == file:
+        return
+    spare = spare_location_file(name)
+    try:
+        private_folder(spare.parent)
+        write_json(spare, document)
+    except OSError as error:
+        raise StartFailed(
+            f"cannot record the new data directory of {name!r} in {file.parent} or {spare.parent}: "
+            f"{error.strerror}; a later conclave up would serve outdated data",
+            hint=f"make one of them writable, or use a new name: conclave up -c {unused_name()} "
+            f"--data {quote(str(document['directory']))}",
+        ) from error
 
 
 def missing_directory(name: str) -> Path | None:
@@ -66,6 +102,14 @@ def check_location(name: str, named: Path | None) -> None:
     if directory is None or (named and os.path.realpath(named) != os.path.realpath(directory)):
         return
     check_no_stores(directory)
+    usual = data_root() / name
+    if os.path.exists(usual / "cluster.json"):
+        raise Conflict(
+            f"cluster {name!r} was last served from {directory}, where its data is missing",
+            hint=f"mount or restore that directory, then run the command again; to go on with the "
+            f"older copy: conclave up -c {name} --data {quote(str(usual))}",
+            data={"directory": str(directory)},
+        )
     if not (named and _was_deleted(name, directory)):
         has_backups = os.path.exists(backups_location_file(name))
         raise Conflict(
@@ -122,7 +166,7 @@ def location_warnings(name: str, named: Path) -> list[str]:
 
 def _was_deleted(name: str, directory: Path) -> bool:
     """Whether the directory's file system is there, and the directory has not been moved."""
-    file = location_file(name)
+    file = location_record(name)
     with suppress(OSError):
         if file.with_suffix(".link").stat().st_nlink > 1:
             return False

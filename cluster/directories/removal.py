@@ -1,17 +1,19 @@
 """Deletes the files of stopped clusters, and no other files that a user has beside them.
 
-A deletion begins with one rename, of `cluster.json`. Before it, the data is whole. After it, no
-cluster starts on the remains, and the next `up` or `rm` completes the deletion.
+A deletion begins with one durable rename, of `cluster.json`. Before it, the data is whole. After
+it, no cluster starts on the remains, and the next `up` or `rm` completes the deletion.
 """
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import re
 import stat
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from itertools import groupby
 from pathlib import Path
 
 from conclave.cluster.directories.known_clusters import WIPED, belongs_to, expect_down, holder
@@ -24,6 +26,7 @@ from conclave.cluster.host.places import (
     location_file,
     management_socket,
     runtime_root,
+    spare_location_file,
 )
 from conclave.cluster.host.reports import keep_reports
 from conclave.cluster.model.errors import ClusterError, Held
@@ -81,9 +84,15 @@ def wipe(name: str, directory: Path, *, ephemeral: bool = False) -> bool:
     """
     # In this order, an interruption leaves neither unknown data nor a record of missing data.
     found = remove_data(directory, keep=IDENTIFYING_FILES)
-    remove_location_file(name, ephemeral=ephemeral)
+    if ephemeral or not _has_older_copy(name, directory):  # else the record keeps it from serving
+        remove_location_file(name, ephemeral=ephemeral)
     remove_data(directory)
     return found
+
+
+def _has_older_copy(name: str, directory: Path) -> bool:
+    usual = data_root() / name
+    return directory != usual and os.path.exists(usual / "cluster.json")
 
 
 @contextmanager
@@ -146,11 +155,15 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
     try:
         with suppress(FileNotFoundError):
             os.replace(directory / "cluster.json", directory / WIPED)
-        for path in sorted(deletable_paths(directory), key=lambda path: order.get(path.name, 0)):
-            if path.is_dir() and not path.is_symlink():
-                shutil.rmtree(path)
-            elif path.name not in keep:
-                path.unlink(missing_ok=True)
+        paths = sorted(deletable_paths(directory), key=lambda path: order.get(path.name, 0))
+        # A power cut must leave the mark for as long as any data is left.
+        for _, group in groupby(paths, key=lambda path: path.name in order):
+            _sync({path.parent for path in paths})
+            for path in group:
+                if path.is_dir() and not path.is_symlink():
+                    shutil.rmtree(path)
+                elif path.name not in keep:
+                    path.unlink(missing_ok=True)
     except OSError as error:
         raise ClusterError(
             f"cannot delete {error.filename or directory}: {error.strerror}",
@@ -159,6 +172,17 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
     with suppress(OSError):  # not empty: other files are the user's
         directory.rmdir()
     return True
+
+
+def _sync(directories: Iterable[Path]) -> None:
+    from conclave.store.directory import sync_path  # only a deletion needs it
+
+    for directory in directories:
+        try:
+            sync_path(directory)
+        except OSError as error:  # a wipe may be what frees the disk
+            if error.errno not in (errno.ENOSPC, errno.EINVAL, errno.ENOENT):
+                raise
 
 
 def remove_tree(directory: Path) -> None:
@@ -217,8 +241,10 @@ def holds_cluster(directory: Path) -> bool:
 def remove_location_file(name: str, *, ephemeral: bool = False) -> None:
     """Delete the file that names a cluster's data directory."""
     file = ephemeral_location_file(name) if ephemeral else location_file(name)
-    with suppress(OSError):
-        file.with_suffix(".link").unlink(missing_ok=True)
-        file.unlink(missing_ok=True)
+    for record in (file,) if ephemeral else (spare_location_file(name), file):
+        with suppress(OSError):
+            record.with_suffix(".link").unlink(missing_ok=True)
+            record.unlink()
+            _sync([] if ephemeral else [record.parent])
     with suppress(OSError):
         file.parent.rmdir()

@@ -58,9 +58,7 @@ def remount(path: Path) -> str:
 def or_elsewhere(repair: str, path: Path) -> str:
     """Add the commands that take the data at a path to another disk. DIR is a new directory there.
 
-    The default directory of a cluster wins over the record of `--data`. So it is moved if possible,
-    because a later `conclave up` would start on its outdated data. A copy needs `--data` each time
-    for that reason, and because the record may be on the same disk.
+    The data is moved if possible, because that frees its disk.
     """
     cluster = cluster_at(path)
     if cluster is None or not cluster.name or cluster.is_ephemeral:
@@ -71,7 +69,7 @@ def or_elsewhere(repair: str, path: Path) -> str:
         move = f"mkdir -p DIR, then mv -t DIR {source}, then {up} --data DIR/{name}"
         return f"{repair}; or, to use another disk: {down}, then {move}"
     copy = f"cp -ai {source}/. DIR, then {up} --data DIR"
-    return f"{repair}; or, to use a copy, with --data at each start: {down}, then {copy}"
+    return f"{repair}; or, to use a copy: {down}, then {copy}"
 
 
 def _is_movable(directory: Path) -> bool:

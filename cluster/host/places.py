@@ -72,6 +72,13 @@ def location_file(name: str, environment: Mapping[str, str] = os.environ) -> Pat
     return data_root(environment) / name / "elsewhere.json"
 
 
+def spare_location_file(name: str) -> Path:
+    """Takes the place of `location_file` while that cannot be written. A read-only or full disk is
+    the usual reason to move data, and /var/tmp outlasts a reboot."""
+    home = crc32(os.fsencode(data_root()))
+    return Path("/var/tmp", f"conclave-{os.getuid()}", f"{name}-{home:08x}.json")  # noqa: S108
+
+
 def ephemeral_location_file(name: str, environment: Mapping[str, str] = os.environ) -> Path:
     """The file that stores the data directory of an ephemeral cluster while it runs."""
     return data_root(environment) / name / "ephemeral.json"

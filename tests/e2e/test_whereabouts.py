@@ -192,6 +192,40 @@ def stopped_with_a_key(home: ConclaveHome, *options: str, nodes: int = 1) -> Pat
     return directory
 
 
+def moved_and_changed(home: ConclaveHome) -> tuple[Path, Path]:
+    """The old copy and the directory that was served last."""
+    old = stopped_with_a_key(home)
+    moved = Path(shutil.copytree(old, home.directory / "moved", symlinks=True))
+    home.done("up", "--data", str(moved))
+    home.done("kv", "put", "key", "newer")
+    home.done("down")
+    return old, moved
+
+
+def served(home: ConclaveHome, *options: str) -> str:
+    home.done("up", *options)
+    value = home.done("kv", "get", "key", "--print-value-only")
+    home.done("down")
+    return value.strip()
+
+
+def test_up_serves_the_data_that_was_served_last(home: ConclaveHome) -> None:
+    old, _ = moved_and_changed(home)
+
+    assert served(home) == "newer"
+    assert (served(home, "--data", str(old)), served(home)) == ("kept", "kept")
+
+
+def test_old_copy_does_not_return_after_a_wipe_of_the_moved_data(home: ConclaveHome) -> None:
+    old, _ = moved_and_changed(home)
+    home.done("down", "--wipe", "--yes")
+
+    refused = home("up")
+
+    assert refused.returncode == Exit.CONFLICT
+    assert f"older copy: conclave up -c default --data {old}" in refused.stderr
+
+
 def test_missing_directory_does_not_become_a_new_cluster(home: ConclaveHome) -> None:
     directory = stopped_with_a_key(home, "--data", "volume")
     away = directory.rename(directory.with_name("away"))
@@ -299,19 +333,16 @@ def test_hints_name_the_cluster_if_another_one_would_be_chosen(home: ConclaveHom
     assert "cluster 'demo' is not running" in waiting.communicate(timeout=60)[1]
 
 
-@pytest.mark.parametrize(("place", "wipe"), [("--data=here", ["--wipe"]), ("--ephemeral", [])])
+@pytest.mark.parametrize("place", ["--data=here", "--ephemeral"])
 def test_data_of_a_guessed_cluster_comes_back_with_the_printed_command(
-    home: ConclaveHome, place: str, wipe: list[str]
+    home: ConclaveHome, place: str
 ) -> None:
-    stopped = home.directory / "data/conclave/default"
-    stopped.mkdir(parents=True)
-    (stopped / "cluster.json").touch()
     home.done("up", "1", "-c", "shop", place, "--ports", str(free_block(1)))
     home.done("kv", "put", "order", "paid")
 
-    said = home("down", *wipe, "--yes", "-q").stderr
+    said = home("down", "--wipe", "--yes", "-q").stderr
 
-    assert [each["name"] for each in home.document("ls")["clusters"]] == ["default"]
+    assert home.document("ls")["clusters"] == []
     command = said.partition("to bring it back: ")[2].splitlines()[0]
     assert home.shell(f"cd / && {command}").returncode == 0
     assert home.done("kv", "get", "order", "-c", "shop") == "order\npaid\n"

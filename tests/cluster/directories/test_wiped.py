@@ -102,3 +102,19 @@ def test_killed_command_leaves_the_cluster_in_one_place(tmp_path):
         outcomes.add(is_aside)
         shutil.rmtree(directory)
     assert (outcomes, ended.returncode) == ({False, True}, 0)
+
+
+def test_mark_of_a_wipe_is_durable_while_data_is_deleted(tmp_path, monkeypatch):
+    create(data := tmp_path / "project")
+    synced, fsync = [], os.fsync
+
+    def recording(descriptor):
+        fsync(descriptor)
+        if os.path.samestat(os.fstat(descriptor), data.stat()):
+            synced.append((is_half_wiped(data), (data / "n1").exists()))
+
+    monkeypatch.setattr(os, "fsync", recording)
+
+    remove("shop")
+
+    assert synced[:2] == [(True, True), (True, False)]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 import click
 
 from conclave.cluster.client.client import known_clusters
@@ -43,7 +45,10 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
         confirm(session, f"forget that cluster {name} has its data in {missing}", yes)
         remove_location_file(name)
         document = {"schema": "conclave/rm.v1", "cluster": name, "removed": True}
-        session.done(document, [printable(f"{name} removed; nothing in {missing} was deleted")])
+        lines = [f"{name} removed; nothing in {missing} was deleted"]
+        if os.path.exists((older := describe(name).directory) / "cluster.json"):
+            lines.append(f"  its older copy in {older} is the cluster's data again")
+        session.done(document, map(printable, lines))
         return
     known = next((k for k in known_clusters() if k.name == name), None)
     places = {} if is_guess(session) else wiped.places(name)
