@@ -19,7 +19,7 @@ import msgspec
 
 from conclave.cluster.model.document import StatusDocument, TargetDocument, TlsDocument
 from conclave.cluster.model.errors import Degraded, Unsafe
-from conclave.cluster.model.external import check_not_connected
+from conclave.cluster.model.external import check_not_connected, only_observed
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_end, prefix_range
 from conclave.node.proto import election, lock, rpc
@@ -241,6 +241,18 @@ class ConfinedClient(EtcdClient):
             raise Unsafe(self._objection)
 
 
+class ObservingClient(EtcdClient):
+    """A client of a cluster that is connected only for observation. Writes raise `BadRequest`."""
+
+    def __init__(self, cluster: str, endpoints: Sequence[str], **options: Any) -> None:
+        super().__init__(endpoints, **options)
+        self._cluster = cluster
+
+    def _check_write(self, method: str, request: bytes) -> None:
+        if method != "Auth/Authenticate" and not is_read(method, request):
+            raise only_observed("a write", self._cluster)
+
+
 def client_for(
     status: StatusDocument | None, endpoints: Sequence[str], **options: Any
 ) -> EtcdClient:
@@ -251,6 +263,8 @@ def client_for(
     """
     if status is not None and not endpoints:
         raise Degraded("no member responds", hint="conclave health")
+    if status is not None and "connection" in status and not status["connection"]["maintenance"]:
+        return ObservingClient(status["cluster"], endpoints, **options)
     target = None if status is None else status.get("target")
     if target is None:
         return EtcdClient(endpoints, **options)

@@ -53,10 +53,15 @@ def check_permitted(method: str, cluster: str, allows_maintenance: bool) -> None
     if method not in OBSERVATION | MAINTENANCE:
         raise refusal(command, cluster)
     if method in MAINTENANCE and not allows_maintenance:
-        raise BadRequest(
-            f"{command} is not allowed: cluster {cluster!r} is connected only for observation",
-            hint=f"conclave connect {cluster} --allow-maintenance",
-        )
+        raise only_observed(command, cluster)
+
+
+def only_observed(what: str, cluster: str) -> BadRequest:
+    """The error for a change of a connected cluster that does not allow maintenance."""
+    return BadRequest(
+        f"{what} is not allowed: cluster {cluster!r} is connected only for observation",
+        hint=f"conclave connect {cluster} --allow-maintenance",
+    )
 
 
 def check_maintenance(status: StatusDocument, method: str) -> None:

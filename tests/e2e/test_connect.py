@@ -61,6 +61,11 @@ def test_observation_writes_nothing_and_sends_few_requests(home, staging):
     for refused in (cluster.compact, cluster.clear, cluster.disarm, cluster.leader.kill):
         with pytest.raises(BadRequest, match="is not allowed"):
             refused()
+    for write in (lambda: cluster.kv.put("k", "v"), lambda: cluster.kv.delete(prefix="")):
+        with pytest.raises(BadRequest, match="is not allowed"):
+            write()
+    for line in ("kv put k v", "kv del --prefix / --yes"):
+        assert "--allow-maintenance" in home(*line.split()).stderr
     assert "etcdutl snapshot restore" in home.document("recover", "--yes")["hint"]
     del home.environment["CONCLAVE_CLUSTER"]
     assert home("kv", "put", "k", "v").returncode == 3

@@ -14,12 +14,11 @@ from conclave.cluster.directories.known_clusters import (
     describe,
     expect_down,
     is_ephemeral,
-    known_clusters,
 )
 from conclave.cluster.directories.missing import check_location, missing_directory
 from conclave.cluster.directories.removal import deletable_paths, remove
 from conclave.cluster.model.errors import NotRunning
-from conclave.tools.cli.framework.chosen_cluster import has_stopped_default, is_guess
+from conclave.tools.cli.framework.chosen_cluster import is_guess
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.terminal.signals import Terminated
@@ -36,9 +35,7 @@ def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
     Raises:
         Failure: not all data could be deleted.
     """
-    if is_guess(session) and (
-        wipe or (is_ephemeral(describe(name)) and has_stopped_default(known_clusters()))
-    ):
+    if is_guess(session) and wipe:
         return _set_aside(session, name, timeout)
     try:
         was_running = _take_down(name, wipe, timeout)

@@ -281,14 +281,12 @@ def test_error_has_the_code_of_the_socket_beside_its_own(shared: ConclaveHome) -
     assert (cluster["code"], cluster["socket_code"]) == ("not_running", "not-running")
 
 
-def test_put_of_empty_input_warns_and_names_the_old_revision(passing: ConclaveHome) -> None:
+def test_put_refuses_empty_input(passing: ConclaveHome) -> None:
     passing.done("kv", "put", "erased", "old")
 
-    erased = passing("kv", "put", "erased", "-q")
+    refused = passing("kv", "put", "erased", "-q")
 
-    assert erased.returncode == 0
-    assert erased.stderr.startswith("warning: stdin was empty")
-    assert passing.done("kv", "get", "erased") == "erased\n\n"
-    assert passing.done("kv", "get", "erased", *erased.stderr.split()[-2:]) == "erased\nold\n"
-    assert json.loads(passing.done("kv", "put", "erased", "--json"))["warnings"]
+    assert refused.returncode == 2
+    assert "pass '' as VALUE" in refused.stderr
+    assert passing.done("kv", "get", "erased") == "erased\nold\n"
     assert passing("kv", "put", "erased", "").stderr == ""

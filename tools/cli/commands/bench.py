@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
@@ -97,6 +98,8 @@ def bench_command(session: Session, /, **options: Any) -> None:
     from conclave.tools.bench.errors import BenchFailed
     from conclave.tools.bench.load import measure
 
+    if not options["endpoints"]:
+        chosen_name(session, writes=True)
     endpoints, tls, status = destination(session, options)
     check_owned(status, "a benchmark")
     total = options["total"] or None

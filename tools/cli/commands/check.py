@@ -44,7 +44,7 @@ def check_command(session: Session, /, **options: Any) -> None:
     from conclave.tools.scenario.plan.drill import Drill
 
     hint = status_command(options)
-    client = None if options["endpoints"] else connect(session)
+    client = None if options["endpoints"] else connect(session, writes=True)
     endpoints, tls, status = destination(session, options)
     check_owned(status, "a second load")
     token = load_token(session, options)

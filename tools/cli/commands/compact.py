@@ -31,7 +31,7 @@ def compact_command(
     Current values are kept. Reads and watches of earlier revisions fail afterwards. To free the
     disk space, run `conclave defrag followers leader` next.
     """
-    client, login = connect(session), root_login(user)
+    client, login = connect(session, writes=True), root_login(user)
     with WorkBar("compacting", shown=session.draws):
         done = client.compact_to(
             revision, timeout_ms=timeout_ms, idle_ms=IDLE_MS["compact"], login=login

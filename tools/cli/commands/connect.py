@@ -22,7 +22,8 @@ from conclave.tools.settings.cluster_options.backups import backup_options
 @click.option(
     "--allow-maintenance/--no-allow-maintenance",
     default=None,
-    help="Permit compact, defrag, alarm disarm, transfer and, with --target, restart --rolling.",
+    help="Permit writes of keys, compact, defrag, alarm disarm, transfer and, with --target, "
+    "restart --rolling.",
 )
 @pass_session
 def connect_command(session: Session, /, name: str, **options: Any) -> None:

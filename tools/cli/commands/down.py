@@ -7,7 +7,7 @@ from shlex import quote
 import click
 
 from conclave.cluster.client.client import known_clusters
-from conclave.cluster.directories.known_clusters import describe, is_connected
+from conclave.cluster.directories.known_clusters import describe, is_connected, is_ephemeral
 from conclave.tools.cli.deletion import FORGOTTEN, confirm_deletion, confirm_forgetting, take_down
 from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
@@ -48,6 +48,8 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
     if wipe and not every and session.cluster is None:
         session.require_settings()  # they may name the cluster
     names = running_names() if every else [chosen_name(session, wipes=wipe)]
+    if not every and is_ephemeral(describe(names[0])):  # its data ends with it
+        chosen_name(session, writes=True)
     external = [name for name in names if is_connected(describe(name))]
     if wipe and (local := [name for name in names if name not in external]):
         confirm_deletion(session, ", ".join(local), yes)

@@ -111,7 +111,7 @@ def up(
     from conclave.tools.kube.control_plane.plane import Wanted, running_folders
     from conclave.tools.kube.control_plane.programs import find_all
 
-    programs, notes = find_all(bin_folder, running_folders(connect(session)))
+    programs, notes = find_all(bin_folder, running_folders(connect(session, writes=True)))
     wanted = Wanted(
         programs=programs,
         port=port or 0,

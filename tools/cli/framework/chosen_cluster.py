@@ -7,10 +7,14 @@ whether connected or the target of a drill, is chosen only by its name.
 A cluster other than `default` that was not named is a *guess*. A wipe sets its data aside. If a
 stopped `default` exists, the user may have meant that one. The command then names its guess, and
 does not choose the temporary cluster of another program.
+
+A command that writes, deletes or compacts fails if the user may have meant another cluster: a
+stopped `default`, or the one of ETCDCTL_ENDPOINTS.
 """
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -29,8 +33,11 @@ DEFAULT = "default"
 POLL_S = 0.05
 
 
-def chosen_name(session: Session, *, wipes: bool = False) -> str:
+def chosen_name(session: Session, *, writes: bool = False, wipes: bool = False) -> str:
     """The name of the chosen cluster. A command that `wipes` never guesses a temporary one.
+
+    Args:
+        writes: the command changes keys or their history, as a wipe does too.
 
     Raises:
         Failure: the name is malformed, or there are several clusters to choose from.
@@ -39,13 +46,50 @@ def chosen_name(session: Session, *, wipes: bool = False) -> str:
         session.chosen = checked_name(session.cluster)
     elif not session.is_implied:  # the choice stays, even if that cluster stops
         known = known_clusters()
-        session.chosen, session.is_implied = sole_running(known, wipes=wipes), True
+        name = sole_running(known, wipes=wipes)
+        if writes or wipes:
+            check_only_candidate(name, known)
+        session.chosen, session.is_implied = name, True
         if is_guess(session) and has_stopped_default(known):
             session.name_guess(
                 f"using cluster {session.chosen}, the only one that runs; {DEFAULT} is stopped, "
                 f"and needs -c {DEFAULT}"
             )
+    elif writes or wipes:
+        check_only_candidate(session.chosen, known_clusters())
     return session.chosen
+
+
+def check_only_candidate(name: str, known: Sequence[KnownCluster]) -> None:
+    """Check that the user cannot have meant another cluster.
+
+    Raises:
+        Failure: with exit code 2.
+    """
+    chosen = next((each for each in known if each.name == name), None)
+    endpoints = os.environ.get("ETCDCTL_ENDPOINTS", "")
+    if name != DEFAULT and has_stopped_default(known):
+        cause = f"{name} is the only cluster that runs, but {DEFAULT} exists too"
+        hint, candidates = f"add -c {name} or -c {DEFAULT}", [name, DEFAULT]
+    elif chosen and endpoints and not leads_to(endpoints, chosen):
+        cause = f"ETCDCTL_ENDPOINTS is {endpoints}, which is not the cluster {name}"
+        hint, candidates = f"add -c {name}, or name the cluster of that variable", [name]
+    else:
+        return
+    raise Failure(
+        "this command changes data, and it is unclear which cluster you mean",
+        code=Exit.USAGE,
+        cause=cause,
+        hint=hint,
+        data={"candidates": candidates},
+    )
+
+
+def leads_to(endpoints: str, known: KnownCluster) -> bool:
+    """Whether one of these endpoints is a client port of a cluster, which may be stopped."""
+    from conclave.cluster.directories.own_endpoints import is_own_endpoint  # rarely needed
+
+    return any(is_own_endpoint(each, known.directory) for each in endpoints.split(","))
 
 
 def is_guess(session: Session) -> bool:
@@ -109,9 +153,9 @@ def sole_running(known: Sequence[KnownCluster], *, wipes: bool = False) -> str:
     return DEFAULT
 
 
-def connect(session: Session) -> ClusterClient:
-    """A client of the chosen cluster. It connects on its first call."""
-    client = ClusterClient(chosen_name(session))
+def connect(session: Session, *, writes: bool = False) -> ClusterClient:
+    """A client of the chosen cluster, as for `chosen_name`. It connects on its first call."""
+    client = ClusterClient(chosen_name(session, writes=writes))
     client.call_login = session.call_login
     return client
 

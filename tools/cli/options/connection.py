@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.node_choice import serving_first
-from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election
+from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect, status_after_election
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.etcd_failures import (
     add_unknown_outcome,
@@ -87,6 +87,7 @@ def connected_for_write(session: Session, options: Mapping[str, Any]) -> Iterato
     from conclave.cluster.client.etcd_access import is_unanswered
 
     if not options["endpoints"]:
+        chosen_name(session, writes=True)
         status_after_election(session, options["timeout"] / 1_000)
     try:
         with connected(session, options) as client:

@@ -13,8 +13,8 @@ from math import inf
 from typing import Any
 
 from conclave.tools.cli import kv_output
-from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election
-from conclave.tools.cli.framework.exit import Exit, UsageMistake
+from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect, status_after_election
+from conclave.tools.cli.framework.exit import Exit, Failure, UsageMistake
 from conclave.tools.cli.framework.session import Session, encode, write_bytes
 from conclave.tools.cli.quick import CREDENTIALS, gateway
 from conclave.tools.terminal.view import kv_view
@@ -52,6 +52,8 @@ def get(session: Session, options: Mapping[str, Any]) -> Exit:
 
 def put(session: Session, options: Mapping[str, Any]) -> Exit:
     """Write a key and print the response."""
+    if not options["endpoints"]:
+        chosen_name(session, writes=True)
     request = {
         "key": kv_view.argument_bytes(options["key"]),
         "value": value_of(options),
@@ -62,31 +64,17 @@ def put(session: Session, options: Mapping[str, Any]) -> Exit:
     }
     form = form_of(session, options)
     answer = send_put(session, options, request)
-    is_empty = not (request["value"] or request["ignore_value"])
-    lacks_input = is_empty and options["value"] in (None, "-")
-    warnings = [empty_input_warning(answer.header.revision)] if lacks_input else []
-    session.warn(warnings)
     if form not in ("", "simple"):
         write_bytes(kv_output.answer_bytes(answer, form, options["in_hex"]))
         return Exit.DONE
     previous = [answer.prev_kv] if answer.prev_kv.key else []
     facts: dict[str, Any] = {"prev_kv": kv_view.key_value_record(previous[0]) if previous else None}
-    if warnings:
-        facts["warnings"] = warnings
     if session.json:
         session.line(encode(kv_view.kv_document("put", answer.header, facts)))
         return Exit.DONE
     session.line("OK")
     write(kv_view.pair_chunks(previous), options["in_hex"])
     return Exit.DONE
-
-
-def empty_input_warning(revision: int) -> str:
-    """The command before the pipe may have failed."""
-    return (
-        "stdin was empty, so the value is now empty (pass '' if you mean that); "
-        f"if it had a value, kv get shows that with --rev {revision - 1}"
-    )
 
 
 def send_range(session: Session, options: Mapping[str, Any], request: dict[str, Any]) -> Any:
@@ -172,7 +160,16 @@ def value_of(options: Mapping[str, Any]) -> bytes:
         if value is not None:
             raise UsageMistake("VALUE and --ignore-value are mutually exclusive")
         return b""
-    return sys.stdin.buffer.read() if value in (None, "-") else kv_view.argument_bytes(value)
+    if value not in (None, "-"):
+        return kv_view.argument_bytes(value)
+    if content := sys.stdin.buffer.read():
+        return content
+    raise Failure(
+        "stdin is empty, so nothing was written",
+        code=Exit.USAGE,
+        cause="the command before the pipe may have failed",
+        hint="to write an empty value, pass '' as VALUE",
+    )
 
 
 def lease_of(text: str) -> int:

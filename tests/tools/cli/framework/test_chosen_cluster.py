@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from conclave.cluster.host.places import data_root
+from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.settings.config import ClusterConfig, Identity, save
 from conclave.tools.cli.framework.chosen_cluster import chosen_name
+from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.quick.line import QuickCommand
 from tests.support.command import RunConclave, document_of, error_of
-from tests.support.management_server import ManagementServer
+from tests.support.management_server import ManagementServer, raising
 from tests.support.status_document import status_document
 
 
@@ -49,9 +52,58 @@ def test_guess_is_named_on_stderr(
     assert capsys.readouterr().err == result.stderr
 
 
-@pytest.mark.usefixtures("stopped_default", "shop")
-def test_error_with_json_has_the_guess_in_its_cause(run: RunConclave) -> None:
-    assert "using cluster shop" in error_of(run("rm", "--json"))["cause"]
+@pytest.mark.usefixtures("stopped_default")
+def test_error_with_json_has_the_guess_in_its_cause(run: RunConclave, shop) -> None:
+    shop.verbs["kill"] = raising(BadRequest("there is no n9"))
+
+    assert "using cluster shop" in error_of(run("kill", "n9", "--json"))["cause"]
+
+
+WRITES = [
+    "kv put k v",
+    "kv del k",
+    "kv restore k --rev 2 --yes",
+    "compact",
+    "snapshot restore any.db --yes",
+    "down --wipe --yes",
+    "rm --yes",
+]
+
+
+@pytest.mark.usefixtures("stopped_default")
+@pytest.mark.parametrize("line", WRITES)
+def test_write_does_not_guess_beside_a_stopped_default(
+    run: RunConclave, home: Path, shop: ManagementServer, line: str
+) -> None:
+    (home / "any.db").touch()
+
+    result = run(*line.split(), "--json")
+
+    assert (result.exit_code, error_of(result)["hint"]) == (2, "add -c shop or -c default")
+
+
+@pytest.mark.parametrize(
+    ("endpoints", "is_own"),
+    [
+        ("127.0.0.1:2379", True),
+        ("http://localhost:22379/", True),
+        ("https://etcd.example:2379,127.0.0.1:2379", True),
+        ("127.0.0.1:2479", False),
+        ("https://etcd.example:2379", False),
+        ("192.0.2.1:2379", False),
+        ("unix:///run/etcd.sock", False),
+    ],
+)
+def test_write_does_not_guess_beside_the_endpoints_of_etcdctl(
+    home: Path, monkeypatch: pytest.MonkeyPatch, endpoints: str, is_own: bool
+) -> None:
+    store(data_root() / "default")
+    (data_root() / "default/ports.json").write_text('{"ports": [2379, 22379]}')
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", endpoints)
+
+    assert chosen_name(Session()) == chosen_name(Session(cluster="default"), writes=True)
+    with nullcontext() if is_own else pytest.raises(Failure, match="unclear which cluster"):
+        chosen_name(Session(), writes=True)
 
 
 @pytest.mark.usefixtures("shop")
