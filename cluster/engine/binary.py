@@ -24,7 +24,7 @@ FIRST_SAFE: Final = (3, 5, 6)
 """Before it, a kill can lose writes (up to 3.5.2), or apply them twice during a defragmentation."""
 HINT: Final = (
     "put etcd 3.5.6 or later on PATH (https://etcd.io/docs/latest/install/), or name its binary: "
-    f"--etcd PATH, `etcd` under `settings` in a drill file, or {VARIABLE}"
+    f"conclave up --etcd PATH, `etcd` under `settings` in a drill file, or {VARIABLE}"
 )
 
 

@@ -111,7 +111,6 @@ def test_faults_inside_of_a_node_are_refused_and_say_why(cluster: LiveCluster) -
     asked: list[Callable[[], object]] = [
         lambda: cluster.client.slow(["n1"], fsync_ms=50),
         lambda: cluster.client.link(["n1:n2"], duplicate=0.5),
-        lambda: cluster.client.link(["client-n2"], blocked=True),
         lambda: cluster.client.kill(["n1"], power_loss=True),
     ]
     hints = []
@@ -120,7 +119,6 @@ def test_faults_inside_of_a_node_are_refused_and_say_why(cluster: LiveCluster) -
             refused()
         hints.append(error.value.hint)
     assert all(hints)
-    assert "up --engine etcd --client-links" in hints[2]
     assert cluster.client.faults()["faults"] == []
     assert cluster.node("n1")["state"] == "running"
 

@@ -7,7 +7,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.operations.sequence import PROGRAM, run_sequence
-from tests.support.etcd_choice import name_etcd
 
 
 def main() -> int:
@@ -20,7 +19,6 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=4, help="sequences at a time")
     parser.add_argument("--timeout", type=int, default=30, help="seconds for a command or a state")
     options = parser.parse_args()
-    name_etcd()
     seeds = options.seed or range(options.first, options.first + options.seeds)
 
     def passes(seed: int) -> bool:

@@ -19,6 +19,7 @@ mount --bind $WORK/disk/volume $WORK/volume
 "$(dirname "$program")/python" -I "$here/sandbox/install.py" "$program" $WORK/venv
 
 export HOME=$WORK XDG_DATA_HOME=$WORK/disk/home XDG_RUNTIME_DIR=$WORK/run TMPDIR=$WORK/tmp
+export CONCLAVE_ETCD=$WORK/venv/bin/etcd
 export PATH=$WORK/venv/bin:$PATH BASH_ENV=$here/sandbox/faults.sh NO_COLOR=1
 [ $# != 0 ] || cd $WORK
 umask 022

@@ -64,7 +64,7 @@ def test_version_of_the_newest_etcd(tmp_path: Path) -> None:
 
 
 def test_program_that_is_no_etcd() -> None:
-    with pytest.raises(EtcdUnavailable, match="Python"):
+    with pytest.raises(EtcdUnavailable, match="is not an etcd"):
         newest_etcd([sys.executable])
 
 

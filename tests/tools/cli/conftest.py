@@ -22,7 +22,8 @@ from tests.support.status_document import status_document
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """Directories below a fresh place; the runtime one is short, as socket paths must be."""
     for name in [name for name in os.environ if name.startswith(("CONCLAVE_", "XDG_"))]:
-        monkeypatch.delenv(name)
+        if name != "CONCLAVE_ETCD":
+            monkeypatch.delenv(name)
     for name in ("NO_COLOR", "FORCE_COLOR"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "data"))

@@ -111,6 +111,7 @@ def test_doctor_reports_every_check_with_json(run: RunConclave) -> None:
         "packages",
         "kernel",
         "loopback",
+        "accounts",
         "namespaces",
         "open files",
         "memory",
