@@ -75,7 +75,7 @@ def test_report_shows_why_a_transaction_was_applied_twice(
 def test_drill_refuses_to_trace_a_service_that_runs_without_a_trace(
     cluster: LiveCluster, tmp_path: Path
 ) -> None:
-    (tmp_path / "idle.yaml").write_text("services: {idle: {trace: true}}\nsteps: [compact]")
+    (tmp_path / "idle.yaml").write_text("services: {idle: {trace: true}}\nsteps: [heal]")
     cluster.home.done("service", "add", "idle", "--run", "sleep 600")
 
     ran = cluster.home("drill", "run", str(tmp_path / "idle.yaml"))

@@ -120,7 +120,7 @@ def drill(cluster: LiveCluster, case: Case, allowed_s: float = 5.0) -> Drilled:
     try:
         with OutsideLoop(urls) as loop:
             options = ("--faults", case.fault, "--allowed", f"{allowed_s}s", "--json")
-            process = home.start("drill", "service", "web", *options)
+            process = home.start("drill", "service", "web", "--allow-compaction", *options)
             out, err = process.communicate(timeout=300)
         assert "weaknesses" in out, out + err
         (row,) = json.JSONDecoder().raw_decode(out)[0]["weaknesses"]

@@ -107,6 +107,7 @@ def run_all(
     from conclave.tools.drill.run.cluster import open_cluster
     from conclave.tools.drill.run.footprint import footprint, growth_lines
     from conclave.tools.drill.run.weakness import with_checks_of
+    from conclave.tools.scenario.run.consent import Consent
     from conclave.tools.scenario.run.secret import naming_variables
 
     drills = [
@@ -119,15 +120,15 @@ def run_all(
     if trial is not None and trial.fault == "restore":
         session.warn([ROLLS_BACK])
     opened: AbstractContextManager[tuple[ClusterClient, Path]]
-    target_state, may_lose_data = None, False
+    target_state, consent = None, Consent.of(options)
     if options.get("target"):
         from conclave.tools.cli.target_run import open_outside
 
         drills, opened, target_state = open_outside(session, drills, options)
     else:
         running = cluster_for(session, drills[0], options)
-        is_own = running is None or drills[0].cluster is not None
-        may_lose_data = is_own or bool(options.get("allow_data_loss"))
+        if running is None or drills[0].cluster is not None:
+            consent = consent._replace(allow_data_loss=True)
         opened = open_cluster(drills[0], running, session.note)
     ended: list[tuple[Path, Report]] = []
     try:
@@ -143,7 +144,7 @@ def run_all(
                     begin,
                     target_state,
                     command_exit,
-                    may_lose_data=may_lose_data,
+                    consent=consent,
                 )
                 for folder, report in with_checks_of(trial, client, runs) if trial else runs:
                     ended.append((folder, report))
@@ -164,21 +165,23 @@ def cluster_for(session: Session, drill: Drill, options: Mapping[str, Any]) -> C
     """The running cluster, if a drill may use it; None = it gets a new one.
 
     Raises:
-        Failure: the drill loses data without consent, and needs a service of the running cluster.
+        Failure: the drill lacks consent for its steps, and needs a service of the running cluster.
     """
-    from conclave.tools.scenario.plan.data_loss import has_data_loss
+    from conclave.tools.scenario.run.consent import Consent
 
     running = None if options["own"] else running_cluster(session)
-    if not running or drill.cluster or options.get("allow_data_loss") or not has_data_loss(drill):
+    if not running or drill.cluster:
         return running
-    name, hint = printable(drill.name), f"to run it on {running.name!r}, add --allow-data-loss"
+    if not (lack := Consent.of(options).on(running.status()).lack_for(drill)):
+        return running
+    name, hint = printable(drill.name), f"to run it on {running.name!r}, add {lack.options}"
     if options["services"] or not (
         drill.kubernetes or all(s.added for s in drill.services.values())
     ):
-        text = f"{name} loses data, and needs a service of the running cluster"
+        text = f"{name} {lack.deed}, and needs a service of the running cluster"
         raise Failure(text, code=Exit.USAGE, hint=hint)
     session.note(
-        f"{name} loses data, so it runs on a temporary cluster with default settings; {hint}"
+        f"{name} {lack.deed}, so it runs on a temporary cluster with default settings; {hint}"
     )
     return None
 

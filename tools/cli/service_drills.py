@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.permission import COMPACTION_HINT
 from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.tools.cli.drill_run import announcer, show_plans
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -25,6 +26,7 @@ from conclave.tools.drill.run.service_trace import how_to_trace
 from conclave.tools.drill.run.weakness import find_weaknesses, subject_of
 from conclave.tools.report.word import short
 from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.run.consent import Consent
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.view.colour import Paint
@@ -51,7 +53,7 @@ def drill_service(
     Raises:
         NoSuchNode: the cluster has no such service.
         BadRequest: the service has no probe.
-        Failure: a weakness was found, or a drill could not decide.
+        Failure: a named fault lacks consent, a weakness was found, or a drill could not decide.
     """
     subject, faults = subject_of(client, service, options["allowed"]), named or USUAL
     found = {
@@ -62,6 +64,19 @@ def drill_service(
         for fault in faults
         if fault not in found
     }
+    consent = Consent.of(options).on(client.status())
+    for fault, lack in [(fault, consent.lack_for(each)) for fault, each in drills.items()]:
+        if lack and named:
+            raise Failure(
+                f"the fault {fault!r} {lack.deed} of cluster {client.name!r}",
+                code=Exit.USAGE,
+                cause="`conclave kv restore` and the watches of other clients may need it",
+                hint=COMPACTION_HINT,
+            )
+        if lack:
+            found[fault] = Finding(reason=f"it {lack.deed}: add {lack.options}")
+            session.note(f"the fault {fault!r} is left out, because {found[fault].reason}")
+            del drills[fault]
     if options["dry_run"]:
         show_plans(session, list(drills.values()))
         return
@@ -71,7 +86,7 @@ def drill_service(
     with lock_cluster(client) as usual, ProgressBar(service, shown=session.draws) as gauge:
         root: Path = options["report_dir"] or usual
         for fault, each in find_weaknesses(
-            client, subject, drills, root, announcer(session, gauge)
+            client, subject, drills, root, announcer(session, gauge), consent
         ):
             found[fault] = each
             gauge.move(len(found), len(faults))

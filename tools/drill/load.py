@@ -42,6 +42,7 @@ from conclave.tools.scenario.plan.drill import (
     Workload,
 )
 from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.run.consent import Consent
 from conclave.tools.scenario.run.perform import Performer
 
 FAULTS_MS = 3_600_000.0
@@ -54,9 +55,10 @@ class Load:
     report: Report
     """Set when the block ends without an error."""
 
-    def __init__(self, cluster: Cluster, workload: Workload, seed: int) -> None:
+    def __init__(self, cluster: Cluster, workload: Workload, seed: int, consent: Consent) -> None:
         self._cluster = cluster
         self._client = cluster.client
+        self._consent = consent.on(cluster.status())
         steady = Steady(
             for_ms=500, operations_min=min(OPERATIONS_PER_SECOND_MIN, workload.rate / 2)
         )
@@ -90,7 +92,10 @@ class Load:
         )
         # Record what the program does to the cluster, so that the report shows the cost of each
         # fault.
-        self._cluster.client = RecordingClient(self._client.name, self._performer, Random())  # noqa: S311
+        random = Random()  # noqa: S311
+        self._cluster.client = RecordingClient(
+            self._client.name, self._performer, random, consent=self._consent
+        )
         return self
 
     def __exit__(
@@ -116,11 +121,15 @@ class Load:
 class DrillCluster(Cluster):
     """A `Cluster` with `load`."""
 
-    def load(self, rate: float = 200.0, *, seed: int = 1, **workload: Any) -> Load:
+    def load(
+        self, rate: float = 200.0, *, seed: int = 1, allow_compaction: bool = False, **workload: Any
+    ) -> Load:
         """Run clients that write `rate` times a second until the `with` block ends. Services with
         `leads`, `writes` or `fresh` are checked too.
 
         Args:
+            allow_compaction: let the block call `compact`, although the cluster outlives it.
             workload: other fields of `Workload`, such as `writers` or `keys`.
         """
-        return Load(self, Workload(rate=rate, **workload), seed)
+        consent = Consent(allow_data_loss=True, allow_compaction=allow_compaction)
+        return Load(self, Workload(rate=rate, **workload), seed, consent)

@@ -31,6 +31,7 @@ from conclave.tools.cli.framework.command import CommandGroup, Function, option_
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.options.consent_options import compaction_option, data_loss_option
 from conclave.tools.cli.options.tls_options import client_tls_options
 from conclave.tools.cli.options.user_options import user_options
 from conclave.tools.settings.click_types import PathType, duration
@@ -201,11 +202,6 @@ def seed_option(default: str) -> Callable[[Function], Function]:
     )
 
 
-data_loss_option = click.option(
-    "--allow-data-loss",
-    is_flag=True,
-    help="Use the running cluster even if the drill loses disks or rolls back writes.",
-)
 run_options = option_group(
     click.option("--own", is_flag=True, help="Use a new cluster, even if one is running."),
     click.option("--dry-run", is_flag=True, help="Print the plan without running it."),
@@ -283,9 +279,6 @@ def refuse_endpoint_options() -> None:
     help="With --target: allow steps that make the cluster lose quorum.",
 )
 @click.option(
-    "--allow-compaction", is_flag=True, help="With --target: allow steps that compact the history."
-)
-@click.option(
     "--allow-writes",
     "prefixes",
     multiple=True,
@@ -299,6 +292,7 @@ def refuse_endpoint_options() -> None:
 @seed_option("the drill's seed, or random")
 @run_options
 @data_loss_option
+@compaction_option
 @found_option
 @pass_session
 def run_command(session: Session, /, name: str, repeat: int, found: bool, **options: Any) -> None:
@@ -411,7 +405,7 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     "--faults",
     metavar="FAULT,…",
     help="Run only the drills for these faults. `restore` rolls back the writes of all clients."
-    "  [default: all except `restore`]",
+    "  [default: all except `restore`, and `compaction` only with --allow-compaction]",
 )
 @click.option(
     "--allowed",
@@ -428,14 +422,15 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     type=PathType(file_okay=False, path_type=Path),
     help="Directory for reports.  [default: in the cluster's data directory]",
 )
+@compaction_option
 @pass_session
 def service_command(session: Session, /, name: str, faults: str | None, **options: Any) -> None:
     """Run the built-in service drills against service NAME of the running cluster.
 
-    The drills kill, pause, disconnect and slow down members, cause quorum loss, compact the history
-    while a watch is disconnected, expire the replicas' leases, and drop responses. The final table
-    lists each weakness, its impact on users, and a suggested fix. A weakness is "not tested" if
-    none of the service's checks can detect it.
+    The drills kill, pause, disconnect and slow down members, cause quorum loss, expire the
+    replicas' leases, and drop responses. With --allow-compaction, they also compact the history
+    while a watch is disconnected. The final table lists each weakness, its impact on users, and a
+    suggested fix. A weakness is "not tested" if none of the service's checks can detect it.
 
     Exit codes: 0 none found, 10 found, 12 inconclusive.
     """
@@ -462,6 +457,7 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
 @seed_option("the report's seed")
 @run_options
 @data_loss_option
+@compaction_option
 @pass_session
 def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> None:
     """Replay the run recorded in a report, with the same random choices and checks.

@@ -30,11 +30,13 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session
 from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
+from conclave.tools.cli.options.consent_options import compaction_option
 from conclave.tools.cli.options.file_options import file_option, image_option, unmounted_option
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.options.setting_sources import preset_options
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
 from conclave.tools.drill.run.command_exit import ExitFile
+from conclave.tools.scenario.run.consent import Consent
 from conclave.tools.settings.cluster_options.config import (
     OPTION_SECTIONS,
     cluster_config,
@@ -60,7 +62,10 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     "run",
     cls=Command,
     params=[option for option in up_options() if option.name not in NOT_HERE],
-    sections={"Drill": ("drill", "service", "probe", "budget"), **OPTION_SECTIONS},
+    sections={
+        "Drill": ("drill", "service", "probe", "budget", "allow-compaction"),
+        **OPTION_SECTIONS,
+    },
     context_settings=CONTEXT_SETTINGS | {"allow_interspersed_args": False},
 )
 @click.option(
@@ -82,6 +87,7 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     multiple=True,
     help="Maximum acceptable impact on the service, such as unavailable_max=1s or failed_max=1%.",
 )
+@compaction_option
 @click.option("--trace", is_flag=True, help="Print CMD's requests to stderr when it exits.")
 @click.option("--kube", is_flag=True, help="Start a Kubernetes control plane and set KUBECONFIG.")
 @click.option(
@@ -136,8 +142,10 @@ def run_command(
     """
     require_program(command[0])
     session = ctx.ensure_object(Session)
-    if drill is None and (service or probes or limits):
-        raise click.UsageError("--service, --probe and --budget require --drill")
+    if drill is None and (service or probes or limits or options["allow_compaction"]):
+        raise click.UsageError(
+            "--service, --probe, --budget and --allow-compaction require --drill"
+        )
     if (files or unmounted) and not deployment:
         raise click.UsageError("--file and --unmounted require --deployment")
     file_options = FileOptions(files, unmounted)
@@ -159,7 +167,8 @@ def run_command(
     exit_file = ExitFile()
     more += [] if judged else ["--command-exit", exit_file.path]
     more += ["--json"] * session.json
-    more += data_loss_options(plan, is_own=not named_here(ctx) and options["data"] is None)
+    consent = consent_for(plan, options, is_own=not named_here(ctx) and options["data"] is None)
+    more += consent.options()
     commands = [] if judged else [words]
     commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
     judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
@@ -171,7 +180,7 @@ def run_command(
         if not launched.already_up:
             exits.callback(stop_cluster, client)
         if kube or (plan and plan.kubernetes):
-            exits.enter_context(kubernetes_of(session, client, plan))
+            exits.enter_context(kubernetes_of(session, client, plan, consent))
         if install_on is not None:
             install_on(client, exits)
         status = client.status()
@@ -202,14 +211,14 @@ def stop_cluster(client: ClusterClient) -> None:
 
 
 def kubernetes_of(
-    session: Session, client: ClusterClient, drill: Drill | None
+    session: Session, client: ClusterClient, drill: Drill | None, consent: Consent
 ) -> contextlib.AbstractContextManager[bool]:
     """The context with the control plane of CMD. A drill then uses it too."""
-    from conclave.tools.drill.run.kubernetes import control_plane, plane_of
+    from conclave.tools.drill.run.kubernetes import as_started, control_plane, plane_of
     from conclave.tools.scenario.plan.drill import KubernetesPlan
     from conclave.tools.scenario.run.kube_programs import require_programs
 
-    plan = KubernetesPlan() if drill is None else plane_of(drill)
+    plan = KubernetesPlan() if drill is None else plane_of(as_started(drill, consent))
     require_programs(plan, client)
     return control_plane(plan, client, session.note)
 
@@ -330,23 +339,23 @@ def check_of(text: str) -> dict[str, str]:
     return check_keys(text)
 
 
-def data_loss_options(drill: Drill | None, *, is_own: bool) -> list[str]:
-    """The option that lets a drill lose data, if the cluster is temporary.
+def consent_for(drill: Drill | None, options: Mapping[str, Any], *, is_own: bool) -> Consent:
+    """What a drill may do. CMD needs the same cluster, so the drill cannot move to another one.
 
     Raises:
-        Failure: the drill loses data, and the cluster is the user's.
+        Failure: the cluster is the user's, and the drill lacks consent for its steps.
     """
-    if drill is None or is_own:
-        return ["--allow-data-loss"] * is_own
-    from conclave.tools.scenario.plan.data_loss import has_data_loss
-
-    if has_data_loss(drill):
+    consent = Consent.of(options)
+    if is_own:
+        return consent._replace(allow_data_loss=True, allow_compaction=True)
+    if drill is not None and (lack := consent.lack_for(drill)):
+        option = "" if "--allow-data-loss" in lack.options else f", or add {lack.options}"
         raise Failure(
-            f"drill {drill.name!r} loses data, so it needs a temporary cluster",
+            f"drill {drill.name!r} {lack.deed}, so it needs a temporary cluster",
             code=Exit.USAGE,
-            hint="remove -c and --data",
+            hint=f"remove -c and --data{option}",
         )
-    return []
+    return consent
 
 
 def drill_command(name: str, drill: Drill, *options: str) -> list[str]:

@@ -10,13 +10,17 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.drill.run.services import end_services
 from conclave.tools.kube.control_plane import plane
+from conclave.tools.kube.control_plane.arguments import KEEP_HISTORY, NO_COMPACTION
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN
 from conclave.tools.scenario.plan.drill import Drill, KubernetesPlan
 from conclave.tools.scenario.plan.service import ServicePlan, part_of
+from conclave.tools.scenario.run.consent import Consent
 from conclave.tools.scenario.run.kube_programs import bin_directory
 
 
@@ -24,6 +28,21 @@ def plane_of(drill: Drill) -> KubernetesPlan | None:
     """Return the control plane that a drill needs besides its services."""
     has_own = any(part_of(plan) == APISERVER.name for plan in drill.services.values())
     return None if has_own else drill.kubernetes
+
+
+def as_started(drill: Drill, consent: Consent) -> Drill:
+    """Return a drill whose API server compacts only with consent. By default, an API server
+    compacts every five minutes."""
+    if consent.allow_compaction:
+        return drill
+    services = {
+        name: replace(plan, env={**plan.env, KEEP_HISTORY: "1"})
+        for name, plan in drill.services.items()
+        if part_of(plan) == APISERVER.name
+    }
+    plan = drill.kubernetes
+    plan = plan and replace(plan, flags=(*plan.flags, NO_COMPACTION))
+    return replace(drill, kubernetes=plan, services=drill.services | services)
 
 
 @contextmanager

@@ -35,7 +35,7 @@ from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACT
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.command_exit import exited_ns
-from conclave.tools.drill.run.kubernetes import control_plane, discover_kinds, plane_of
+from conclave.tools.drill.run.kubernetes import as_started, control_plane, discover_kinds, plane_of
 from conclave.tools.drill.run.leases import await_restored_leases
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
@@ -51,11 +51,11 @@ from conclave.tools.drill.run.undo import Guardian, undo
 from conclave.tools.drill.run.watchdog import Watchdog
 from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.scenario.errors import BadDrill, ExecFailed, StepFailed
-from conclave.tools.scenario.plan.data_loss import CONSENT_HINT, has_data_loss
 from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
 from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.scenario.plan.step import Repeat, Step, longest_ms
 from conclave.tools.scenario.plan.validate import validate_drill
+from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 from conclave.tools.scenario.run.environment import exec_variables
 from conclave.tools.scenario.run.images import images_of, offering
 from conclave.tools.scenario.run.manifests import installing, read_manifests, stand_in_notes
@@ -88,7 +88,7 @@ def run_drill(
     target_state: Callable[[], TargetState] | None = None,
     command_exit: Path | None = None,
     *,
-    may_lose_data: bool = False,
+    consent: Consent = NO_CONSENT,
 ) -> tuple[Report, BaseException | None]:
     """Run a drill on a running cluster. The history of its load is written to `directory`.
 
@@ -97,7 +97,7 @@ def run_drill(
     Args:
         target_state: looks at an etcd that others run, after the drill.
         command_exit: the path of the `ExitFile` of a command that runs beside the drill.
-        may_lose_data: the cluster is the drill's own, or the user has agreed.
+        consent: what the user has agreed to. On the drill's own cluster, it includes data loss.
 
     Raises:
         BadDrill: the drill cannot work on this cluster. Nothing was done.
@@ -109,10 +109,13 @@ def run_drill(
     status = client.status()
     names = [node["name"] for node in status["nodes"]]
     validate_drill(drill, names)
-    if has_data_loss(drill) and not may_lose_data:
-        raise BadDrill(f"{drill.name} would lose data of {client.name!r}", hint=CONSENT_HINT)
+    consent = consent.on(status)
+    if lack := consent.lack_for(drill):
+        hint = f"to run it on {client.name!r}, add {lack.options}"
+        raise BadDrill(f"{drill.name} {lack.deed}", hint=hint)
     if isinstance(drill, Script):
-        drill = replace(drill, may_lose_data=may_lose_data)
+        drill = replace(drill, consent=consent)
+    started = as_started(drill, consent)
     manifests = read_manifests(drill, has_objects=bool(part_names(status)))
     images = images_of(drill)
 
@@ -128,11 +131,11 @@ def run_drill(
 
     recorded = RecordedRun.on_cluster(drill, client, directory)
     with (
-        control_plane(plane_of(drill), client, partial(say, 0.0)) as has_new_plane,
+        control_plane(plane_of(started), client, partial(say, 0.0)) as has_new_plane,
         hiding_secrets(client, secrets_of(drill)),
         ExitStack() as exits,
         running_services(
-            drill.services,
+            started.services,
             client,
             set_up,
             kubernetes=bool(drill.kubernetes),

@@ -29,6 +29,7 @@ from typing import Any
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.permission import COMPACTION_HINT
 from conclave.cluster.management.params import parse_params
 from conclave.cluster.model.errors import BadRequest, Unsafe
 from conclave.cluster.model.recovery import Recovery
@@ -46,6 +47,7 @@ from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.data_loss import CONSENT_HINT
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.step import STEP_TYPES, Command, DataStep, Recover
+from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 from conclave.tools.scenario.run.perform import Performer
 from conclave.tools.scenario.run.selectors import (
     SELECTORS,
@@ -64,7 +66,7 @@ class Script(Drill, frozen=True, kw_only=True):
     faults: tuple[str, ...] | None = None
     """The faults that it may use on a target, such as `kill`; None = all that the target allows."""
     file: ScriptFile | None = None
-    may_lose_data: bool = False
+    consent: Consent = NO_CONSENT
     """As for `run_drill`, which sets it."""
 
 
@@ -129,19 +131,22 @@ class RecordingClient(ClusterClient):
         random: Random,
         timeout_ms: int | None = None,
         *,
-        may_lose_data: bool = True,
+        consent: Consent = NO_CONSENT,
     ) -> None:
         super().__init__(name, timeout_ms=timeout_ms)
         self._performer = performer
         self._random = random
-        self._may_lose_data = may_lose_data
+        self._consent = consent
 
     def call(self, method: str, *, deadline_ms: int = 0, **params: Any) -> dict[str, Any]:
         kind = STEP_TYPES.get(method)
         recovers = kind is Recover and not params.get("dry_run")
-        if (recovers or params.get("lose_disk")) and not self._may_lose_data:
+        loses_data = recovers or method == "restore" or params.get("lose_disk")
+        if loses_data and not self._consent.allow_data_loss:
             hint = "a target does not allow that" if "target" in self.status() else CONSENT_HINT
             raise Unsafe(f"{method} would lose data of {self.name!r}; {hint}")
+        if method == "compact":
+            return {"revision": self.compact_to(params.get("revision"))}
         if method == "snapshot.restore" and not params.get("dry_run"):
             raise BadRequest(
                 "a drill cannot restore a file, because its checks do not know that data",
@@ -166,8 +171,10 @@ class RecordingClient(ClusterClient):
         send = partial(super().call, method, deadline_ms=deadline_ms, **sent)
         return self._performer.record(step, send)
 
-    def compact(self, revision: int | None = None, *, timeout_ms: int | None = None) -> int:
+    def compact_to(self, revision: int | None, **_: Any) -> int:
         """Compact as a step does, so that the checks know of it."""
+        if not self._consent.allow_compaction:
+            raise Unsafe(f"compact would discard the history of {self.name!r}; {COMPACTION_HINT}")
         if revision is not None:
             raise BadRequest("a drill compacts only the latest revision", hint="call compact()")
         return self._performer.compact()
@@ -177,6 +184,6 @@ def act_out(script: Script, client: ClusterClient, performer: Performer, probe: 
     """Call the function of the drill. Its exceptions reach the caller."""
     cluster, random = Cluster(client.name), Random(script.seed)  # noqa: S311
     cluster.client = RecordingClient(
-        client.name, performer, random, client.given_timeout_ms, may_lose_data=script.may_lose_data
+        client.name, performer, random, client.given_timeout_ms, consent=script.consent
     )
     script.act(cluster, probe)

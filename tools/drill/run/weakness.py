@@ -30,6 +30,7 @@ from conclave.tools.drill.run.service_health import ENDED, replica_rows
 from conclave.tools.drill.run.service_log import lines_around
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.step import Link, Step
+from conclave.tools.scenario.run.consent import Consent
 
 CUT_MS: Final = 1_000.0
 """A probe that is answered within this time although the service is cut off does not use etcd."""
@@ -81,6 +82,7 @@ def find_weaknesses(
     drills: Mapping[str, Drill],
     root: Path,
     begin: Callable[[Drill], OnProgress],
+    consent: Consent,
 ) -> Iterator[tuple[str, Finding]]:
     """Run the drills, by the names of their faults, and yield the result of each."""
     blind = _depend_on_probes(drills, subject) and _probes_are_blind(client, subject)
@@ -93,7 +95,7 @@ def find_weaknesses(
             with suppress(ClusterError):
                 client.restart([subject.service])
         last_words = _last_words(client, subject)
-        runs = run_drills([drill], client, root, begin)
+        runs = run_drills([drill], client, root, begin, consent=consent)
         for folder, report, found in _evaluated(client, Trial(fault, subject, blind=blind), runs):
             broken = bool(found.found) or any(map(_is_disturbed, report.services))
             yield fault, replace(found, report=handle(folder), log=found.log or last_words)

@@ -21,6 +21,7 @@ from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.run.script import Script
 from conclave.tools.drill.target.preset import UNDO
 from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.data_loss import compacts
 from conclave.tools.scenario.plan.drill import ClusterPlan, Drill
 from conclave.tools.scenario.plan.file import describe_step
 from conclave.tools.scenario.plan.service import part_of
@@ -248,16 +249,13 @@ def permission_for(
     faults: dict[str, tuple[str, ...]] = {}
     for command, _, hit in (fault for drill in drills for fault in _faults(drill, members)):
         faults[command] = tuple(dict.fromkeys((*faults.get(command, ()), *hit)))
-    compacts = any(
-        runs_programs(drill) or any(isinstance(step, Compact) for _, step in _steps_of(drill))
-        for drill in drills
-    )
+    may_compact = any(runs_programs(drill) or compacts(drill) for drill in drills)
     permission = Permission(
         faults=faults,
         services=tuple({name: None for drill in drills for name in drill.services}),
         prefixes=tuple(dict.fromkeys(prefixes)),
         quorum_loss=quorum_loss,
-        compaction=compaction and compacts,
+        compaction=compaction and may_compact,
     )
     for name, service in (each for drill in drills for each in drill.services.items()):
         try:

@@ -17,6 +17,10 @@ ADVERTISED: Final = "192.0.2.1"
 """The address that the API server advertises to pods. No real pod runs, so it is never used.
 Kubernetes refuses loopback here, and by default takes an address of the machine. This address is
 reserved for documentation."""
+NO_COMPACTION: Final = "--etcd-compaction-interval=0"
+KEEP_HISTORY: Final = "CONCLAVE_KEEP_HISTORY"
+"""With this variable, an API server gets `NO_COMPACTION`. A drill sets it, because it cannot add a
+flag to the shell command of a service."""
 
 
 def arguments_of(

@@ -13,7 +13,7 @@ from conclave.cluster.model.errors import StartFailed
 from conclave.start import python_command
 from conclave.tools.kube.control_plane import egress
 from conclave.tools.kube.control_plane.address import kubeconfig_here, publish, write_program_config
-from conclave.tools.kube.control_plane.arguments import arguments_of
+from conclave.tools.kube.control_plane.arguments import KEEP_HISTORY, NO_COMPACTION, arguments_of
 from conclave.tools.kube.control_plane.egress import direct_environment
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER, Part
@@ -42,6 +42,7 @@ def become(
         publish(files, cluster, port)
         environment = direct_environment()
         own = [f"--egress-selector-config-file={egress.begin(files)}"]
+        more = [*more, NO_COMPACTION] if KEEP_HISTORY in os.environ else more
     elif files.read_port():
         write_program_config(files, files.part_config(part.name), cluster, part.user)
     else:

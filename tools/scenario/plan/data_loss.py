@@ -1,4 +1,4 @@
-"""Finds the steps of a drill that lose or replace data, and checks their order. Pure."""
+"""Finds the steps of a drill that lose data or history, and checks their order. Pure."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import describe_step
 from conclave.tools.scenario.plan.step import (
+    Compact,
     DataStep,
     Kill,
     Recover,
@@ -31,6 +32,12 @@ def loses_data(step: Step) -> bool:
 def has_data_loss(drill: Drill) -> bool:
     """Return whether a drill has a step that loses data. The steps of Python drills are unknown."""
     return any(loses_data(step) for _, step in single_steps(drill.steps, "steps"))
+
+
+def compacts(drill: Drill) -> bool:
+    """Return whether a drill has a step that compacts the history."""
+    steps = single_steps((*drill.setup, *drill.steps, *drill.always), "steps")
+    return any(isinstance(step, Compact) for _, step in steps)
 
 
 def validate_data_steps(drill: Drill) -> None:

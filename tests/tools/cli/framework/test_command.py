@@ -69,7 +69,7 @@ def sections_of(text: str) -> dict[str, list[str]]:
             {
                 "Options": "nodes data ephemeral timeout ports from-snapshot keep-revisions"
                 " skip-hash-check trace kube install deployment file unmounted image",
-                "Drill": "drill service probe budget",
+                "Drill": "drill service probe budget allow-compaction",
             },
         ),
     ],

@@ -66,7 +66,7 @@ def written(cluster: LiveCluster, name: str, text: str) -> str:
 
 def run(cluster: LiveCluster, name: str, text: str) -> subprocess.CompletedProcess[str]:
     """Run a drill to its end."""
-    process = cluster.home.start("drill", "run", written(cluster, name, text))
+    process = cluster.home.start("drill", "run", written(cluster, name, text), "--allow-compaction")
     out, err = process.communicate(timeout=5 * DEADLINE_S)
     return subprocess.CompletedProcess(name, process.returncode, out, err)
 

@@ -4,7 +4,7 @@ import pytest
 
 from conclave.tools.explore.plan.scenario import from_drill
 from conclave.tools.scenario.errors import BadDrill
-from conclave.tools.scenario.plan.data_loss import has_data_loss
+from conclave.tools.scenario.plan.data_loss import compacts, has_data_loss
 from conclave.tools.scenario.plan.file import read_drill
 from conclave.tools.scenario.plan.validate import validate_drill
 
@@ -45,6 +45,18 @@ def test_impossible_drill_is_refused(text, reason):
 )
 def test_data_loss_is_found_in_nested_steps(steps, loses):
     assert has_data_loss(drill_of(f"steps: [{steps}]")) is loses
+
+
+@pytest.mark.parametrize(
+    ("text", "found"),
+    [
+        ("steps: [heal]", False),
+        ("steps: [{parallel: [compact, heal]}]", True),
+        ("steps: [heal]\nalways: [compact]", True),
+    ],
+)
+def test_compaction_is_found_in_any_step(text, found):
+    assert compacts(drill_of(text)) is found
 
 
 @pytest.mark.parametrize("steps", ["snapshot, restore", "recover", f"{LOSE}, recover"])

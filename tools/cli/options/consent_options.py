@@ -1,0 +1,17 @@
+"""The options with which the user allows a drill more (`tools.scenario.run.consent`)."""
+
+from __future__ import annotations
+
+import click
+
+data_loss_option = click.option(
+    "--allow-data-loss",
+    is_flag=True,
+    help="Use the running cluster even if the drill loses disks or rolls back writes.",
+)
+compaction_option = click.option(
+    "--allow-compaction",
+    is_flag=True,
+    help="Let the drill compact the history of your cluster or of a target. `kv restore` then "
+    "cannot go back before it.",
+)
