@@ -19,7 +19,7 @@ from conclave.cluster.host.event import predecessor
 from conclave.cluster.model.trace import DROPPED, Record
 
 FILE_BYTES_MAX: Final = 16 << 20
-"""About 70,000 records. A trace has at most two files."""
+"""About 60,000 records. A trace has at most two files."""
 TRACE: Final = "trace.jsonl"
 TOO_OLD: Final = f"earlier records: a trace keeps at most {2 * FILE_BYTES_MAX >> 20} MiB"
 

@@ -10,7 +10,7 @@ no password and no token, and only the beginning of a value.
 from __future__ import annotations
 
 from math import inf
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -54,6 +54,16 @@ ARRIVED_LATE: Final = "arrived late"
 """In the response of a request that the proxy has delivered after the service got a timeout."""
 CUT: Final = "…"
 """Follows a value or a key that is cut short."""
+
+
+class Value(NamedTuple):
+    """A value that the words of a record show. Reports replace it by its size and a hash."""
+
+    text: str
+    """As the words have it."""
+    size: int
+    digest: str
+    """Keyed. Like the size, it is that of the whole value."""
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -115,6 +125,10 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=F
     ranges: tuple[tuple[str, str], ...] = ()
     """The keys that a write to etcd may change, unless that is only `key`. Each range has its first
     key, and the first key after it. Many ranges are merged into one."""
+    request_values: tuple[Value, ...] = ()
+    """The values in `request` or `changes`, in their order."""
+    response_values: tuple[Value, ...] = ()
+    """The values in `response`, in their order."""
 
     @property
     def ended_ms(self) -> float:

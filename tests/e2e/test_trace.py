@@ -122,7 +122,7 @@ def test_follow_finds_a_later_service_and_ends_with_ctrl_c(cluster: LiveCluster)
 
 
 def test_run_prints_only_its_own_requests_and_keeps_the_exit_code(cluster: LiveCluster) -> None:
-    run = ("run", "-c", cluster.name, "--trace", "--")
+    run = ("run", "-c", cluster.name, "--trace", "--show-values", "--")
     first = cluster.home(*run, *cluster.home.command("kv", "put", "/first", "1"))
     second = cluster.home(*run, "sh", "-c", f"{ETCDCTL} put /second 2; exit 7")
 

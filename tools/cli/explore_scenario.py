@@ -42,6 +42,7 @@ from conclave.tools.terminal.shell_words import shell_line, shell_word
 
 OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "ready_timeout", "step_timeout")
 """Options that stand for the keys of a file."""
+FROM_SNAPSHOT: Final = "from-snapshot"
 
 
 def scenario_of(
@@ -78,6 +79,8 @@ def command_line(
     words = ["conclave", "explore", *([as_argument(file)] if file else [])]
     if options["kube"]:
         words.append("--kube")
+    if options["show_values"]:
+        words.append("--show-values")
     for key in ("test", "properties", "fail_on", "allow_error", "accept"):
         words += (word for text in options[key] for word in _option(key.replace("_", "-"), text))
     for key in ("engine", "etcd_path", *OF_PROGRAM):
@@ -106,6 +109,12 @@ def _of_file(
             error.hint = f"write ${name} without braces: each run has its own cluster"
         raise
     with naming_variables(drill), naming_lines(path, variables):
+        if drill.cluster and FROM_SNAPSHOT in drill.cluster.settings and not options["show_values"]:
+            raise BadDrill(
+                "the findings of a search quote values, which would be those of the snapshot",
+                hint="add --show-values, or write test data in 'setup'",
+                data={"key": f"cluster.settings.{FROM_SNAPSHOT}"},
+            )
         scenario = (
             from_drill_with_test(drill, test, settings) if test else from_drill(drill, settings)
         )

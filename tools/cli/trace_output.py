@@ -10,8 +10,6 @@ from math import inf
 from pathlib import Path
 from typing import Final, Self, TypeVar
 
-from msgspec.structs import replace
-
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.event import is_event, read_events
 from conclave.cluster.host.places import parse_json
@@ -51,6 +49,7 @@ class TraceOutput:
     Args:
         directory: the cluster's data directory.
         paths: the trace of each service.
+        shown: returns a record as it may be printed, apart from secrets.
         aside: print on stderr.
     """
 
@@ -60,6 +59,7 @@ class TraceOutput:
         client: ClusterClient,
         directory: Path,
         paths: Mapping[str, Path],
+        shown: Callable[[Record], Record] = lambda record: record,
         *,
         aside: bool = False,
     ) -> None:
@@ -67,6 +67,7 @@ class TraceOutput:
         if (directory / KUBE_FOLDER).is_dir():
             self._secrets |= read_secrets(client)
         self._session = session
+        self._shown = shown
         self._events_path = directory / "events.jsonl"
         self._files = ExitStack()
         self._readers: dict[str, TraceReader] = {}
@@ -130,12 +131,12 @@ class TraceOutput:
 
     def _new_records(self) -> list[Record]:
         records = settled(each for reader in self._readers.values() for each in reader.read())
-        return list(map(self._without_secrets, records))
+        return [self._without_secrets(self._shown(each)) for each in records]
 
     def _without_secrets(self, record: Record) -> Record:
-        """A program may have copied one into a key or a value. Other records keep their ranges."""
+        """A program may have copied one into a key or a value. Other records keep all fields."""
         shown = hidden(record, self._secrets.hide)
-        return record if replace(shown, ranges=record.ranges) == record else shown
+        return record if shown == hidden(record, str) else shown
 
     def _new_events(self, until_ms: float) -> list[Event]:
         for line in self._events.raw_lines():

@@ -17,6 +17,8 @@ from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.own_tap import TRACED
 from conclave.tools.cli.trace_output import TraceOutput
+from conclave.tools.scenario.run.cluster_values import ClusterValues
+from conclave.tools.scenario.run.consent import Consent
 
 NAMES_MAX: Final = 100
 
@@ -28,6 +30,7 @@ def traced_command(
     status: StatusDocument,
     name: str,
     taken: Collection[str],
+    consent: Consent,
 ) -> Iterator[dict[str, str]]:
     """Yield the variables of a new tap. At the end, close it and print its trace.
 
@@ -42,7 +45,7 @@ def traced_command(
     used = {*taken, *service_rows(status), *({*known["paths"]} - {*known["untraced"]})}
     with ExitStack() as stack:
         tap = _open_free(client, name, used, stack)
-        stack.enter_context(printed_trace(session, client, status, tap["name"]))
+        stack.enter_context(printed_trace(session, client, status, tap["name"], consent))
         try:
             yield tap["variables"] | {TRACED: status["cluster"]}
         finally:
@@ -52,18 +55,24 @@ def traced_command(
 
 @contextmanager
 def printed_trace(
-    session: Session, client: ClusterClient, status: StatusDocument, name: str
+    session: Session, client: ClusterClient, status: StatusDocument, name: str, consent: Consent
 ) -> Iterator[None]:
-    """At the end, print on stderr what was added to a trace."""
+    """At the end, print on stderr what was added to a trace. That often is the log of a CI job."""
+    values = ClusterValues(client, consent)
     began_ms, directory = time.time() * 1e3, Path(status["directory"])
     try:
         yield
     finally:
         with suppress(ClusterError):
             client.traces()  # writes the last records
+            values.review()
         paths = {name: trace_path(directory, name)}
-        with TraceOutput(session, client, directory, paths, aside=True) as output:
+        with TraceOutput(session, client, directory, paths, values.hide_in, aside=True) as output:
             output.print_past(began_ms)
+        if not values.are_shown:
+            session.note(
+                "note: the trace has the length and a hash of each value; see --show-values"
+            )
 
 
 def _open_free(

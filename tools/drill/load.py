@@ -42,6 +42,7 @@ from conclave.tools.scenario.plan.drill import (
     Workload,
 )
 from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.consent import Consent
 from conclave.tools.scenario.run.perform import Performer
 
@@ -77,12 +78,13 @@ class Load:
         rows = service_rows(self._client.status())
         judged = {name: ServicePlan() for name, row in rows.items() if row.get("promises")}
         self._drill = replace(self._drill, services=judged)
+        values = ClusterValues(self._client, self._consent)
         with ExitStack() as exits:
             # The end of the cluster deletes the folder too, also if this program is killed.
             folder = TemporaryDirectory(prefix=".load-", dir=self._client.status()["directory"])
             self._folder = Path(exits.enter_context(folder))
             self._recorded = exits.enter_context(
-                RecordedRun.on_cluster(self._drill, self._client, self._folder)
+                RecordedRun.on_cluster(self._drill, self._client, self._folder, values)
             )
             await_steady(self._drill.steady, self._client, self._recorded.probe, judged)
             self._result = RunResult(steady_ms=self._recorded.clock.now_ms())
@@ -122,14 +124,23 @@ class DrillCluster(Cluster):
     """A `Cluster` with `load`."""
 
     def load(
-        self, rate: float = 200.0, *, seed: int = 1, allow_compaction: bool = False, **workload: Any
+        self,
+        rate: float = 200.0,
+        *,
+        seed: int = 1,
+        allow_compaction: bool = False,
+        show_values: bool = False,
+        **workload: Any,
     ) -> Load:
         """Run clients that write `rate` times a second until the `with` block ends. Services with
         `leads`, `writes` or `fresh` are checked too.
 
         Args:
             allow_compaction: let the block call `compact`, although the cluster outlives it.
+            show_values: let the report have the values of such a cluster.
             workload: other fields of `Workload`, such as `writers` or `keys`.
         """
-        consent = Consent(allow_data_loss=True, allow_compaction=allow_compaction)
+        consent = Consent(
+            allow_data_loss=True, allow_compaction=allow_compaction, show_values=show_values
+        )
         return Load(self, Workload(rate=rate, **workload), seed, consent)

@@ -2,7 +2,8 @@
 
     txn  /lock/a  if create = 0: put "me" with lease 694d  →  succeeded, rev 41
 
-Only the fields that are named here appear, so passwords and tokens cannot.
+Only the fields that are named here appear, so passwords and tokens cannot. Each value that appears
+is also listed in `Words.values`, so that a report can hide it.
 """
 
 from __future__ import annotations
@@ -10,14 +11,17 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
+from hashlib import blake2b
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
-from conclave.cluster.model.trace import CUT, FROM_NOW, HTTP, KEEP_ALIVE
+from conclave.cluster.host.digest_key import digest_key
+from conclave.cluster.model.trace import CUT, FROM_NOW, HTTP, KEEP_ALIVE, Value
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv, rpc
 
 VALUE_BYTES_MAX: Final = 48
+DIGEST_BYTES: Final = 6
 KEY_BYTES_MAX: Final = 512
 WRITES_MAX: Final = 256
 LAST_KEY: Final = "\U0010ffff"
@@ -61,6 +65,8 @@ class Words(NamedTuple):
     failed: bool = False
     """The response has no error status, but says that the request has failed."""
     ttl_s: int = 0
+    values: tuple[Value, ...] = ()
+    """The values in `text`, in their order."""
 
 
 @lru_cache(maxsize=256)
@@ -91,6 +97,12 @@ def value_text(value: bytes) -> str:
     if "\N{REPLACEMENT CHARACTER}" in text or not "".join(text.split()).isprintable():
         return f"({len(value)} bytes)"
     return f'"{text}"'
+
+
+def shown_value(value: bytes, text: str = "") -> Value:
+    """Return a value with its words, which are by default those of `value_text`."""
+    digest = blake2b(value, key=digest_key(), digest_size=DIGEST_BYTES).hexdigest()
+    return Value(text or value_text(value), len(value), digest)
 
 
 def undecoded(size: int, *, compressed: bool = False) -> str:
@@ -147,8 +159,9 @@ def describe_event(event: Any) -> Words:
     pair = event.kv
     if event.type == kv.Event.DELETE:
         return Words(f"delete, rev {pair.mod_revision}", pair.key, event.prev_kv.lease)
-    text = f"put {value_text(pair.value)}{_with_lease(pair.lease)}, rev {pair.mod_revision}"
-    return Words(text, pair.key, pair.lease)
+    value = shown_value(pair.value)
+    text = f"put {value.text}{_with_lease(pair.lease)}, rev {pair.mod_revision}"
+    return Words(text, pair.key, pair.lease, values=(value,))
 
 
 # Requests.
@@ -176,9 +189,11 @@ def _range(request: Any) -> Words:
 
 
 def _put(request: Any) -> Words:
-    value = "the same value" if request.ignore_value else value_text(request.value)
     lease = " with the same lease" if request.ignore_lease else _with_lease(request.lease)
-    return Words(value + lease, request.key, request.lease)
+    if request.ignore_value:
+        return Words(f"the same value{lease}", request.key, request.lease)
+    value = shown_value(request.value)
+    return Words(value.text + lease, request.key, request.lease, values=(value,))
 
 
 def _delete(request: Any) -> Words:
@@ -196,12 +211,15 @@ def _txn(request: Any) -> Words:
     middle = min(len(request.success), ITEMS_MAX)
     then, otherwise = shown[:middle], shown[middle:]
     text = _some(then, len(request.success), "; ") or "nothing"
+    values = list[Value]()
     if request.compare:
-        compared = [_comparison(each, key) for each in request.compare[:ITEMS_MAX]]
+        compared = [_comparison(each, key, values) for each in request.compare[:ITEMS_MAX]]
         text = f"if {_some(compared, len(request.compare), ' and ')}: {text}"
     if otherwise:
         text += f"; else {_some(otherwise, len(request.failure), '; ')}"
-    return Words(text, key, next((words.lease for words in ranked if words.lease), 0))
+    values += [value for _, words in operations for value in words.values]
+    lease = next((words.lease for words in ranked if words.lease), 0)
+    return Words(text, key, lease, values=tuple(values))
 
 
 def _operation(operation: Any) -> tuple[str, Words]:
@@ -216,10 +234,10 @@ def _operation(operation: Any) -> tuple[str, Words]:
             return "txn", Words(CUT)
 
 
-def _comparison(compare: Any, key: bytes) -> str:
+def _comparison(compare: Any, key: bytes, values: list[Value]) -> str:
     word, field = TARGETS.get(compare.target, TARGETS[rpc.Compare.VERSION])
     value = getattr(compare, field)
-    shown = value_text(value) if word == "value" else f"{value:x}" if word == "lease" else value
+    shown = _value(value, values) if word == "value" else f"{value:x}" if word == "lease" else value
     subject = _listed(_other(compare.key, key), _extent(compare))
     return f"{word}{f'({subject})' * bool(subject)} {SIGNS.get(compare.result, '?')} {shown}"
 
@@ -230,6 +248,17 @@ def _of_lease(request: Any) -> Words:
 
 def _of_leader(leader: Any, text: str = "") -> Words:
     return Words(_spaced(text, "as", key_text(leader.key)), leader.name, leader.lease)
+
+
+def _campaign(request: Any) -> Words:
+    value = shown_value(request.value)
+    text = value.text + _with_lease(request.lease)
+    return Words(text, request.name, request.lease, values=(value,))
+
+
+def _proclaim(request: Any) -> Words:
+    value = shown_value(request.value)
+    return _of_leader(request.leader, value.text)._replace(values=(value,))
 
 
 def _of_name(request: Any) -> Words:
@@ -249,10 +278,8 @@ REQUESTS: Final[Mapping[str, Callable[[Any], Words]]] = {
     "Lease/LeaseTimeToLive": _of_lease,
     "Lock/Lock": lambda it: Words(_with_lease(it.lease).strip(), it.name, it.lease),
     "Lock/Unlock": lambda it: Words("", it.key),
-    "Election/Campaign": lambda it: Words(
-        value_text(it.value) + _with_lease(it.lease), it.name, it.lease
-    ),
-    "Election/Proclaim": lambda it: _of_leader(it.leader, value_text(it.value)),
+    "Election/Campaign": _campaign,
+    "Election/Proclaim": _proclaim,
     "Election/Resign": lambda it: _of_leader(it.leader),
     "Election/Leader": lambda it: Words("", it.name),
     "Election/Observe": lambda it: Words("", it.name),
@@ -273,22 +300,24 @@ def _revision(response: Any, _: bytes = b"") -> Words:
     return Words(f"rev {response.header.revision}")
 
 
-def _found(response: Any, key: bytes) -> str:
+def _found(response: Any, key: bytes, values: list[Value]) -> str:
     pairs = response.kvs
-    shown = _some([_pair(each, key) for each in pairs[:ITEMS_MAX]], len(pairs), ", ")
+    shown = _some([_pair(each, key, values) for each in pairs[:ITEMS_MAX]], len(pairs), ", ")
     if response.count != len(pairs):
         return _spaced(f"count {response.count}{':' * bool(shown)}", shown)
     return shown or "no key"
 
 
-def _pair(pair: Any, key: bytes) -> str:
+def _pair(pair: Any, key: bytes, values: list[Value]) -> str:
     created = f"create {pair.create_revision}" * (pair.create_revision != pair.mod_revision)
     facts = _listed(created, f"mod {pair.mod_revision}", f"lease {pair.lease:x}" * bool(pair.lease))
-    return _spaced(_other(pair.key, key), value_text(pair.value), f"({facts})")
+    return _spaced(_other(pair.key, key), _value(pair.value, values), f"({facts})")
 
 
 def _ranged(response: Any, key: bytes) -> Words:
-    return Words(_listed(_found(response, key), _revision(response).text))
+    values = list[Value]()
+    text = _listed(_found(response, key, values), _revision(response).text)
+    return Words(text, values=tuple(values))
 
 
 def _deleted(response: Any, _: bytes) -> Words:
@@ -296,8 +325,9 @@ def _deleted(response: Any, _: bytes) -> Words:
 
 
 def _transacted(response: Any, key: bytes) -> Words:
+    values = list[Value]()
     results = [
-        f"found {_found(each.response_range, key)}"
+        f"found {_found(each.response_range, key, values)}"
         if each.HasField("response_range")
         else f"deleted {each.response_delete_range.deleted}"
         for each in response.responses[:ITEMS_MAX]
@@ -306,7 +336,7 @@ def _transacted(response: Any, key: bytes) -> Words:
     if results and len(response.responses) > ITEMS_MAX:
         results.append(CUT)
     verdict = "succeeded" if response.succeeded else "comparison failed"
-    return Words(_listed(verdict, *results, _revision(response).text))
+    return Words(_listed(verdict, *results, _revision(response).text), values=tuple(values))
 
 
 def _granted(response: Any, _: bytes) -> Words:
@@ -326,7 +356,9 @@ def _time_left(response: Any, _: bytes) -> Words:
 
 
 def _leader(response: Any, _: bytes) -> Words:
-    return Words(f"leader {_pair(response.kv, b'')}", lease=response.kv.lease)
+    values = list[Value]()
+    text = f"leader {_pair(response.kv, b'', values)}"
+    return Words(text, lease=response.kv.lease, values=tuple(values))
 
 
 RESPONSES: Final[Mapping[str, Callable[[Any, bytes], Words]]] = {
@@ -352,6 +384,12 @@ RESPONSES: Final[Mapping[str, Callable[[Any, bytes], Words]]] = {
 
 
 # Parts.
+
+
+def _value(value: bytes, values: list[Value]) -> str:
+    """Return the words of a value, and add it to `values`."""
+    values.append(shown_value(value))
+    return values[-1].text
 
 
 def _extent(request: Any) -> str:

@@ -12,8 +12,14 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.model.trace import CUT
-from conclave.cluster.traffic.chain.describe import VALUE_BYTES_MAX, short_text, value_text
+from conclave.cluster.model.trace import CUT, Value
+from conclave.cluster.traffic.chain.describe import (
+    VALUE_BYTES_MAX,
+    Words,
+    short_text,
+    shown_value,
+    value_text,
+)
 from conclave.cluster.traffic.chain.kube_describe import describe_key, is_confidential
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
 from conclave.cluster.traffic.writes.changes import Change, Item, Path, changes_of
@@ -33,17 +39,21 @@ MINOR: Final = frozenset(
 """Fields that say least about a write."""
 
 
-def describe_changes(request: ApiRequest, seen: Seen) -> str:
-    """Return the fields that a request changes; "" = it is not a write with a readable object."""
+def describe_changes(request: ApiRequest, seen: Seen) -> Words:
+    """Return the fields that a request changes; none unless it writes a readable object."""
     if request.verb not in ("create", "update", "patch") or request.is_stream:
-        return ""
+        return Words()
     changes = sorted(changes_of(request, seen), key=_rank)
-    words = dict[str, None]()
+    words = dict[str, Value | None]()
     for place, change in enumerate(changes):
         if sum(map(len, words)) > LENGTH_MAX:
-            return ", ".join([*words, f"and {len(changes) - place} more"])
-        words[_hidden_words(change) if is_confidential(request) else _words(change)] = None
-    return ", ".join(words)
+            words[f"and {len(changes) - place} more"] = None
+            break
+        if is_confidential(request):
+            words[_hidden_words(change)] = None
+        else:
+            words.setdefault(*_words(change))
+    return Words(", ".join(words), values=tuple(filter(None, words.values())))
 
 
 def _rank(change: Change) -> tuple[bool, bool, bool, int]:
@@ -59,22 +69,27 @@ def _hidden_words(change: Change) -> str:
     return _path_text(path) + (" removed" if is_removed else f"={HIDDEN}")
 
 
-def _words(change: Change) -> str:
-    path, new = _path_text(change.path), change.new
+def _words(change: Change) -> tuple[str, Value | None]:
+    """Return the words of a change, and the value that they show."""
+    path, old, new = _path_text(change.path), change.old, change.new
     if new is None:
-        return f"{path} removed"
-    if isinstance(new, str):
-        return f"{path}={_text(change.old if isinstance(change.old, str) else '', new)}"
+        return f"{path} removed", None
     if new and isinstance(new, dict | list):
-        return f"{path}={HIDDEN}"
-    try:
-        return f"{path}={short_text(msgspec.json.encode(new).decode())}"
-    except ValueError:  # YAML has numbers of any length
-        return f"{path}={CUT}"
+        return f"{path}={HIDDEN}", None
+    if isinstance(new, str):
+        texts = old if isinstance(old, str) else "", new
+        before, after = (each.encode(errors="surrogatepass") for each in texts)
+        value = shown_value(after, _text(before, after))
+    else:
+        try:
+            encoded = msgspec.json.encode(new)
+        except ValueError:  # YAML has numbers of any length
+            return f"{path}={CUT}", None
+        value = shown_value(encoded, short_text(encoded.decode()))
+    return f"{path}={value.text}", value
 
 
-def _text(old: str, new: str) -> str:
-    before, after = (each.encode(errors="surrogatepass") for each in (old, new))
+def _text(before: bytes, after: bytes) -> str:
     equal = bisect_left(range(len(after)), True, key=lambda at: before[: at + 1] != after[: at + 1])
     if len(after) <= VALUE_BYTES_MAX or equal <= CONTEXT_BYTES:
         return value_text(after)

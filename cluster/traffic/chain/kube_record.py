@@ -13,7 +13,7 @@ from typing import Any
 
 from conclave.cluster.model.trace import DROPPED, END, EVENT, HTTP, WATCH, Outcome
 from conclave.cluster.traffic.call import BROKEN, Message
-from conclave.cluster.traffic.chain.describe import undecoded
+from conclave.cluster.traffic.chain.describe import Words, undecoded
 from conclave.cluster.traffic.chain.kube_changes import NO_CHANGE, describe_changes
 from conclave.cluster.traffic.chain.kube_describe import (
     describe_event,
@@ -60,20 +60,21 @@ class KubeRecording(Recorder):
 
     def _fields(self) -> dict[str, Any]:
         request = self._request
-        key = describe_key(request.key)
+        key, changes = describe_key(request.key), self._changes()
         return {
             "verb": request.verb,
             "key": key,
             "request": describe_request(request),
-            "changes": self._changes(),
+            "changes": changes.text,
+            "request_values": changes.values,
             "group": request.group,
             "content": self._call.content.digest,
             "undecoded": self._call.content.undecoded,
         }
 
-    def _changes(self) -> str:
+    def _changes(self) -> Words:
         if self._call.is_unchanged(self._found) and not self._request.is_dry_run:
-            return NO_CHANGE
+            return Words(NO_CHANGE)
         has_created = self._call.response.status == 201
         return describe_changes(self._request, Seen() if has_created else self._seen)
 

@@ -81,6 +81,7 @@ class Sent:
         return {
             "verb": verb_of(method),
             "request": words.text,
+            "request_values": words.values,
             "content": content_of(method, self.message, words.key),
             "ranges": written_ranges(method, self.message.content),
             "undecoded": self._call.upgrades if is_page else self.message.content is None,
@@ -171,16 +172,19 @@ class Recording(Recorder):
             if outcome == "ok" and self._last is not None:
                 self._responded(sent, at_ms, self._last)
                 continue
-            text, injected = self._call.remarked(error), self._call.injected
+            words, injected = Words(self._call.remarked(error)), self._call.injected
             if injected and not self._call.remark:
-                text = f"{error} (injected; {self._effect(sent)})"
-            self._traces.end(sent.exchange, at_ms, outcome, response=text, injected=injected)
+                effect = self._effect(sent)
+                words = effect._replace(text=f"{error} (injected; {effect.text})")
+            response = {"response": words.text, "response_values": words.values}
+            self._traces.end(sent.exchange, at_ms, outcome, injected=injected, **response)
 
-    def _effect(self, sent: Sent) -> str:
+    def _effect(self, sent: Sent) -> Words:
         """What the member has done with a request whose error was injected."""
         if self._call.lost is None:
-            return NOT_SENT
-        return WAS_LOST + self._read(sent, self._call.lost).text
+            return Words(NOT_SENT)
+        lost = self._read(sent, self._call.lost)
+        return lost._replace(text=WAS_LOST + lost.text)
 
     def _responded(self, sent: Sent, at_ms: float, response: Message) -> None:
         words = self._read(sent, response)
@@ -192,7 +196,9 @@ class Recording(Recorder):
         elif response.content is None and self._call.method.response_type is not None:
             facts["undecoded"] = True
         text = self._call.remarked(words.text)
-        self._traces.end(sent.exchange, at_ms, outcome, response=text, **facts)
+        self._traces.end(
+            sent.exchange, at_ms, outcome, response=text, response_values=words.values, **facts
+        )
 
     def _read(self, sent: Sent, response: Message) -> Words:
         """Return the words of a response, and note what it says about leases."""
@@ -207,7 +213,8 @@ class Recording(Recorder):
 
     def _add(self, at_ms: float, outcome: Outcome, verb: str, words: Words, **more: Any) -> None:
         text = self._call.remarked(words.text) if verb == END else words.text
-        fields = {"verb": verb, "response": text, **_subject(words), **more}
+        fields: dict[str, Any] = {"verb": verb, "response": text, "response_values": words.values}
+        fields |= _subject(words) | more
         injected = self._call.injected if verb == END else ""
         self._traces.add(self._call.origin, at_ms, outcome, injected=injected, **fields)
 

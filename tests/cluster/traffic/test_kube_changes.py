@@ -30,7 +30,7 @@ def wire(document):
 
 
 def changes(line, body, media_type=JSON, old=b"", applied=b""):
-    return describe_changes(request(line, body, media_type), Seen(wire(old), wire(applied)))
+    return describe_changes(request(line, body, media_type), Seen(wire(old), wire(applied))).text
 
 
 @pytest.mark.parametrize(

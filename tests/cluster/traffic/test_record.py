@@ -52,6 +52,18 @@ def test_both_protocols_give_the_same_words(proxy, client):
     ]
 
 
+@BOTH
+def test_values_are_listed_with_their_whole_size(proxy, client, connect):
+    with connect(proxy.endpoint) as other, Watching(other) as watching:
+        watching.create(rpc.WatchCreateRequest(key=b"k"))
+        client.put(rpc.PutRequest(key=b"k", value=b"v" * 100))
+        next(watching.responses)
+        client.range(rpc.RangeRequest(key=b"k"))
+
+    values = [it for r in proxy.records() for it in (*r.request_values, *r.response_values)]
+    assert (len(values), len(set(values)), values[0].size) == (3, 1, 100)
+
+
 def test_error_of_the_member_is_recorded(proxy, client):
     with pytest.raises(CallFailed):
         client.put(rpc.PutRequest(key=b"k", lease=0xAB))

@@ -31,7 +31,11 @@ from conclave.tools.cli.framework.command import CommandGroup, Function, option_
 from conclave.tools.cli.framework.completion import complete_service
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.options.consent_options import compaction_option, data_loss_option
+from conclave.tools.cli.options.consent_options import (
+    compaction_option,
+    data_loss_option,
+    values_option,
+)
 from conclave.tools.cli.options.tls_options import client_tls_options
 from conclave.tools.cli.options.user_options import user_options
 from conclave.tools.settings.click_types import PathType, duration
@@ -219,6 +223,7 @@ run_options = option_group(
         help="Also measure how the drill affects this service (see `conclave service`); "
         "repeatable.",
     ),
+    values_option,
     click.option("--with", "more", hidden=True, default="{}", help="Services as JSON."),
     click.option(
         "--command-exit",
@@ -423,6 +428,7 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     help="Directory for reports.  [default: in the cluster's data directory]",
 )
 @compaction_option
+@values_option
 @pass_session
 def service_command(session: Session, /, name: str, faults: str | None, **options: Any) -> None:
     """Run the built-in service drills against service NAME of the running cluster.

@@ -272,6 +272,11 @@ def _completed(incomplete: str, names: Iterable[str]) -> list[CompletionItem]:
     help="Count a failed test with this text in its output as the injected error, and not as a "
     "bug. --fail-on takes precedence. Repeatable.",
 )
+@click.option(
+    "--show-values",
+    is_flag=True,
+    help="Allow FILE to start its clusters from a snapshot. The reports then have its values.",
+)
 @click.pass_context
 def explore_command(ctx: click.Context, /, file: str | None, **options: Any) -> None:
     """Run a scenario repeatedly, injecting one fault at one of your program's requests each time.

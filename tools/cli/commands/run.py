@@ -30,7 +30,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session
 from conclave.tools.cli.jobs import run_together
 from conclave.tools.cli.launch_progress import launch_cluster
-from conclave.tools.cli.options.consent_options import compaction_option
+from conclave.tools.cli.options.consent_options import compaction_option, values_option
 from conclave.tools.cli.options.file_options import file_option, image_option, unmounted_option
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.options.setting_sources import preset_options
@@ -89,6 +89,7 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
 )
 @compaction_option
 @click.option("--trace", is_flag=True, help="Print CMD's requests to stderr when it exits.")
+@values_option
 @click.option("--kube", is_flag=True, help="Start a Kubernetes control plane and set KUBECONFIG.")
 @click.option(
     "--install",
@@ -189,7 +190,7 @@ def run_command(
         environment = environment_with(program_variables(status))
         tracing: Tracing = contextlib.nullcontext(None)
         if trace:
-            tracing = tracing_of(session, client, status, plan, as_service=bool(judged))
+            tracing = tracing_of(session, client, status, plan, consent, as_service=bool(judged))
         with tracing as own_variables:
             codes = run_together(
                 commands,
@@ -263,6 +264,7 @@ def tracing_of(
     client: ClusterClient,
     status: StatusDocument,
     drill: Drill | None,
+    consent: Consent,
     *,
     as_service: bool,
 ) -> Tracing:
@@ -270,9 +272,9 @@ def tracing_of(
     from conclave.tools.cli.traced_run import printed_trace, traced_command  # few runs need them
 
     if as_service:
-        return printed_trace(session, client, status, SERVICE)
+        return printed_trace(session, client, status, SERVICE, consent)
     taken = () if drill is None else drill.services
-    return traced_command(session, client, status, SERVICE, taken)
+    return traced_command(session, client, status, SERVICE, taken, consent)
 
 
 def require_program(name: str) -> None:

@@ -15,3 +15,9 @@ compaction_option = click.option(
     help="Let the drill compact the history of your cluster or of a target. `kv restore` then "
     "cannot go back before it.",
 )
+values_option = click.option(
+    "--show-values",
+    is_flag=True,
+    help="Report the values of a cluster that was not created for this run.  [default: only their "
+    "lengths and hashes]",
+)

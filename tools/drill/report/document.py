@@ -336,6 +336,8 @@ class ServiceTrace(msgspec.Struct, frozen=True, kw_only=True):
     file: str = ""
     """The file with the full trace, next to the report, in the format of `conclave trace --json`;
     "" = the trace is empty."""
+    hides_values: bool = False
+    """The requests have a length and a keyed hash instead of each value."""
     hint: str = ""
     """How to trace the other replicas."""
 

@@ -1,7 +1,7 @@
 """Records one run: the load, the supervisor's events, the logs and the services.
 
-    with RecordedRun.on_cluster(drill, client, folder) as recorded:      # the load begins
-        ...                                                              # steps, or a program
+    with RecordedRun.on_cluster(drill, client, folder, values) as recorded:    # the load begins
+        ...                                                                    # steps, or a program
         run = recorded.finish(result)
     report = judge_recorded(run, folder)
 
@@ -34,7 +34,7 @@ from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.probe import Probe, Recording
 from conclave.tools.drill.run.environment import Logs, engine_of, environment, leader_loss_of
 from conclave.tools.drill.run.injections import clock_rates, injections
-from conclave.tools.drill.run.secret import without_secrets
+from conclave.tools.drill.run.secret import without_secrets, without_stored
 from conclave.tools.drill.run.service_trace import TraceCopy
 from conclave.tools.drill.run.services import budget_of, recording_promises, rows_of, service_run
 from conclave.tools.scenario.measure.leaders import PromiseRun
@@ -43,9 +43,10 @@ from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import write_drill
 from conclave.tools.scenario.plan.step import At, Step
 from conclave.tools.scenario.run.cluster_secrets import SecretWatch
+from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.done_step import DoneStep
 from conclave.tools.scenario.run.secret import secrets_of
-from conclave.tools.scenario.secret.hiding import Hide, Secrets
+from conclave.tools.scenario.secret.hiding import Secrets
 from conclave.transport.tls import ClientFiles
 
 LAST_LOOK_S = 30.0
@@ -135,6 +136,7 @@ class RecordedRun:
         directory: gets the history of the load, and the trace of the services.
         status: the cluster's status; None = conclave does not run it.
         client: the supervisor's client, for events, logs and services.
+        values: those of the cluster; None = there is no client.
     """
 
     probe: Probe
@@ -148,12 +150,14 @@ class RecordedRun:
         access: Access,
         status: StatusDocument | None,
         client: ClusterClient | None,
+        values: ClusterValues | None,
     ) -> None:
         self._drill = drill
         self._directory = directory
         self._access = access
         self._status = status
         self._client = client
+        self._values = values
         self._began = datetime.now(UTC)
         self._logs = Logs(client.logs() if client else {})
         self._earlier = list(client.events()) if client else []
@@ -162,11 +166,13 @@ class RecordedRun:
         self._exits = ExitStack()
 
     @classmethod
-    def on_cluster(cls, drill: Drill, client: ClusterClient, directory: Path) -> Self:
+    def on_cluster(
+        cls, drill: Drill, client: ClusterClient, directory: Path, values: ClusterValues
+    ) -> Self:
         """Prepare a run on all members of a cluster that a supervisor watches."""
         status = without_proxy(client.status())
         access = Access(endpoints_of(status), files_of(status), client.token(), client.login())
-        return cls(drill, directory, access, status, client)
+        return cls(drill, directory, access, status, client, values)
 
     def __enter__(self) -> Self:
         """Start the load.
@@ -179,6 +185,8 @@ class RecordedRun:
             if self._watch is not None:
                 exits.callback(self._watch.close)
                 self._watch.start()
+            if self._values is not None:
+                self._values.read()
             self.probe = exits.enter_context(
                 Probe.start(
                     drill.workload, endpoints, self._directory, drill.seed, tls, token, login
@@ -203,7 +211,8 @@ class RecordedRun:
         earlier, events = self._events()
         if self._watch is not None:
             self._watch.read_again()
-        hide = self.secrets().hide
+        if self._values is not None:
+            self._values.read(sum(bool(each.snapshot_ns) for each in result.rollbacks))
         members = [node["name"] for node in status["nodes"]] if status else []
         done = injections(result.done_steps, events, members)
         if status is not None and "target" in status:
@@ -231,15 +240,20 @@ class RecordedRun:
             refused=result.refused,
             void=result.void,
             slow=result.slow,
-            services=self._services(earlier, events, result, recording, hide),
+            services=self._services(earlier, events, result, recording),
             endpoints={node["client"]: node["name"] for node in status["nodes"]} if status else {},
             exec_failed=result.exec_failed,
             rollbacks=tuple(result.rollbacks),
         )
-        return without_secrets(run, drill, hide)
+        run = without_secrets(run, drill, self._secrets().hide)
+        return run if self._values is None else without_stored(run, self._values.hide)
 
-    def secrets(self) -> Secrets:
-        """Return the secrets that are known so far."""
+    def hide(self, text: str) -> str:
+        """Return the output of a program without the secrets and values that are known so far."""
+        text = self._secrets().hide(text)
+        return text if self._values is None else self._values.hide(text)
+
+    def _secrets(self) -> Secrets:
         return self._watch.secrets() if self._watch else secrets_of(self._drill)
 
     def _patience_s(self) -> float:
@@ -265,14 +279,19 @@ class RecordedRun:
         events: Sequence[Event],
         result: RunResult,
         recording: Recording,
-        hide: Hide,
     ) -> tuple[ServiceRun, ...]:
-        plans, client = self._drill.services, self._client
-        if client is None or not plans:
+        plans, client, values = self._drill.services, self._client, self._values
+        if client is None or values is None or not plans:
             return ()
-        found = []
-        traces = TraceCopy(client, recording.began_at_ms, self.clock.offset_ms, earlier, hide)
-        for name, row in rows_of(plans, client.status()).items():
+        found, secrets = [], self._secrets()
+
+        def hide(text: str) -> str:
+            return values.hide(secrets.hide(text))
+
+        rows = rows_of(plans, client.status())
+        traces = TraceCopy(client, recording.began_at_ms, self.clock.offset_ms, earlier, values)
+        traced = {name: traces.add(name, plans[name]) for name in rows}  # before any log is read
+        for name, row in rows.items():
             run = service_run(
                 client, row, events, self.clock.offset_ms, recording.began_at_ms, hide
             )
@@ -281,14 +300,15 @@ class RecordedRun:
                     run,
                     budget=budget_of(plans[name], row),
                     recovery_ms=self._drill.recovery_ms,
-                    trace=traces.add(name, plans[name]),
+                    trace=traced[name],
                     down=hide(result.down.get(name, "")),
                     promises=PromiseRun()
                     if result.void
                     else replace(run.promises, since_ms=result.steady_ms),
                 )
             )
-        traces.save(self._directory)
+        ids = {write[0] for each in found for write in each.promises.writes or ()}
+        traces.save(self._directory, secrets.hide, ids)
         return tuple(found)
 
 

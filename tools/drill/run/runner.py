@@ -32,6 +32,7 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning, 
 from conclave.tools.drill.errors import NotSteady
 from conclave.tools.drill.judge.judge import INTERRUPTED
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR
+from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.command_exit import exited_ns
@@ -55,6 +56,7 @@ from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
 from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.scenario.plan.step import Repeat, Step, longest_ms
 from conclave.tools.scenario.plan.validate import validate_drill
+from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 from conclave.tools.scenario.run.environment import exec_variables
 from conclave.tools.scenario.run.images import images_of, offering
@@ -120,19 +122,25 @@ def run_drill(
     images = images_of(drill)
 
     def say(at_ms: float, text: str) -> None:
-        on_progress(at_ms, recorded.secrets().hide(text))
+        on_progress(at_ms, recorded.hide(text))
+
+    def say_in_setup(at_ms: float, text: str) -> None:
+        values.read()  # no fault is active yet, so this delays nothing that is measured
+        say(at_ms, text)
 
     def set_up() -> None:
         exits.enter_context(offering(images, client))
         with installing(manifests, client, lambda note: say(0.0, f"note: {note}"), exits):
-            _set_up(drill, client, say)
+            _set_up(drill, client, say_in_setup)
         if drill.kubernetes:
             discover_kinds(client)
 
-    recorded = RecordedRun.on_cluster(drill, client, directory)
+    has_programs = isinstance(drill, Script) or bool(programs_of(drill))
+    values = ClusterValues(client, consent, has_programs=has_programs)
+    recorded = RecordedRun.on_cluster(drill, client, directory, values)
     with (
         control_plane(plane_of(started), client, partial(say, 0.0)) as has_new_plane,
-        hiding_secrets(client, secrets_of(drill)),
+        hiding_secrets(client, secrets_of(drill), values),
         ExitStack() as exits,
         running_services(
             started.services,
@@ -398,7 +406,8 @@ def observe_etcd(
     Raises:
         NoLoad: no endpoint answers.
     """
-    with RecordedRun(drill, directory, Access(endpoints, tls, token), status, client) as recorded:
+    access, values = Access(endpoints, tls, token), ClusterValues(client) if client else None
+    with RecordedRun(drill, directory, access, status, client, values) as recorded:
         on_progress(0.0, f"load on {', '.join(endpoints)}")
         time.sleep(for_ms / 1e3)
         run = recorded.finish(RunResult())

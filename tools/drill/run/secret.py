@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.judge.judge import INTERRUPTED, Run
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.step import SHELL_STEPS
 from conclave.tools.scenario.plan.variable import variables_in
@@ -37,6 +37,29 @@ def without_secrets(run: Run, drill: Drill, hide: Hide) -> Run:
         aborted=hide(run.aborted),
         void=hide(run.void),
     )
+
+
+def without_stored(run: Run, hide: Hide) -> Run:
+    """Return the recording of a drill without the cluster's values. Only the output of programs is
+    searched, because a value may equal a word on which the verdict depends."""
+    return replace(
+        run,
+        injections=tuple(
+            replace(each, text=hide(each.text)) if each.verb in SHELL_STEPS else each
+            for each in run.injections
+        ),
+        events=tuple(
+            hidden_values(each, hide, each.keys() - _output_in(each)) for each in run.events
+        ),
+        exec_failed=hide(run.exec_failed),
+        aborted=run.aborted if run.aborted == INTERRUPTED else hide(run.aborted),
+        void=hide(run.void),
+    )
+
+
+def _output_in(event: Mapping[str, Any]) -> set[str]:
+    """Return the fields of an event that may quote a program."""
+    return {"reason"} if event["type"] == "service.failed" else {"error", "detail"}
 
 
 def _hidden_event(event: Mapping[str, Any], hide: Hide) -> dict[str, Any]:

@@ -1,8 +1,11 @@
-"""Copies the traces of a drill's services to the directory of its run, without secrets."""
+"""Copies the traces of a drill's services to the directory of its run, without secrets.
+
+Values stay only if `ClusterValues` shows them.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,7 +18,9 @@ from conclave.cluster.model.trace import Record
 from conclave.tools.drill.explain.timeline import attaches
 from conclave.tools.drill.report.document import ServiceTrace
 from conclave.tools.scenario.plan.service import ServicePlan
+from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.secret import hidden
+from conclave.tools.scenario.secret.hiding import Hide
 from conclave.tools.terminal.view.trace_lines import record_document
 
 EARLIER_MS: Final = 30_000.0
@@ -31,7 +36,7 @@ class TraceCopy:
         began_at_ms: when the load began, in milliseconds since the epoch.
         started_ms: when the supervisor started, on the report's clock.
         earlier: the events before the run, with `at_ms`.
-        hide: removes secrets from a text.
+        values: learns the values in the traces.
     """
 
     def __init__(
@@ -40,7 +45,7 @@ class TraceCopy:
         began_at_ms: float,
         started_ms: float,
         earlier: Iterable[Mapping[str, Any]],
-        hide: Callable[[str], str],
+        values: ClusterValues,
     ) -> None:
         self._client = client
         self._began_at_ms = began_at_ms
@@ -48,7 +53,7 @@ class TraceCopy:
         self._removed_ms = {
             each.get("node"): each["at_ms"] for each in earlier if each["type"] == "service.removed"
         }
-        self._hide = hide
+        self._values = values
         self._records: dict[str, list[Record]] = {}
         """By replica, because a group shares its replicas with other services."""
 
@@ -60,18 +65,28 @@ class TraceCopy:
         for replica, path in traced.items():
             if replica not in self._records:
                 self._records[replica] = self._read(replica, Path(path))
+                self._values.learn(self._records[replica])
         records = sum(len(self._records[replica]) for replica in traced)
         return ServiceTrace(
             traced=tuple(traced),
             untraced=untraced,
             records=records,
             file=TRACE if records else "",
+            hides_values=not self._values.are_shown,
             hint=how_to_trace(name, plan) if untraced else "",
         )
 
-    def save(self, directory: Path) -> None:
-        """Write all records to one file, ordered by time. Without records, there is no file."""
-        records = [record for each in self._records.values() for record in each]
+    def save(self, directory: Path, hide: Hide, ids: Container[int]) -> None:
+        """Write all records to one file, ordered by time. Without records, there is no file.
+
+        Args:
+            ids: those of the drill's own writes.
+        """
+        records = [
+            hidden(self._values.hide_in(record, ids), hide)
+            for each in self._records.values()
+            for record in each
+        ]
         if records:
             records.sort(key=lambda each: each.time_ms)
             (directory / TRACE).touch(FILE_MODE)
@@ -83,8 +98,7 @@ class TraceCopy:
         """The file may also have the records of an earlier service with the same name."""
         added_ms = max(self._started_ms, self._removed_ms.get(replica, self._started_ms))
         own = [each for each in read_trace(path) if each.time_ms >= self._began_at_ms + added_ms]
-        kept = with_origins(own, self._began_at_ms - EARLIER_MS)
-        return [hidden(each, self._hide) for each in kept]
+        return with_origins(own, self._began_at_ms - EARLIER_MS)
 
 
 def with_origins(records: Sequence[Record], since_ms: float) -> list[Record]:

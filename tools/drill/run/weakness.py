@@ -30,6 +30,8 @@ from conclave.tools.drill.run.service_health import ENDED, replica_rows
 from conclave.tools.drill.run.service_log import lines_around
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.step import Link, Step
+from conclave.tools.scenario.run.cluster_secrets import inherited_credentials, secrets_now
+from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.consent import Consent
 
 CUT_MS: Final = 1_000.0
@@ -94,7 +96,7 @@ def find_weaknesses(
         if broken:  # else the next drill would depend on this one
             with suppress(ClusterError):
                 client.restart([subject.service])
-        last_words = _last_words(client, subject)
+        last_words = _last_words(client, subject, consent)
         runs = run_drills([drill], client, root, begin, consent=consent)
         for folder, report, found in _evaluated(client, Trial(fault, subject, blind=blind), runs):
             broken = bool(found.found) or any(map(_is_disturbed, report.services))
@@ -151,13 +153,16 @@ def _is_disturbed(result: ServiceResult) -> bool:
     return result.outcome == "down" or bool(result.lasting) or terms > 1
 
 
-def _last_words(client: ClusterClient, subject: Subject) -> tuple[str, ...]:
+def _last_words(client: ClusterClient, subject: Subject, consent: Consent) -> tuple[str, ...]:
     """Return the last log lines of a replica that has exited; () = all run."""
     status = client.status()
-    for row in replica_rows(service_rows(status)[subject.service], status):
-        if row["state"] in ENDED:
-            return lines_around(Path(client.logs([row["name"]])[row["name"]]), sys.maxsize)
-    return ()
+    rows = replica_rows(service_rows(status)[subject.service], status)
+    if not (name := next((row["name"] for row in rows if row["state"] in ENDED), "")):
+        return ()
+    secrets, values = inherited_credentials() | secrets_now(client), ClusterValues(client, consent)
+    values.read()
+    log = Path(client.logs([name])[name])
+    return lines_around(log, sys.maxsize, lambda line: values.hide(secrets.hide(line)))
 
 
 def _refusal(client: ClusterClient, steps: Iterable[Step]) -> str:

@@ -64,6 +64,8 @@ def _remarks(service: ServiceResult) -> Iterator[str]:
     if trace.records:
         records = plural(trace.records, "record")
         yield f"The full trace of {service.name} is in {trace.file} next to the report ({records})."
+        if trace.hides_values:
+            yield "It has the length and a hash of each value. To see the values: --show-values"
     elif trace.traced:
         yield (
             f"The trace of {service.name} is empty. The service probably does not read its"

@@ -98,6 +98,15 @@ def credentials_of(client: ClusterClient) -> Secrets:
     return Secrets(values=frozenset(found))
 
 
+def secrets_now(client: ClusterClient) -> Secrets:
+    """Return the credentials of a cluster, and the Secrets that its control plane has now."""
+    secrets = credentials_of(client)
+    with suppress(ClusterError):  # the cluster has ended
+        if part_names(client.status()):
+            secrets |= read_secrets(client)
+    return secrets
+
+
 def read_secrets(client: ClusterClient) -> Secrets:
     """Return the values of the Secrets that a control plane has now; none if etcd is down."""
     with suppress(ClusterError):

@@ -1,4 +1,4 @@
-"""Decides what a drill may do to the history of a cluster, and to its data.
+"""Decides whether a drill may lose a cluster's data, compact its history, and report its values.
 
 A *lasting* cluster outlives the run: the user's running cluster, or a target. Any other cluster is
 one that a drill, `conclave run` or a test has started for itself.
@@ -7,10 +7,13 @@ one that a drill, `conclave run` or a test has started for itself.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe, is_temporary
 from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.settings.config import load
 
 if TYPE_CHECKING:
     from conclave.tools.scenario.plan.drill import Drill
@@ -28,6 +31,7 @@ class Consent(NamedTuple):
 
     allow_data_loss: bool = False
     allow_compaction: bool = False
+    show_values: bool = False
 
     @classmethod
     def of(cls, options: Mapping[str, Any]) -> Consent:
@@ -35,8 +39,27 @@ class Consent(NamedTuple):
         return cls(*(bool(options.get(name)) for name in cls._fields))
 
     def on(self, status: StatusDocument) -> Consent:
-        """Add what needs no option on this cluster."""
+        """Return the consent on a cluster. Only a lasting one has a history to protect."""
         return self if is_lasting(status) else self._replace(allow_compaction=True)
+
+    def shows_values(self, client: ClusterClient, own_restores: int = 0) -> bool:
+        """Return whether a report may have a cluster's values. A temporary cluster has real data
+        too, if it was started or restored from a snapshot file.
+
+        Args:
+            own_restores: how often the drill has restored a snapshot that it had taken itself.
+        """
+        if self.show_values:
+            return True
+        if is_lasting(status := client.status()):
+            return False
+        stored = load(Path(status["directory"], "cluster.json"))
+        restores = [
+            event
+            for event in client.events()
+            if event["type"] == "cluster.restored" and event["name"] == "restore"
+        ]
+        return stored is not None and not stored[0].seed_path and len(restores) <= own_restores
 
     def lack_for(self, drill: Drill) -> Lack | None:
         """Return what the steps of a drill would do without consent; None = nothing."""

@@ -6,24 +6,20 @@ credentials from `cluster_secrets`. `tools.scenario.secret.hiding` finds them in
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import Record
-from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.scenario.plan.drill import ClusterPlan, Drill
 from conclave.tools.scenario.plan.step import Command, Wait
 from conclave.tools.scenario.plan.variable import variables_in
-from conclave.tools.scenario.run.cluster_secrets import (
-    credentials_of,
-    inherited_credentials,
-    read_secrets,
-)
-from conclave.tools.scenario.secret.hiding import Secrets, hidden_values
+from conclave.tools.scenario.run.cluster_secrets import inherited_credentials, secrets_now
+from conclave.tools.scenario.run.cluster_values import ClusterValues
+from conclave.tools.scenario.secret.hiding import Hide, Secrets, hidden_values
 
 
 def secrets_of(drill: Drill) -> Secrets:
@@ -40,33 +36,34 @@ def naming_variables(*drills: Drill) -> Iterator[None]:
     try:
         yield
     except ClusterError as error:
-        _hide_in(error, Secrets(tuple(variables_in(drills).items())) | inherited_credentials())
+        secrets = Secrets(tuple(variables_in(drills).items())) | inherited_credentials()
+        _hide_in(error, secrets.hide)
         raise
 
 
 @contextmanager
-def hiding_secrets(client: ClusterClient, known: Secrets) -> Iterator[None]:
-    """Keep a cluster's secrets out of errors, which may quote the log of a program."""
+def hiding_secrets(
+    client: ClusterClient, known: Secrets, values: ClusterValues | None = None
+) -> Iterator[None]:
+    """Keep a cluster's secrets and values out of errors, which may quote the log of a program."""
     try:
         yield
     except ClusterError as error:
-        secrets = known | credentials_of(client)
-        with suppress(ClusterError):  # the cluster has ended
-            if part_names(client.status()):
-                secrets |= read_secrets(client)
-        _hide_in(error, secrets)
+        _hide_in(error, (known | secrets_now(client)).hide)
+        if values is not None:
+            values.read()
+            _hide_in(error, values.hide)
         raise
 
 
-def _hide_in(error: ClusterError, secrets: Secrets) -> None:
-    hide = secrets.hide
+def _hide_in(error: ClusterError, hide: Hide) -> None:
     position = f"{error.data['file']}:" if "file" in error.data else ""
     kept = position if error.message.startswith(position) else ""
     error.message, error.hint = kept + hide(error.message.removeprefix(kept)), hide(error.hint)
     error.data, error.args = hidden_values(error.data, hide, ["file"]), (error.message,)
 
 
-def hidden(record: Record, hide: Callable[[str], str]) -> Record:
+def hidden(record: Record, hide: Hide) -> Record:
     """Return a trace record without secrets. Pure."""
     return replace(
         record,
@@ -75,4 +72,6 @@ def hidden(record: Record, hide: Callable[[str], str]) -> Record:
         response=hide(record.response),
         changes=hide(record.changes),
         ranges=(),  # the end of a range may be almost a secret
+        request_values=(),
+        response_values=(),
     )

@@ -204,7 +204,7 @@ class _Search:
         # A file with the key `credentials` has other fields than passwords too.
         is_single = value.is_password and not fields_of(value.key, value.text.strip())
         is_credential = is_single or bool(value.is_whole and CREDENTIAL_NAME.search(value.key))
-        texts = _forms(value.text)
+        texts = forms_of(value.text)
         for text in texts:
             form = _Form(text, _fold(text), value.label, is_credential)
             for at in range(0, len(text) - PART_MIN + 1, 1 + len(text) // PARTS_MAX):
@@ -363,7 +363,7 @@ def _values_of(secrets: Secrets, password_min: int) -> Iterator[_Value]:
             yield _Value(key, text, HIDDEN, has_password(key, text), is_whole=False)
 
 
-def _forms(value: str) -> list[str]:
+def forms_of(value: str) -> list[str]:
     """Return the forms in which programs may print a value."""
     if len(value) < CHARACTERS_MIN:
         return []

@@ -68,7 +68,7 @@ def sections_of(text: str) -> dict[str, list[str]]:
             "run",
             {
                 "Options": "nodes data ephemeral timeout ports from-snapshot keep-revisions"
-                " skip-hash-check trace kube install deployment file unmounted image",
+                " skip-hash-check trace show-values kube install deployment file unmounted image",
                 "Drill": "drill service probe budget allow-compaction",
             },
         ),
