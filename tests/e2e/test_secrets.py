@@ -94,7 +94,7 @@ def drill(home):
     plan = {
         "kubernetes": True,
         "cluster": {"nodes": 1},
-        "setup": SETUP,
+        "setup": [*SETUP, "kubectl get secret db --output 'jsonpath={.data}'"],
         "services": {
             "op": OPERATOR | {"probe": {"command": f"test ! -e failing || {CARELESS} show >&2"}},
             "app": SERVICE | {"run": f"{CARELESS} put; sleep 600"},

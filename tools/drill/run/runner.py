@@ -56,6 +56,7 @@ from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
 from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.scenario.plan.step import Repeat, Step, longest_ms
 from conclave.tools.scenario.plan.validate import validate_drill
+from conclave.tools.scenario.run.cluster_secrets import secrets_now
 from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 from conclave.tools.scenario.run.environment import exec_variables
@@ -125,8 +126,9 @@ def run_drill(
         on_progress(at_ms, recorded.hide(text))
 
     def say_in_setup(at_ms: float, text: str) -> None:
-        values.read()  # no fault is active yet, so this delays nothing that is measured
-        say(at_ms, text)
+        """A step may have added a Secret or a value. No fault is active yet, so there is time."""
+        values.read()
+        say(at_ms, (secrets_of(drill) | secrets_now(client)).hide(text))
 
     def set_up() -> None:
         exits.enter_context(offering(images, client))
