@@ -43,7 +43,9 @@ def test_commands_of_the_page_work_on_real_members(tmp_path: Path) -> None:
     with (
         Staging(tmp_path / "etcd") as staging,
         unharmed(staging, tmp_path),
-        newcomer_in(home, CONCLAVE_DRILL_RUN_YES="1") as newcomer,
+        newcomer_in(
+            home, CONCLAVE_DRILL_RUN_YES="1", CONCLAVE_DRILL_RUN_ALLOW_DATA_LOSS="1"
+        ) as newcomer,
     ):
         staging.plug_in(int(newcomer.type("echo $$")[1][0]))
         own = {

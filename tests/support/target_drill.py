@@ -72,6 +72,7 @@ class Operator:
 
     def command(self, drill: Path | str, target: Path | None = None, *options: str) -> list[str]:
         file = target or self.staging.target()
+        options += ("--allow-data-loss",)  # with `NO_LOSS`, an old etcd survives a kill too
         return self.home.command("drill", "run", str(drill), "--target", str(file), *options)
 
     def run(self, drill: Path | str, target: Path | None = None, *options: str) -> Ended:

@@ -17,12 +17,13 @@ from msgspec.structs import asdict, replace
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.drill_run import run_all
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.drill.library.weakness import fault_of
+from conclave.tools.drill.library.weakness import ROLLS_BACK, fault_of
 from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.report.archive import load_own, load_report
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.run.rejudge import load_trial
 from conclave.tools.drill.run.script import load_script, script_file
+from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.file import read_drill
 from conclave.tools.terminal.view.table import printable
 
@@ -31,7 +32,7 @@ def replay(session: Session, folder: Path, yes: bool, options: Mapping[str, Any]
     """Replay the run in a directory, and print the new report.
 
     Raises:
-        BadDrill: the directory has no valid run.
+        BadDrill: the directory has no valid run, or the replay lacks consent for a rollback.
         Failure: the user did not confirm, or the drill did not pass.
     """
     own = load_own(folder)
@@ -40,6 +41,8 @@ def replay(session: Session, folder: Path, yes: bool, options: Mapping[str, Any]
     if options["dry_run"]:
         run_all(session, [drill], options)
         return
+    if fault_of(report.name, report.title) == "restore" and not options["allow_data_loss"]:
+        raise BadDrill(ROLLS_BACK, hint="to replay it, add --allow-data-loss")
     trial, script = load_trial(report, folder), _failed_script(report)
     if own is None:
         for command in (*programs_of(drill), *([str(script)] if script else [])):

@@ -102,7 +102,6 @@ def run_all(
     Raises:
         Failure: a drill did not pass; the worst one decides the exit code.
     """
-    from conclave.tools.drill.library.weakness import ROLLS_BACK
     from conclave.tools.drill.run.batch import run_drills, with_seed
     from conclave.tools.drill.run.cluster import open_cluster
     from conclave.tools.drill.run.footprint import footprint, growth_lines
@@ -117,14 +116,13 @@ def run_all(
     if options["dry_run"]:
         show_plans(session, drills)
         return
-    if trial is not None and trial.fault == "restore":
-        session.warn([ROLLS_BACK])
     opened: AbstractContextManager[tuple[ClusterClient, Path]]
     target_state, consent = None, Consent.of(options)
     if options.get("target"):
         from conclave.tools.cli.target_run import open_outside
 
         drills, opened, target_state = open_outside(session, drills, options)
+        consent = consent._replace(allow_data_loss=False)  # on a target, it allows only a kill
     else:
         running = cluster_for(session, drills[0], options)
         if running is None or drills[0].cluster is not None:

@@ -36,7 +36,7 @@ from conclave.tools.drill.target.control import controlled
 from conclave.tools.drill.target.ending import final_state
 from conclave.tools.drill.target.file import Target, load_target
 from conclave.tools.drill.target.room import history_text, lack_of_room
-from conclave.tools.drill.target.survey import LiveMember, survey, troubles, warnings
+from conclave.tools.drill.target.survey import LiveMember, risks, survey, troubles, warnings
 from conclave.tools.drill.target.trial import Trial, failures_of, obstacles_of, try_commands
 from conclave.tools.drill.view.target import state_lines
 from conclave.tools.scenario.errors import BadDrill
@@ -66,7 +66,7 @@ def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str
     """Check drills and their target, and ask before anything is done.
 
     Raises:
-        BadDrill: the file is no target, or a step cannot work there.
+        BadDrill: the file is no target, or a step cannot work there, or may damage its data.
         Failure: the cluster is not healthy or not reached, or the answer is no.
     """
     path = options["target"]
@@ -80,6 +80,8 @@ def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str
     abilities = tried_abilities(trials, path, drills, flags)
     limited = [for_target(drill, target) for drill in drills]
     permission = permission_for(limited, abilities, **flags, prefixes=options["prefixes"])
+    if not options["allow_data_loss"] and (risk := next(risks(members, permission.faults), "")):
+        raise BadDrill(risk, hint="upgrade it to 3.5.6 or newer, or add --allow-data-loss")
     for line in plan_lines(target, members, limited, abilities, permission, session.err.width):
         session.note(line)
     names = ", ".join(dict.fromkeys(drill.name for drill in drills))

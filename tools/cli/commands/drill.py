@@ -318,9 +318,9 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
         )
     find = find_drill if options["dry_run"] else find_runnable
     drill = find(session, name, found=found, kube=options["kube"])
+    if options["endpoints"] and options["allow_data_loss"]:
+        raise click.UsageError("--allow-data-loss cannot be used with --endpoints")
     for option in ("target", "endpoints"):
-        if options[option] and options["allow_data_loss"]:
-            raise click.UsageError(f"--allow-data-loss cannot be used with --{option}")
         if options[option] and drill.kubernetes:
             what = "--kube" if options["kube"] else f"the key 'kubernetes' of {name}"
             raise Failure(

@@ -7,7 +7,8 @@ import click
 data_loss_option = click.option(
     "--allow-data-loss",
     is_flag=True,
-    help="Use the running cluster even if the drill loses disks or rolls back writes.",
+    help="Use the running cluster even if the drill loses disks or rolls back writes. On a "
+    "target, allow kills of an old etcd that may then lose data.",
 )
 compaction_option = click.option(
     "--allow-compaction",

@@ -4,7 +4,7 @@ prevents a drill. Changes nothing."""
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, TypeVar
@@ -119,16 +119,23 @@ def warnings(members: list[LiveMember]) -> Iterator[str]:
     for member in members:
         if not member.error and not member.quota_bytes:
             yield f"{member.name} does not report its quota; assuming etcd's default of 2 GiB"
+    names = [member.name for member in members]
+    for risk in risks(members, {"kill": names, "defrag": names}):
+        yield f"{risk}; such a drill needs --allow-data-loss"
+
+
+def risks(members: Sequence[LiveMember], faults: Mapping[str, Collection[str]]) -> Iterator[str]:
+    """Yield how faults may damage the data of members with an old release. Pure.
+
+    Args:
+        faults: the members that each command may hit.
+    """
+    for member in (each for each in members if each.name in faults.get("kill", ())):
+        runs = f"{member.name} runs etcd {member.version}"
         if member.version in LOSSY:
-            yield (
-                f"{member.name} runs etcd {member.version}, which can lose data when it is killed "
-                "under load: upgrade to 3.5.6 or newer first"
-            )
-        if member.version in DEFRAG_UNSAFE:
-            yield (
-                f"{member.name} runs etcd {member.version}, which can apply writes twice if it "
-                "is killed during defrag: upgrade to 3.5.6 or newer before you combine the two"
-            )
+            yield f"{runs}, which can lose data when it is killed under load"
+        elif member.version in DEFRAG_UNSAFE and member.name in faults.get("defrag", ()):
+            yield f"{runs}, which can apply writes twice if it is killed during defrag"
 
 
 def folder_of(key: bytes) -> str:

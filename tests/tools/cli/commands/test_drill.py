@@ -192,6 +192,16 @@ def test_replay_of_a_service_drill_needs_its_saved_run(run: RunConclave, home: P
     assert "cannot read the checks of this run" in refused.stderr
 
 
+def test_replay_of_a_restore_needs_consent(run: RunConclave, home: Path) -> None:
+    folder = new_folder(standalone_reports(), "service-restore", datetime.now(UTC))
+    report = replace(leader_kill(), name="service-restore", title="Finds a client that …")
+    write_report(report, folder)
+
+    refused = run("drill", "replay")
+
+    assert (refused.exit_code, "add --allow-data-loss" in refused.stderr) == (Exit.USAGE, True)
+
+
 def test_report_from_elsewhere_is_repeated_after_a_question(run: RunConclave, home: Path) -> None:
     plan = "steps: [{exec: 'make deploy'}]"
     folder = new_folder(Path("theirs"), "leader-kill", datetime.now(UTC))
