@@ -107,6 +107,19 @@ def test_copy_of_real_data_shows_no_value(home, start):
 
 
 @pytest.mark.long
+def test_value_that_only_the_trace_has_seen_is_hidden_in_the_log(home):
+    brief = "Kd2sX7gNq4Bh9Vc3"
+    (home.directory / "brief").write_text(brief)
+    uses = "conclave kv put brief $(cat brief); python read.py brief; conclave kv del brief"
+    service = f"{{run: 'until test -e broken; do sleep 0.1; done; {uses}; exit 3'}}"
+    steps = "[{exec: touch broken}, {wait: {until: service app=down, timeout: 50s}}]"
+
+    everything = drilled(home, f"services: {{app: {service}}}\nrecovery: 1s\nsteps: {steps}")
+
+    assert ("(hidden)" in everything, brief in everything) == (True, False)
+
+
+@pytest.mark.long
 def test_service_that_cannot_start_shows_no_value(home):
     service = "{run: python read.py traced; exit 3, ready: {command: 'false'}}"
 

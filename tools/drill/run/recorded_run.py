@@ -290,7 +290,7 @@ class RecordedRun:
 
         rows = rows_of(plans, client.status())
         traces = TraceCopy(client, recording.began_at_ms, self.clock.offset_ms, earlier, values)
-        traced = {name: traces.add(name, plans[name]) for name in rows}  # before any log is read
+        traces.learn_values(list(rows))  # before any log is read
         for name, row in rows.items():
             run = service_run(
                 client, row, events, self.clock.offset_ms, recording.began_at_ms, hide
@@ -300,7 +300,7 @@ class RecordedRun:
                     run,
                     budget=budget_of(plans[name], row),
                     recovery_ms=self._drill.recovery_ms,
-                    trace=traced[name],
+                    trace=traces.add(name, plans[name]),
                     down=hide(result.down.get(name, "")),
                     promises=PromiseRun()
                     if result.void

@@ -57,6 +57,12 @@ class TraceCopy:
         self._records: dict[str, list[Record]] = {}
         """By replica, because a group shares its replicas with other services."""
 
+    def learn_values(self, names: Sequence[str]) -> None:
+        """Pass on the values in the traces of some services, if the report has to hide them."""
+        if not self._values.are_shown:
+            for replica, path in self._client.traces(names)["paths"].items():
+                self._values.learn(self._read(replica, Path(path)))
+
     def add(self, name: str, plan: ServicePlan) -> ServiceTrace:
         """Read the traces of a service's replicas, and return what its report says about them."""
         found = self._client.traces([name])
@@ -65,7 +71,6 @@ class TraceCopy:
         for replica, path in traced.items():
             if replica not in self._records:
                 self._records[replica] = self._read(replica, Path(path))
-                self._values.learn(self._records[replica])
         records = sum(len(self._records[replica]) for replica in traced)
         return ServiceTrace(
             traced=tuple(traced),

@@ -65,7 +65,7 @@ def _remarks(service: ServiceResult) -> Iterator[str]:
         records = plural(trace.records, "record")
         yield f"The full trace of {service.name} is in {trace.file} next to the report ({records})."
         if trace.hides_values:
-            yield "It has the length and a hash of each value. To see the values: --show-values"
+            yield "Values are replaced by their lengths and hashes. To see them, add --show-values."
     elif trace.traced:
         yield (
             f"The trace of {service.name} is empty. The service probably does not read its"

@@ -65,13 +65,12 @@ class ClusterValues:
 
     def learn(self, records: Iterable[Record]) -> None:
         """Learn the values in a trace, which may be gone from the cluster."""
-        if not self.are_shown:
-            self._stored.add(
-                (record.key, value.text[1:-1].strip(CUT))
-                for record in records
-                for value in (*record.request_values, *record.response_values)
-                if value.text.startswith('"')
-            )
+        self._stored.add(
+            (record.key, value.text[1:-1].strip(CUT))
+            for record in records
+            for value in (*record.request_values, *record.response_values)
+            if value.text.startswith('"')
+        )
 
     def hide(self, text: str) -> str:
         """Return the output of a program without the values."""
