@@ -228,8 +228,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     tls: ServerFiles | None = None
     """Certificates of the client port; None = no TLS."""
     page_origins: tuple[str, ...] | None = None
-    """Web origins that may use the client port over HTTP, besides those of loopback; None = any, as
-    in etcd."""
+    """Web origins that may use the client port over HTTP, besides those of loopback; None = those
+    of `limits.cors`."""
     ticks: Ticks = Ticks()
     repeat_lost_requests: bool = True
     """Propose again what a dead leader has lost. Otherwise, as in etcd, clients get a timeout."""

@@ -12,15 +12,13 @@ from urllib.parse import urlsplit
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.node.errors import ConfigError
-from conclave.node.options.settings import SETTINGS, EtcdSettings, flag_of, items_of
+from conclave.node.options.settings import LOOPBACK, SETTINGS, EtcdSettings, flag_of, items_of
 from conclave.node.options.token_option import parse as parse_token_option
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
 
 ANY_ORIGIN = "*"
-LOOPBACK = "loopback"
-"""Value of `cors` that allows only pages of this machine."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

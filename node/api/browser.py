@@ -1,4 +1,4 @@
-"""Decides which web pages may use the client port of a local cluster.
+"""Decides which web pages may use the client port of a member.
 
 Any page in a developer's browser can send requests to this machine. Two checks block pages of other
 sites:
@@ -6,9 +6,9 @@ sites:
     Origin: http://shop.example    the page belongs to another site    → refused
     Host: shop.example:2379        the name was bound to 127.0.0.1     → refused (DNS rebinding)
 
-Pages on loopback (`localhost`, 127.0.0.0/8, ::1) and on origins that the user has listed are
-allowed. Requests of other programs are never refused. A browser is recognised by headers that it
-always adds and that its pages cannot remove.
+By default, only pages on loopback (`localhost`, 127.0.0.0/8, ::1) are allowed. Requests of other
+programs are never refused. A browser is recognised by headers that it always adds and that its
+pages cannot remove.
 
 Source: Fetch standard, "append a request Origin header"; W3C Fetch Metadata.
 """
@@ -20,16 +20,30 @@ from ipaddress import ip_address
 from shlex import quote
 from urllib.parse import urlsplit
 
+from conclave.node.options.settings import LOOPBACK
+
 LOCALHOST = "localhost"
+HINT_OF_CLUSTER = "run conclave down, then conclave up --cors {0}"
+HINT_OF_MEMBER = (
+    "restart conclave-etcd with --cors {0}, with ETCD_CORS={0}, or, if it has a configuration "
+    "file, with the key cors there"
+)
 
 
 class PageRules:
-    """The rules of one cluster."""
+    """The rules of one member."""
 
-    def __init__(self, origins: Collection[str]) -> None:
-        """`origins` are allowed in addition to those on loopback."""
-        self._origins = frozenset(origin.lower() for origin in origins)
-        self._hosts = {host_of(urlsplit(origin).netloc) for origin in self._origins}
+    def __init__(self, origins: Collection[str], hosts: Collection[str], hint: str) -> None:
+        """
+        Args:
+            origins: the allowed pages; `LOOPBACK` stands for all on loopback.
+            hosts: names of this member that the user trusts, besides those of `origins`.
+            hint: how to allow the origin `{0}`.
+        """
+        self._on_loopback = LOOPBACK in origins
+        self._origins = frozenset(origin.lower() for origin in origins) - {LOOPBACK}
+        self._hosts = {*hosts, *(host_of(urlsplit(origin).netloc) for origin in self._origins)}
+        self._hint = hint
 
     def admits(self, origin: str) -> bool:
         """Whether pages of an origin may send requests and read the answers."""
@@ -39,7 +53,7 @@ class PageRules:
         except ValueError:
             return False
         return origin.lower() in self._origins or (
-            parts.scheme in ("http", "https") and is_loopback(host)
+            self._on_loopback and parts.scheme in ("http", "https") and is_loopback(host)
         )
 
     def refusal(self, headers: Mapping[str, str], *, secure: bool) -> str:
@@ -51,7 +65,7 @@ class PageRules:
         if origin is not None and not self.admits(origin):
             return (
                 f"requests from origin {origin} are not allowed\n\n"
-                f"To allow them, run conclave down, then conclave up --cors {_option(origin)}\n"
+                f"To allow them, {self._hint.format(_option(origin))}\n"
             )
         host = host_of(headers.get("host", ""))
         if secure or not is_browser(headers) or is_address(host) or is_local_name(host):

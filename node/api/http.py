@@ -7,8 +7,8 @@
     /debug/callers           the clients that cause the member's work, see `node.api.callers`
     /v3/…                    see `node.api.gateway`
 
-Preflight requests of browsers (OPTIONS) are answered for any path. In a cluster of `conclave up`,
-`node.api.browser` decides which web pages may send requests; `conclave-etcd` has etcd's rules.
+Preflight requests of browsers (OPTIONS) are answered for any path. `node.api.browser` decides which
+web pages may send requests.
 
 Only `node.api.server` imports this module, when the first HTTP client connects.
 Source: etcd server/embed/serve.go (accessController), server/etcdserver/api/etcdhttp/version.go.
@@ -27,7 +27,7 @@ from typing import Final
 import msgspec
 
 from conclave.node.api import callers, debug
-from conclave.node.api.browser import PageRules, host_of
+from conclave.node.api.browser import HINT_OF_CLUSTER, HINT_OF_MEMBER, PageRules, host_of
 from conclave.node.api.gateway import PREFIX, Gateway
 from conclave.node.api.identity import token_of
 from conclave.node.api.json_body import BASE64_GROWTH
@@ -36,7 +36,7 @@ from conclave.node.api.json_response import refuse
 from conclave.node.api.metrics import CONTENT_TYPE, KeyTotal, Metrics
 from conclave.node.api.port import Port
 from conclave.node.api.probe import JSON, TEXT, Endpoint, Probes
-from conclave.node.options.settings import items_of
+from conclave.node.options.settings import LOOPBACK, items_of
 from conclave.transport.guest_network import is_program_here
 from conclave.transport.http1 import (
     Headers,
@@ -155,7 +155,6 @@ class HttpEndpoints:
         self._metrics = Metrics(member, port.services.methods, port, probes, KeyTotal(member, port))
         self._gateway = Gateway(port)
         self._callers = callers.CallersPage(port)
-        self._origins = frozenset(items_of(member.limits.cors) or (ANY_ORIGIN,))
         self._limits = Limits(
             body_bytes_max=BASE64_GROWTH * member.limits.message_bytes_max,
             head_bytes_max=HEAD_BYTES_MAX,
@@ -165,8 +164,7 @@ class HttpEndpoints:
         room = max(INCOMPLETE_BYTES_MAX, 2 * self._limits.request_bytes_max)
         self._memory = RequestMemory(room)
         self._hosts = frozenset(member.limits.host_whitelist or (ANY_HOST,))
-        origins = port.page_origins
-        self._rules = None if origins is None else PageRules(origins)
+        self._rules = page_rules(port)
         self._endpoints: dict[str, Endpoint] = {
             **probes.endpoints,
             "/version": self._serve_version,
@@ -194,7 +192,7 @@ class HttpEndpoints:
         outside = isinstance(client, tuple) and not is_program_here(client[0], here[0])
         return HttpConnection(
             transport,
-            self.handle_metrics_only
+            partial(self.handle_metrics_only, secure=secure)
             if metrics_only
             else partial(self.handle, common_name=common_name, secure=secure, outside=outside),
             self._limits,
@@ -222,9 +220,7 @@ class HttpEndpoints:
         if not secure and self._hosts.isdisjoint((ANY_HOST, host)):
             responder.respond(421, TEXT, HOST_NOT_ALLOWED.format(quote(host)).encode())
             return
-        refusal = self._rules.refusal(request.headers, secure=secure) if self._rules else ""
-        if refusal:
-            responder.respond(403, TEXT, refusal.encode())
+        if self._refuses_page(request, responder, secure=secure):
             return
         if (
             outside
@@ -234,6 +230,13 @@ class HttpEndpoints:
             responder.respond(401, TEXT, b"this page needs a user's token in Authorization\n")
             return
         self._serve(request, responder, common_name)
+
+    def _refuses_page(self, request: Request, responder: Responder, *, secure: bool) -> bool:
+        """Answer the request of a web page that is not allowed; False = it is another request."""
+        refusal = self._rules.refusal(request.headers, secure=secure) if self._rules else ""
+        if refusal:
+            responder.respond(403, TEXT, refusal.encode())
+        return bool(refusal)
 
     def _is_authenticated(self, request: Request, common_name: str) -> bool:
         """Whether a client has a certificate or a token. Without users, every client counts."""
@@ -267,20 +270,18 @@ class HttpEndpoints:
         else:
             self._endpoints[request.path](request, responder)
 
-    def handle_metrics_only(self, request: Request, responder: Responder) -> None:
+    def handle_metrics_only(self, request: Request, responder: Responder, *, secure: bool) -> None:
         """Answer a client that may only see metrics and health checks."""
-        if request.path in self._metrics_paths:
-            self._serve(request, responder)
-        else:
+        if request.path not in self._metrics_paths:
             responder.respond(*PAGE_NOT_FOUND)
+        elif not self._refuses_page(request, responder, secure=secure):
+            self._serve(request, responder)
 
     def _cors_headers(self, origin: str) -> Headers:
         """Headers that allow a page of this origin to read the answer; empty = it may not."""
-        if self._rules is not None:
-            return (*cors_headers(origin), ("Vary", "origin")) if self._rules.admits(origin) else ()
-        if ANY_ORIGIN in self._origins:
+        if self._rules is None:
             return cors_headers(ANY_ORIGIN)
-        return cors_headers(origin) if origin in self._origins else ()
+        return (*cors_headers(origin), ("Vary", "origin")) if self._rules.admits(origin) else ()
 
     def _serve_version(self, request: Request, responder: Responder) -> None:
         version = self._member.identity.version
@@ -294,6 +295,21 @@ class HttpEndpoints:
     def _serve_variables(self, request: Request, responder: Responder) -> None:
         content_type = (("Content-Type", debug.CONTENT_TYPE),)
         responder.respond(200, content_type, debug.variables(self._member))
+
+
+def page_rules(port: Port) -> PageRules | None:
+    """The rules for web pages; None = all are allowed.
+
+    `conclave up --cors` adds to the pages on loopback. The flag of `conclave-etcd` replaces them,
+    because etcd lets no other page read an answer.
+    """
+    limits = port.member.limits
+    if port.page_origins is not None:
+        return PageRules((LOOPBACK, *port.page_origins), limits.host_whitelist, HINT_OF_CLUSTER)
+    origins = items_of(limits.cors)
+    if not origins or ANY_ORIGIN in origins:
+        return None
+    return PageRules(origins, limits.host_whitelist, HINT_OF_MEMBER)
 
 
 def clean_location(target: str) -> str:

@@ -125,7 +125,7 @@ class ClientPort:
             certificates: for TLS; None = plain text.
             log: receives a line for refused clients.
             page_origins: web pages that may send requests, in addition to those on loopback;
-                None = any page may.
+                None = those of the setting `cors`.
         """
         self.member = member
         self.refusals = RefusedClients(log or no_log, member.now)

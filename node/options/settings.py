@@ -21,6 +21,8 @@ BYTES_MAX = 1 << 60
 ANY_STREAMS = (1 << 32) - 1
 """etcd's value for "no limit"."""
 DAYS_MS = 24 * 3_600_000
+LOOPBACK = "loopback"
+"""An item of `cors` that stands for the web pages of this machine."""
 
 
 @dataclass(frozen=True, slots=True)

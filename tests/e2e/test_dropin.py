@@ -13,6 +13,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
+from urllib.error import HTTPError
 
 import pytest
 
@@ -57,19 +58,20 @@ def seat() -> Seat:
 
 
 class Standing:
-    """A running member with two client URLs, an HTTP URL and an init daemon."""
+    """A running member with two client URLs, an HTTP URL, a metrics URL and an init daemon."""
 
     def __init__(self, directory: Path) -> None:
         self.fixture, self.seat = Fixture(directory), Seat("m1")
-        self.ports = free_ports(2)
+        urls = (f"http://127.0.0.1:{port}" for port in free_ports(3))
+        self.second_url, self.http_url, self.metrics_url = urls
         self.daemon = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.daemon.bind(str(directory / "notify"))
         self.daemon.settimeout(DEADLINE_S)
-        further, plain = (f"http://127.0.0.1:{port}" for port in self.ports)
         self.started = self.fixture.start(
             *[flag for flag in self.seat.flags() if "listen-client-urls" not in flag],
-            f"--listen-client-urls={self.seat.client_url},{further}",
-            f"--listen-client-http-urls={plain}",
+            f"--listen-client-urls={self.seat.client_url},{self.second_url}",
+            f"--listen-client-http-urls={self.http_url}",
+            f"--listen-metrics-urls={self.metrics_url}",
             NOTIFY_SOCKET=str(directory / "notify"),
         ).ready()
 
@@ -149,7 +151,7 @@ def test_version_and_help_have_etcds_form(either: Fixture) -> None:
 def test_version_is_the_one_that_is_served(
     standing: Standing, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answer = urllib.request.urlopen(f"{standing.seat.client_url}/version", timeout=DEADLINE_S)
+    answer = urllib.request.urlopen(f"{standing.http_url}/version", timeout=DEADLINE_S)
     served = json.load(answer)["etcdserver"]
 
     assert run(["--version"], {}) == 0
@@ -303,10 +305,18 @@ def test_lost_database_is_not_begun_anew(fixture: Fixture, seat: Seat) -> None:
 
 
 def test_several_client_urls_are_all_served(standing: Standing) -> None:
-    for port in standing.ports:
-        health = urllib.request.urlopen(f"http://127.0.0.1:{port}/health", timeout=DEADLINE_S)
-        assert json.load(health)["health"] == "true"
-    assert standing.seat.etcdctl.done("endpoint", "health")
+    health = urllib.request.urlopen(f"{standing.http_url}/health", timeout=DEADLINE_S)
+
+    assert json.load(health)["health"] == "true"
+    assert Etcdctl([standing.seat.client_url, standing.second_url]).done("endpoint", "health")
+
+
+def test_foreign_page_is_refused_at_client_and_metrics_urls(standing: Standing) -> None:
+    for url in (standing.http_url, standing.metrics_url):
+        request = urllib.request.Request(f"{url}/metrics", headers={"Origin": "https://a.example"})
+        with pytest.raises(HTTPError, match="403") as refused:
+            urllib.request.urlopen(request, timeout=DEADLINE_S)
+        refused.value.close()
 
 
 def secured(seat: Seat) -> list[str]:

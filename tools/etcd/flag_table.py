@@ -10,7 +10,7 @@ Source: etcd server/etcdmain/help.go, server/embed/config.go (AddFlags).
 from __future__ import annotations
 
 from conclave.node.options.go_duration import write_duration
-from conclave.node.options.settings import SETTINGS, EtcdSettings, flag_of
+from conclave.node.options.settings import LOOPBACK, SETTINGS, EtcdSettings, flag_of
 from conclave.tools.etcd.flag import Flag, Kind, Use
 
 TEXT, SWITCH, COUNT, NUMBER = Kind.TEXT, Kind.SWITCH, Kind.COUNT, Kind.NUMBER
@@ -166,7 +166,13 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         Flag("client-cert-auth", SWITCH, "false", "Require client certificates."),
         Flag("trusted-ca-file", TEXT, "", "Path to the CA that verifies client certificates."),
         Flag("auto-tls", SWITCH, "false", "Use a generated certificate for client connections."),
-        _setting("cors"),
+        Flag(
+            "cors",
+            TEXT,
+            LOOPBACK,
+            "Comma-separated origins whose web pages may send requests; loopback means this "
+            "machine's, and * allows any.",
+        ),
         Flag(
             "host-whitelist",
             TEXT,

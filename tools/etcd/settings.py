@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from conclave.cluster.settings.limits import ANY_ORIGIN, is_origin
 from conclave.node.auth.passwords import usable_cost
 from conclave.node.config import Limits, Ticks
 from conclave.node.errors import ConfigError
-from conclave.node.options.settings import SETTINGS, flag_of, items_of
+from conclave.node.options.settings import LOOPBACK, SETTINGS, flag_of, items_of
 from conclave.node.options.token_option import parse as parse_token_option
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import ParsedFlags
@@ -185,7 +186,7 @@ def _ticks(heartbeat_ms: int, election_ms: int) -> Ticks:
 
 def _limits(parsed: ParsedFlags) -> Limits:
     """Return the limits. Settings that the user did not choose keep conclave's defaults."""
-    chosen: dict[str, Any] = {}
+    chosen: dict[str, Any] = {"cors": LOOPBACK}
     for name, setting in SETTINGS.items():
         flag = flag_of(name)
         if flag not in parsed.set_by_user:
@@ -228,6 +229,15 @@ def _token_option(text: str) -> str:
         raise Refused(str(error), "--auth-token=simple") from error
 
 
+def _origins(text: str) -> str:
+    for origin in items_of(text):
+        if origin not in (ANY_ORIGIN, LOOPBACK) and not is_origin(origin):
+            raise Refused(
+                f"--cors {origin!r} is not an origin", "use * or origins like https://host:port"
+            )
+    return ",".join(items_of(text))
+
+
 CONVERTERS: Mapping[str, Callable[[Any], Any]] = {
     "grpc_keepalive_min_time_ms": lambda time_ms: time_ms or 1,
     "grpc_keepalive_interval_ms": lambda time_ms: time_ms or NEVER_MS,
@@ -235,8 +245,9 @@ CONVERTERS: Mapping[str, Callable[[Any], Any]] = {
     "auth_token": _token_option,
     "auth_token_ttl_ms": lambda seconds: 1_000 * seconds,
     "bcrypt_cost": usable_cost,
+    "cors": _origins,
 }
-"""Settings for which a flag of etcd has another unit, or another meaning of 0."""
+"""Settings for which a flag of etcd needs a check, has another unit, or gives 0 another meaning."""
 
 
 def _log_outputs(parsed: ParsedFlags) -> tuple[str, ...]:

@@ -11,6 +11,9 @@ import pytest
 
 from conclave.cluster.settings.config import ClusterConfig, Identity, load, save
 from conclave.node.config import Limits
+from conclave.tools.etcd.flag import read
+from conclave.tools.etcd.flag_table import FLAGS
+from conclave.tools.etcd.settings import build_settings
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.etcd_process import running_etcd
 
@@ -126,10 +129,44 @@ def test_other_programs_may_use_any_name(local: ServedMember, agent: str, host: 
     assert ask(local.address, headers)[0] == 200
 
 
-def test_etcds_rules_are_the_default_of_a_single_member(served: ServedMember) -> None:
-    headers = {"Origin": "http://shop.example", "Host": "shop.example", "User-Agent": CHROME}
+def single_member(*flags: str) -> ServedMember:
+    """A member as `conclave-etcd` runs it."""
+    return ServedMember(ApiMember(build_settings(read(flags, {}, FLAGS)).limits))
 
-    assert ask(served.address, headers)[:2] == (200, "*")
+
+@pytest.mark.parametrize(
+    ("flags", "origin", "answer"),
+    [
+        ([], "https://shop.example", (403, None)),
+        ([], "http://localhost:5173", (200, "http://localhost:5173")),
+        (["--cors="], "https://shop.example", (403, None)),
+        (["--cors=*"], "https://shop.example", (200, "*")),
+        ([f"--cors={NAMED}"], NAMED, (200, NAMED)),
+        ([f"--cors={NAMED}"], "https://shop.example", (403, None)),
+        ([f"--cors={NAMED}"], "http://localhost:5173", (403, None)),
+        ([f"--cors=loopback,{NAMED}"], "http://localhost:5173", (200, "http://localhost:5173")),
+    ],
+)
+def test_single_member_serves_the_pages_of_its_flag(
+    flags: list[str], origin: str, answer: tuple[int, str | None]
+) -> None:
+    with single_member(*flags) as served:
+        assert ask(served.address, {"Origin": origin})[:2] == answer
+
+
+def test_single_member_names_its_own_flag() -> None:
+    with single_member() as served:
+        _, _, body = ask(served.address, {"Origin": NAMED})
+
+    assert f"restart conclave-etcd with --cors {NAMED}" in body
+    assert "conclave up" not in body
+
+
+@pytest.mark.parametrize(("flags", "status"), [([], 403), (["--host-whitelist=db.example"], 200)])
+def test_browser_may_use_a_name_of_the_host_whitelist(flags: list[str], status: int) -> None:
+    headers = {"Host": "db.example:2379", "User-Agent": CHROME}
+    with single_member(*flags) as served:
+        assert ask(served.address, headers, "GET", "/version")[0] == status
 
 
 @pytest.mark.e2e

@@ -217,7 +217,7 @@ def test_cors_headers_are_sent_to_allowed_origins(
         response = connection.getresponse()
         connection.close()
 
-    assert response.status == 200
+    assert response.status == (403 if asking and not allowed else 200)
     assert response.getheader("access-control-allow-origin") == allowed
     assert (response.getheader("access-control-allow-methods") is None) is (allowed is None)
 

@@ -41,7 +41,7 @@ def test_defaults_are_etcds() -> None:
     assert settings.members == {"default": read_urls("http://localhost:2380")}
     assert [url.address for url in settings.peer_listen_urls] == ["127.0.0.1:2380"]
     assert settings.ticks == Ticks(tick_ms=10, heartbeat=10, election=100)
-    assert settings.limits == Limits()
+    assert settings.limits == Limits(cors="loopback")
 
 
 def test_name_alone_names_the_cluster_too() -> None:
@@ -106,6 +106,7 @@ def test_keepalive_of_zero_is_off() -> None:
         (["--listen-peer-urls=http://127.0.0.1:1,https://localhost:1"], "with and without TLS"),
         (["--initial-cluster=a=b"], "error setting up initial cluster"),
         (["--log-outputs=default,x"], "is not supported"),
+        (["--cors=shop.example"], "--cors 'shop.example' is not an origin"),
         (["--log-format=xml"], "--log-format"),
         (["--max-request-bytes=99999999"], "conflicting limits"),
         (["--advertise-client-urls=http://:1"], "unexpected empty host"),
