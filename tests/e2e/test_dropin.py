@@ -352,6 +352,28 @@ def test_certificate_is_shown_and_one_is_asked_for(
     assert (shown.code, hidden.code) == (0, 1)
 
 
+def test_client_has_to_have_a_common_name_of_the_file(fixture: Fixture, seat: Seat) -> None:
+    certificates = ServerCertificates(fixture.directory / "certificates", name="alice")
+    security = {
+        "cert-file": str(certificates.cert),
+        "key-file": str(certificates.key),
+        "trusted-ca-file": str(certificates.ca),
+        "allowed-cn": ["alice"],
+    }
+    settings = dict(flag.removeprefix("--").split("=", 1) for flag in secured(seat))
+    path = fixture.directory / "etcd.yml"
+    path.write_text(json.dumps({**settings, "client-transport-security": security}))
+    fixture.start(f"--config-file={path}").ready()
+
+    def code_of(cert: Path, key: Path) -> int:
+        files = [f"--cacert={certificates.ca}", f"--cert={cert}", f"--key={key}"]
+        ctl = Etcdctl([f"https://{seat.endpoint}"])
+        return ctl.run([*files, "--command-timeout=2s", "get", "a"]).code
+
+    assert code_of(certificates.client_cert, certificates.client_key) == 0
+    assert code_of(*certificates.client("other", "bob")) == 1
+
+
 def test_client_urls_with_and_without_tls_are_both_served(either: Fixture, seat: Seat) -> None:
     (port,) = free_ports(1)
     plain = f"http://127.0.0.1:{port}"

@@ -7,8 +7,10 @@
     peer-transport-security:           --peer-cert-file=p.pem
       cert-file: p.pem
 
-Keys without a value are ignored. Source: etcd etcd.conf.yml.sample, server/embed/config.go
-(configFromFile).
+As in etcd, keys count in any letter case, and those without a value are ignored. Unlike in etcd, an
+unknown key is refused if it may have been meant to restrict access.
+
+Source: etcd etcd.conf.yml.sample, server/embed/config.go (configFromFile, securityConfig).
 """
 
 from __future__ import annotations
@@ -20,20 +22,30 @@ from typing import Any, Final
 import yaml
 
 from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
+from conclave.spelling import meant
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import Kind, current_name
-from conclave.tools.etcd.flag_table import FLAGS
+from conclave.tools.etcd.flag_table import FLAGS, SECTIONS
+from conclave.tools.etcd.restrictions import RESTRICTIONS, WORDS, unknown
 from conclave.tools.settings.yaml_tree import BadYaml, parse_yaml
 from conclave.transport.text_file import BadText, decode_text
 
 _SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "peer-"}
 """Section → prefix of its flags."""
+_KEYS: Final = (
+    *("cert-file", "key-file", "client-cert-file", "client-key-file", "auto-tls"),
+    *("client-cert-auth", "trusted-ca-file", "allowed-cn", "allowed-hostname"),
+    "skip-client-san-verification",
+)
+"""The keys that etcd has in both sections."""
 _ELSEWHERE: Final = {
+    "allowed-cn": "client-cert-allowed-cn",
     "allowed-hostname": "client-cert-allowed-hostname",
     "peer-allowed-hostname": "peer-cert-allowed-hostname",
     "peer-allowed-cn": "peer-cert-allowed-cn",
 }
 """Keys of sections whose flags have another name."""
+_OF_SECURITY: Final = frozenset(flag.name for flag in SECTIONS["Security"])
 
 
 def words_of(content: str | bytes, path: str = "the configuration file") -> list[str]:
@@ -55,8 +67,13 @@ def words_of(content: str | bytes, path: str = "the configuration file") -> list
     if isinstance(document, Problem):
         cause = real_cause(text, PurePath(path), FileKind.ETCD, problem_of) or document
         raise Refused(cause.text, cause.hint)
-    flags = _flags(document)
-    return [f"--{name}={_text(name, value)}" for name, value in flags if value is not None]
+    texts: dict[str, str] = {}
+    for name, value in _flags(document, path):
+        text = _text(name, value)
+        if name in RESTRICTIONS:
+            _check_restriction(name, value, path, differs=texts.get(name, text) != text)
+        texts[name] = text
+    return [f"--{name}={text}" for name, text in texts.items()]
 
 
 def _document(text: str, path: str) -> dict[Any, Any] | Problem:
@@ -73,15 +90,59 @@ def _document(text: str, path: str) -> dict[Any, Any] | Problem:
     return document
 
 
-def _flags(document: dict[Any, Any]) -> Iterator[tuple[str, Any]]:
+def _flags(document: dict[Any, Any], path: str) -> Iterator[tuple[str, Any]]:
     """Yield all flags with their values, including those in sections."""
-    for name, value in document.items():
-        if name not in _SECTIONS or not isinstance(value, dict):
-            yield str(name), value
+    for name, value in _entries(document):
+        if name in _SECTIONS:
+            yield from _section_flags(name, value, path)
             continue
-        for inner, content in value.items():
-            flag = f"{_SECTIONS[name]}{inner}"
-            yield _ELSEWHERE.get(flag, flag), content
+        if current_name(name) not in FLAGS:
+            _check_unknown(name, value, path)
+        yield name, value
+
+
+def _section_flags(section: str, content: Any, path: str) -> Iterator[tuple[str, Any]]:
+    if not isinstance(content, dict):
+        raise Refused(
+            f"{path}: {section} must be a YAML mapping", f"{section}: {{cert-file: FILE}}"
+        )
+    for key, value in _entries(content):
+        flag = _SECTIONS[section] + key
+        flag = _ELSEWHERE.get(flag, flag)
+        if flag in _OF_SECURITY:
+            yield flag, value
+        elif key not in _KEYS:  # the remaining key skips a check that only peers undergo
+            raise unknown(f"{path}: unknown key {section}.{key}", meant(key, _KEYS))
+
+
+def _entries(mapping: dict[Any, Any]) -> Iterator[tuple[str, Any]]:
+    return ((str(key).lower(), value) for key, value in mapping.items() if value is not None)
+
+
+def _check_unknown(name: str, value: Any, path: str) -> None:
+    """Raises Refused if an unknown key at the top level looks like a restriction."""
+    if name in _ELSEWHERE:
+        raise Refused(f"{path}: {name} belongs in {' or '.join(_SECTIONS)}", "indent it there")
+    near = meant(name, (*_SECTIONS, *RESTRICTIONS, *_ELSEWHERE))
+    inner = {key for key, _ in _entries(value)} if isinstance(value, dict) else set()
+    if near or WORDS.search(name) or inner & {*_KEYS, *RESTRICTIONS}:
+        raise unknown(f"{path}: unknown key {name}", near)
+
+
+def _check_restriction(name: str, value: Any, path: str, *, differs: bool) -> None:
+    """Raises Refused if the flag would admit more than the file says.
+
+    Args:
+        differs: an earlier key has given the flag another value.
+    """
+    if differs:
+        raise Refused(f"{path}: {name} is set twice, with different values", "remove one of them")
+    items = map(str, value) if isinstance(value, list) else ()
+    if name in _ELSEWHERE.values() and any(not item or "," in item for item in items):
+        raise Refused(
+            f"{path}: an item of {name} is empty or has a comma",
+            "list one name in each item; names with a comma are not supported",
+        )
 
 
 def _text(name: str, value: Any) -> str:

@@ -98,6 +98,10 @@ class ParsedFlags:
         """Return the value of an integer flag."""
         return int(self.values[name])  # type: ignore[arg-type]  # of a count or a number
 
+    def items(self, name: str) -> tuple[str, ...]:
+        """Return the comma-separated parts of a text flag."""
+        return tuple(self.text(name).split(",")) if self.text(name) else ()
+
     def switch(self, name: str) -> bool:
         """Return the value of a switch."""
         return bool(self.values[name])
@@ -118,11 +122,17 @@ def file_of(
     Raises:
         UsageError, Refused: the command line cannot be parsed.
     """
-    parsed = ParsedFlags({})
-    _read_words(list(arguments), flags, parsed)
+    parsed = read_command_line(arguments, flags)
     if parsed.help_wanted or parsed.values.get("version"):
         return ""
     return str(parsed.values.get("config-file") or environment.get(f"{PREFIX}CONFIG_FILE", ""))
+
+
+def read_command_line(arguments: Sequence[str], flags: Mapping[str, Flag]) -> ParsedFlags:
+    """Parse only the flags that a command line has. Raises as `file_of`."""
+    parsed = ParsedFlags({})
+    _read_words(list(arguments), flags, parsed)
+    return parsed
 
 
 def read(
@@ -215,7 +225,12 @@ def _note_former_name(name: str, parsed: ParsedFlags) -> None:
 
 def flags_by_variable(flags: Mapping[str, Flag]) -> dict[str, str]:
     """Return the flag that each environment variable stands for, former names included."""
-    return {PREFIX + name.upper().replace("-", "_"): name for name in (*flags, *FORMER_NAMES)}
+    return {variable_of(name): name for name in (*flags, *FORMER_NAMES)}
+
+
+def variable_of(name: str) -> str:
+    """Return the environment variable of a flag."""
+    return PREFIX + name.upper().replace("-", "_")
 
 
 def _read_environment(

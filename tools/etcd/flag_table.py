@@ -181,6 +181,13 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         ),
         Flag("client-crl-file", TEXT, "", "Path to the client certificate revocation list."),
         Flag(
+            "client-cert-allowed-cn",
+            TEXT,
+            "",
+            "Allowed common names in client certificates; empty allows any. etcd has this setting "
+            "only in its configuration file, as allowed-cn.",
+        ),
+        Flag(
             "client-cert-allowed-hostname",
             TEXT,
             "",

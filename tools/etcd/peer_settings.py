@@ -13,12 +13,9 @@ from msgspec.structs import replace
 
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import ParsedFlags
+from conclave.tools.etcd.restrictions import OF_PEERS, PEER_RULES, require_unset
 from conclave.transport.tls.files import ServerFiles
 from conclave.transport.tls.peer_files import PeerFiles
-
-RESTRICTIONS = ("peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-crl-file")
-"""Flags that judge the certificate of a peer."""
-VERIFICATION = ("peer-client-cert-auth", "peer-trusted-ca-file", *RESTRICTIONS)
 
 
 def peer_files(parsed: ParsedFlags, directory: Path, common: ServerFiles) -> PeerFiles:
@@ -34,6 +31,8 @@ def peer_files(parsed: ParsedFlags, directory: Path, common: ServerFiles) -> Pee
     """
     secure = [url for url in parsed.urls("listen-peer-urls") if url.secure]
     if _generates_certificate(parsed):
+        hint = "replace --peer-auto-tls by --peer-cert-file and --peer-key-file"
+        require_unset(parsed, OF_PEERS, "--peer-auto-tls does not authenticate peers", hint)
         if not secure:
             return PeerFiles(server=common, self_signed=True)
         generated = (directory / "fixtures" / "peer").absolute()
@@ -47,15 +46,19 @@ def peer_files(parsed: ParsedFlags, directory: Path, common: ServerFiles) -> Pee
             trusted_ca_file=parsed.text("peer-trusted-ca-file"),
             client_cert_auth=parsed.switch("peer-client-cert-auth"),
             crl_file=parsed.text("peer-crl-file"),
-            allowed_hostnames=_items(parsed.text("peer-cert-allowed-hostname")),
+            allowed_common_names=parsed.items("peer-cert-allowed-cn"),
+            allowed_hostnames=parsed.items("peer-cert-allowed-hostname"),
         ),
         client_cert_file=parsed.text("peer-client-cert-file"),
         client_key_file=parsed.text("peer-client-key-file"),
-        allowed_common_names=_items(parsed.text("peer-cert-allowed-cn")),
         skip_client_san_verification=parsed.switch("peer-skip-client-san-verification"),
     )
     if secure:
         _check(parsed, files, secure[0].address)
+    else:
+        # While a cluster moves to TLS, a member has its files before its own URL changes.
+        idle = PEER_RULES if files.server.cert_file else OF_PEERS
+        require_unset(parsed, idle, "no peer URL uses TLS", "use https:// in --listen-peer-urls")
     return files
 
 
@@ -72,9 +75,6 @@ def peer_warnings(parsed: ParsedFlags) -> Iterator[tuple[str, Mapping[str, objec
             yield f"scheme is HTTP while {what}", facts
     if has_files and parsed.switch("peer-auto-tls"):
         yield "ignoring peer auto TLS since certs given", {}
-    ignored = " ".join(f"--{flag}" for flag in VERIFICATION if parsed.values[flag])
-    if ignored and _generates_certificate(parsed):
-        yield "--peer-auto-tls does not authenticate peers; ignoring flags", {"flags": ignored}
 
 
 def _generates_certificate(parsed: ParsedFlags) -> bool:
@@ -93,16 +93,12 @@ def _check(parsed: ParsedFlags, files: PeerFiles, address: str) -> None:
         raise Refused(
             "--peer-client-cert-file and --peer-client-key-file must both be present or both absent"
         )
-    if files.allowed_common_names and server.allowed_hostnames:
+    if server.allowed_common_names and server.allowed_hostnames:
         raise Refused(
             "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive"
         )
-    for flag in RESTRICTIONS:
+    for flag in PEER_RULES:
         if parsed.text(flag) and not (server.trusted_ca_file or server.client_cert_auth):
             raise Refused(
                 f"--{flag} requires --peer-trusted-ca-file; without it, peers send no certificate"
             )
-
-
-def _items(text: str) -> tuple[str, ...]:
-    return tuple(text.split(",")) if text else ()

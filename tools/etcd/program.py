@@ -32,6 +32,12 @@ from conclave.tools.etcd.flag_table import FLAGS, USAGE, help_lines
 from conclave.tools.etcd.journal import Journal, open_targets
 from conclave.tools.etcd.listeners import Listeners
 from conclave.tools.etcd.peer_settings import peer_warnings
+from conclave.tools.etcd.restrictions import (
+    OF_CLIENTS,
+    SHARED_TLS,
+    check_beside_file,
+    check_spelling,
+)
 from conclave.tools.etcd.settings import Settings, build_settings
 from conclave.tools.etcd.subcommands import SUBCOMMANDS, run_subcommand
 from conclave.tools.etcd.url import Url, texts
@@ -45,17 +51,7 @@ EXIT_USAGE = 2
 INIT = 1
 """The PID of a container's first process. Signals have no default action for it."""
 NAME = "conclave-etcd"
-SHARED_TLS = ("cipher-suites", "tls-min-version", "tls-max-version")
-"""Flags for the TLS of both clients and peers."""
-TLS_ONLY = (
-    "cert-file",
-    "key-file",
-    "client-cert-auth",
-    "trusted-ca-file",
-    "client-crl-file",
-    "client-cert-allowed-hostname",
-    *SHARED_TLS,
-)
+TLS_ONLY = ("cert-file", "key-file", *OF_CLIENTS, *SHARED_TLS)
 """Flags without effect at a URL without TLS."""
 SECURE = "serving client traffic securely"
 INSECURE = "serving client traffic insecurely; this is strongly discouraged!"
@@ -97,6 +93,10 @@ def run(
     try:
         path = file_of(arguments, environment, FLAGS)
         parsed = read_file(Path(path), journal) if path else read(arguments, environment, FLAGS)
+        if path:
+            check_beside_file(arguments, environment, parsed)
+        if not parsed.help_wanted and not parsed.switch("version"):
+            check_spelling(environment)
     except UsageError as error:
         sys.stderr.write(f"{error}\n{USAGE}\n")
         return EXIT_USAGE

@@ -19,6 +19,7 @@ from conclave.node.options.token_option import parse as parse_token_option
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import ParsedFlags
 from conclave.tools.etcd.peer_settings import peer_files
+from conclave.tools.etcd.restrictions import CLIENT_RULES, OF_CLIENTS, require_unset
 from conclave.tools.etcd.url import Url, read_members, texts
 from conclave.transport.tls.ciphers import CIPHERS
 from conclave.transport.tls.files import VERSIONS, ServerFiles, Version
@@ -287,8 +288,9 @@ def _tls(
     oldest, newest, ciphers = _versions_and_ciphers(parsed)  # checked in any case, as in etcd
     secure = [url for url in urls if url.secure]
     if not secure:
+        hint = "use https:// in --listen-client-urls"
+        require_unset(parsed, OF_CLIENTS, "no client URL uses TLS", hint)
         return None
-    crl_file, hosts = parsed.text("client-crl-file"), parsed.text("client-cert-allowed-hostname")
     files = ServerFiles(
         cert_file=str(generated_certs / "server.crt")
         if generated_certs
@@ -298,8 +300,9 @@ def _tls(
         else parsed.text("key-file"),
         trusted_ca_file=parsed.text("trusted-ca-file"),
         client_cert_auth=parsed.switch("client-cert-auth"),
-        crl_file=crl_file,
-        allowed_hostnames=tuple(hosts.split(",")) if hosts else (),
+        crl_file=parsed.text("client-crl-file"),
+        allowed_common_names=parsed.items("client-cert-allowed-cn"),
+        allowed_hostnames=parsed.items("client-cert-allowed-hostname"),
         version_min=oldest,
         version_max=newest,
         ciphers=ciphers,
@@ -311,7 +314,9 @@ def _tls(
         )
     if files.client_cert_auth and not files.trusted_ca_file:
         raise Refused("--client-cert-auth requires --trusted-ca-file to verify client certificates")
-    for flag in ("client-crl-file", "client-cert-allowed-hostname"):
+    if files.allowed_common_names and files.allowed_hostnames:
+        raise Refused("allowed common names and allowed host names are mutually exclusive")
+    for flag in CLIENT_RULES:
         if parsed.text(flag) and not files.trusted_ca_file:
             raise Refused(
                 f"--{flag} requires --trusted-ca-file; without it, clients send no certificate"
@@ -330,8 +335,7 @@ def _versions_and_ciphers(parsed: ParsedFlags) -> tuple[Version, Version, tuple[
     oldest, newest = found
     if newest and oldest > newest:
         raise Refused(f"min version ({oldest}) is greater than max version ({newest})")
-    text = parsed.text("cipher-suites")
-    ciphers = tuple(text.split(",")) if text else ()
+    ciphers = parsed.items("cipher-suites")
     for suite in ciphers:
         if suite not in CIPHERS:
             raise Refused(f'unexpected TLS cipher suite "{suite}"')

@@ -1,8 +1,8 @@
-"""Judges a client's certificate beyond its signature: is it revoked, and does it name an allowed
-host?
+"""Judges a client's certificate beyond its signature: is it revoked, and does it have an allowed
+name?
 
 Source: etcd client/pkg/transport/listener_tls.go (checkCRL, checkCertSAN), listener.go
-(AllowedHostnames), Go crypto/x509/verify.go (VerifyHostname).
+(AllowedCNs, AllowedHostnames), Go crypto/x509/verify.go (VerifyHostname).
 """
 
 from __future__ import annotations
@@ -14,13 +14,15 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from conclave.transport.tls.context import BadCertificate
+from conclave.transport.tls.context import BadCertificate, common_name_of
 from conclave.transport.tls.files import ServerFiles
 
 if TYPE_CHECKING:
     from cryptography import x509
 
 _PEM: Final = b"-----BEGIN"
+_FAILED: Final = "client certificate authentication failed"
+"""etcd's words."""
 
 
 class Admission:
@@ -33,13 +35,16 @@ class Admission:
             BadCertificate: the list cannot be read.
         """
         self._revocations = read_revocations(files.crl_file) if files.crl_file else None
+        self._names = files.allowed_common_names
         self._hosts = files.allowed_hostnames
 
     def refusal(self, tls: ssl.SSLObject) -> str:
         """Return why a client is refused after its handshake; "" = it is admitted."""
         certificate = tls.getpeercert()
+        if self._names and (name := common_name_of(certificate)) not in self._names:
+            return f"{_FAILED}: common name {name!r} is not allowed"
         if self._hosts and not any(names_host(certificate, host) for host in self._hosts):
-            return "the certificate does not match any allowed host name"
+            return f"{_FAILED}: it has no allowed host name"
         if self._revocations is not None and certificate:
             for serial in _serials(tls):
                 if self._revocations.get_revoked_certificate_by_serial_number(serial) is not None:

@@ -27,6 +27,8 @@ class ServerFiles(msgspec.Struct, frozen=True, kw_only=True):
     """The common name of a client's certificate is its user name, if authentication is on."""
     crl_file: str = ""
     """A list of revoked certificates, in DER or PEM; "" = none."""
+    allowed_common_names: tuple[str, ...] = ()
+    """A client's certificate must have one of them; () = any."""
     allowed_hostnames: tuple[str, ...] = ()
     """Host names and IP addresses. A client's certificate must have one of them; () = any."""
     version_min: Version = "TLS1.2"

@@ -8,11 +8,10 @@ from __future__ import annotations
 import ssl
 from pathlib import Path
 
-from conclave.transport.tls.admission import Admission, names_host
+from conclave.transport.tls.admission import Admission
 from conclave.transport.tls.context import (
     BadCertificate,
     client_context,
-    common_name_of,
     server_context,
     set_versions_and_ciphers,
 )
@@ -29,7 +28,6 @@ class PeerContexts:
         Raises:
             BadCertificate: a file cannot be used.
         """
-        self._files = files
         server = files.server
         self.accepting = _accepting(server) if server.cert_file else None
         """None = the member has no certificate."""
@@ -37,20 +35,12 @@ class PeerContexts:
         self.dialing_path = _dialing(files)
         """For a unix socket whose URL has no host name to check."""
         self.dialing_path.check_hostname = False
-        self._revoked = Admission(ServerFiles(cert_file="", key_file="", crl_file=server.crl_file))
+        self._admission = Admission(server)
 
     def refusal(self, tls: ssl.SSLObject) -> str:
         """Return why a peer is refused after its handshake; "" = it is admitted. As in etcd, the
         allowed names apply to both the dialer and the listener."""
-        if tls.context.verify_mode == ssl.CERT_NONE:
-            return ""
-        certificate = tls.getpeercert()
-        names, hosts = self._files.allowed_common_names, self._files.server.allowed_hostnames
-        if names and (name := common_name_of(certificate)) not in names:
-            return f"client certificate authentication failed: common name {name!r} is not allowed"
-        if hosts and not any(names_host(certificate, host) for host in hosts):
-            return "client certificate authentication failed: it has no allowed host name"
-        return self._revoked.refusal(tls)
+        return "" if tls.context.verify_mode == ssl.CERT_NONE else self._admission.refusal(tls)
 
 
 def check_key_usage(files: PeerFiles) -> None:

@@ -15,8 +15,6 @@ class PeerFiles(msgspec.Struct, frozen=True, kw_only=True):
     client_cert_file: str = ""
     """The certificate for dialing; "" = that of `server`."""
     client_key_file: str = ""
-    allowed_common_names: tuple[str, ...] = ()
-    """A peer's certificate must have one of them; () = any."""
     skip_client_san_verification: bool = False
     """The certificate of a dialer need not name its address."""
     self_signed: bool = False

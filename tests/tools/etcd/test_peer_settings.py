@@ -43,12 +43,12 @@ def test_configuration_file_sets_the_peer_files() -> None:
             key_file="k",
             trusted_ca_file="ca",
             client_cert_auth=True,
+            allowed_common_names=("a", "b"),
             version_max="TLS1.2",
             ciphers=("TLS_RSA_WITH_AES_128_GCM_SHA256",),
         ),
         client_cert_file="cc",
         client_key_file="ck",
-        allowed_common_names=("a", "b"),
         skip_client_san_verification=True,
     )
 
@@ -81,7 +81,6 @@ def test_contradictory_flags_are_refused(arguments: list[str], text: str) -> Non
         (PAIR, "ignoring key and cert files"),
         (["--peer-client-cert-auth"], "ignoring client cert auth"),
         ([HTTPS, *PAIR, "--peer-auto-tls"], "ignoring peer auto TLS"),
-        ([HTTPS, "--peer-auto-tls", "--peer-client-cert-auth"], "does not authenticate peers"),
     ],
 )
 def test_flag_without_effect_causes_a_warning(arguments: list[str], text: str) -> None:

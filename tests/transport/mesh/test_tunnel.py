@@ -144,9 +144,13 @@ def test_client_without_a_certificate_gets_no_byte(site: Site) -> None:
     assert not member.has_connection
 
 
+def allowing(files: PeerFiles, *names: str) -> PeerFiles:
+    return replace(files, server=replace(files.server, allowed_common_names=names))
+
+
 @pytest.mark.long
 def test_common_name_must_be_allowed_in_both_directions(site: Site) -> None:
-    strict = site.member(replace(site.files, allowed_common_names=("first", "member")))
+    strict = site.member(allowing(site.files, "first", "member"))
     other = site.member(site.authority.peer("other"))
 
     other.assert_refused(strict)
@@ -232,7 +236,7 @@ def test_new_revocation_applies_to_the_next_connection(site: Site) -> None:
 def test_replaced_certificate_is_used_once_it_is_complete(site: Site) -> None:
     former, renewed = site.authority.peer("former"), site.authority.peer("renewed").server
     one, lenient = site.member(former), site.member()
-    strict = site.member(replace(site.files, allowed_common_names=("renewed",)))
+    strict = site.member(allowing(site.files, "renewed"))
     one.assert_refused(strict)
 
     shutil.copy(renewed.cert_file, former.server.cert_file)

@@ -1,4 +1,4 @@
-"""Clients with a valid certificate are still refused if it is revoked or names no allowed host, or
+"""Clients with a valid certificate are still refused if it is revoked or has no allowed name, or
 if they speak an old version of TLS."""
 
 from __future__ import annotations
@@ -82,6 +82,14 @@ def test_client_has_to_name_an_allowed_host(certificates: ServerCertificates) ->
     refused, unheard = serve(certificates, cert=certificates.cert, allowed_hostnames=("a.example",))
 
     assert (refused.causes, unheard.heard) == ([BAD_CERTIFICATE], b"")
+
+
+def test_client_has_to_have_an_allowed_common_name(certificates: ServerCertificates) -> None:
+    refused, unheard = serve(certificates, allowed_common_names=("bob", "Alice"))
+    served, heard = serve(certificates, allowed_common_names=("bob", "alice"))
+
+    assert (refused.causes, unheard.heard) == ([BAD_CERTIFICATE], b"")
+    assert (served.causes, heard.heard) == ([], b"word")
 
 
 def test_old_version_of_tls_is_refused(certificates: ServerCertificates) -> None:
