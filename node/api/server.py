@@ -105,6 +105,8 @@ class ListeningSocket:
     """Clients wait in the socket's queue until authentication is enabled for the first time."""
     tls_optional: bool = False
     """Clients may speak TLS, although the socket is not `secure`."""
+    refused_protocol: str = ""
+    """Clients of this protocol, "http1" or "http2", are disconnected; "" = both are served."""
 
 
 class ClientPort:
@@ -502,6 +504,8 @@ class SniffProtocol(asyncio.Protocol):
         protocol = protocol_of(self._first)
         if protocol == "tls":
             self._port.attach_tls(self._transport, self._first, self._listener)
+        elif self._listener is not None and protocol == self._listener.refused_protocol:
+            self._transport.close()
         elif protocol != "unknown-yet":
             self._port.attach_protocol(self._transport, self._first, http2=protocol == "http2")
 

@@ -20,6 +20,7 @@ import pytest
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.tools.bench.etcd import free_ports
 from conclave.tools.etcd.program import run
+from conclave.tools.image import etcdctl as image_etcdctl
 from tests.support.certificates import ServerCertificates
 from tests.support.dropin import (
     CONCLAVE,
@@ -309,6 +310,19 @@ def test_several_client_urls_are_all_served(standing: Standing) -> None:
 
     assert json.load(health)["health"] == "true"
     assert Etcdctl([standing.seat.client_url, standing.second_url]).done("endpoint", "health")
+
+
+def test_http_urls_divide_the_traffic(standing: Standing) -> None:
+    with pytest.raises(ConnectionError):
+        urllib.request.urlopen(f"{standing.second_url}/metrics", timeout=DEADLINE_S)
+    with pytest.raises(ClientError), EtcdClient([standing.http_url], timeout_s=1.0) as grpc:
+        get(grpc, "a")
+
+
+def test_health_check_of_the_image_accepts_either_traffic(standing: Standing) -> None:
+    urls = f"--endpoints={standing.second_url},{standing.http_url}"
+
+    assert image_etcdctl.main([urls, "endpoint", "health"]) == 0
 
 
 def test_foreign_page_is_refused_at_client_and_metrics_urls(standing: Standing) -> None:

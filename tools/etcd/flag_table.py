@@ -66,7 +66,10 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
             "URLs to listen on for client traffic.",
         ),
         Flag(
-            "listen-client-http-urls", URLS, "", "Additional URLs to listen on for client traffic."
+            "listen-client-http-urls",
+            URLS,
+            "",
+            "URLs to listen on for HTTP only. If set, --listen-client-urls serve only gRPC.",
         ),
         Flag("heartbeat-interval", COUNT, "100", "Heartbeat interval, in milliseconds."),
         Flag("election-timeout", COUNT, "1000", "Election timeout, in milliseconds."),

@@ -53,6 +53,8 @@ INIT = 1
 NAME = "conclave-etcd"
 TLS_ONLY = ("cert-file", "key-file", *OF_CLIENTS, *SHARED_TLS)
 """Flags without effect at a URL without TLS."""
+REFUSED_PROTOCOLS = {"grpc": "http1", "http": "http2"}
+"""The only traffic of a URL → the protocol of the other traffic."""
 SECURE = "serving client traffic securely"
 INSECURE = "serving client traffic insecurely; this is strongly discouraged!"
 
@@ -144,7 +146,8 @@ def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal, prepa
     shared = SHARED_TLS if any(url.secure for url in parsed.urls("listen-peer-urls")) else ()
     given = [name for name in TLS_ONLY if name in parsed.set_by_user and name not in shared]
     ignored = " ".join(f"--{name}" for name in given)
-    for url in parsed.urls("listen-client-urls") if ignored else ():
+    urls = parsed.urls("listen-client-urls") + parsed.urls("listen-client-http-urls")
+    for url in urls if ignored else ():
         if not url.secure:
             what = "scheme is http while TLS flags are set; ignoring them for this URL"
             journal.write("warn", what, {"client-url": url.text, "flags": ignored})
@@ -217,6 +220,7 @@ def run_member(listeners: Listeners, journal: Journal) -> End:
             each.metrics_only,
             after_users=each.after_users,
             tls_optional=each.tls_optional,
+            refused_protocol=REFUSED_PROTOCOLS.get(each.url.traffic, ""),
         )
         for each in listeners.clients
     )
@@ -252,7 +256,7 @@ def report_ready(journal: Journal, settings: Settings) -> None:
     notify(journal)
     for url in settings.client_urls:
         journal.write("info", "ready to serve client requests")
-        facts = {"traffic": "grpc+http", "address": url.address}
+        facts = {"traffic": url.traffic, "address": url.address}
         journal.write("info", SECURE if url.secure else INSECURE, facts)
 
 

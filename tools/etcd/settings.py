@@ -6,7 +6,7 @@ Source: etcd server/embed/config.go (Validate, UpdateDefaultClusterFromName).
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -85,8 +85,7 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
     Raises:
         Refused: the flags contradict each other, or are not supported.
     """
-    # With --listen-client-http-urls, etcd serves HTTP only there. Here, all URLs serve everything.
-    client_urls = parsed.urls("listen-client-urls") + parsed.urls("listen-client-http-urls")
+    client_urls = _client_urls(parsed)
     peers = parsed.urls("listen-peer-urls")
     _check_bound(peers)
     _check_bound(client_urls)
@@ -136,6 +135,23 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
         log_outputs=_log_outputs(parsed),
         wal_directory=Path(parsed.text("wal-dir")) if parsed.text("wal-dir") else None,
         force_new_cluster=parsed.switch("force-new-cluster"),
+    )
+
+
+def _client_urls(parsed: ParsedFlags) -> tuple[Url, ...]:
+    """Return the listeners for clients. As in etcd, --listen-client-http-urls takes HTTP away from
+    the other URLs, and serves no gRPC."""
+    urls, of_http = parsed.urls("listen-client-urls"), parsed.urls("listen-client-http-urls")
+    if not of_http:
+        return urls
+    if both := _fixed_addresses(urls) & _fixed_addresses(of_http):
+        raise Refused(
+            "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url "
+            f"{min(both)}"
+        )
+    return (
+        *(replace(url, traffic="grpc") for url in urls),
+        *(replace(url, traffic="http") for url in of_http),
     )
 
 

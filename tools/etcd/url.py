@@ -11,9 +11,11 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from typing import Literal
 from urllib.parse import urlsplit
 
 SCHEMES = ("http", "https", "unix", "unixs")
+Traffic = Literal["grpc+http", "grpc", "http"]
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -28,6 +30,8 @@ class Url:
     """0 = the system chooses."""
     path: str = ""
     """The path of a unix socket; "" for TCP."""
+    traffic: Traffic = "grpc+http"
+    """What a listener for clients serves at this URL, in the words of etcd's log."""
 
     @property
     def secure(self) -> bool:

@@ -8,9 +8,11 @@ from contextlib import suppress
 from http import HTTPStatus
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.node.client.connection import Address, ClientError
+from conclave.node.client.connection import Address, ClientError, Unreachable
+from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.client.http import http_get
 from conclave.tools.image import account, container
+from conclave.transport.http1_blocking import IncompleteResponse
 from conclave.transport.tls.files import ClientFiles
 
 CLIENT_URLS = "client-urls"
@@ -25,7 +27,15 @@ def check_health(endpoint: str, tls: ClientFiles | None, timeout_s: float = TIME
     Raises:
         ClientError: the member does not serve.
     """
-    status, body = http_get(endpoint, "/health", tls, timeout_s, bytes_max=200)
+    try:
+        status, body = http_get(endpoint, "/health", tls, timeout_s, bytes_max=200)
+    except Unreachable as error:
+        if not isinstance(error.__cause__, IncompleteResponse | ConnectionResetError):
+            raise
+        # With --listen-client-http-urls, a client URL serves only gRPC. This call needs a quorum.
+        with EtcdClient([endpoint], timeout_s=timeout_s, tls=tls) as client:
+            client.has_auth()
+        return
     if status != HTTPStatus.OK:
         raise ClientError(body.decode(errors="replace"))
 

@@ -106,6 +106,7 @@ def test_keepalive_of_zero_is_off() -> None:
         (["--listen-peer-urls=http://127.0.0.1:1,https://localhost:1"], "with and without TLS"),
         (["--initial-cluster=a=b"], "error setting up initial cluster"),
         (["--log-outputs=default,x"], "is not supported"),
+        (["--listen-client-http-urls=http://127.0.0.1:2379"], "cannot bind both"),
         (["--cors=shop.example"], "--cors 'shop.example' is not an origin"),
         (["--log-format=xml"], "--log-format"),
         (["--max-request-bytes=99999999"], "conflicting limits"),
