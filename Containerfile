@@ -1,4 +1,4 @@
-# podman build --format docker -t conclave . && podman run -p 127.0.0.1:2379-2381:2379-2381 conclave
+# podman build --format docker -t conclave . && podman run -p 127.0.0.1:2379-2381:2379-2381 conclave --open-to-network
 # `--target nonroot` builds the variant that starts as user 1000.
 # BASE is any image with Python 3.11 or newer, and its module venv.
 ARG BASE=docker.io/library/python:3.13-slim

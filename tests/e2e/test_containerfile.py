@@ -16,7 +16,7 @@ def instruction(name: str) -> str:
 
 
 def test_default_command_opens_the_ports_that_the_image_exposes() -> None:
-    command, *options = up_arguments([], "10.88.0.2")
+    command, *options = up_arguments(["--open-to-network"], "10.88.0.2")
     config = config_from("default", options)
 
     assert command == "up"

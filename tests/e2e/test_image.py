@@ -52,10 +52,11 @@ def wait_ready(podman: Podman, name: str) -> None:
 
 @pytest.fixture(scope="module")
 def endpoints(podman: Podman, image: str) -> Iterator[list[str]]:
-    """Where the host reaches the members of a container with the image's own command."""
+    """Where the host reaches the members of a container that is open to the network."""
     first = free_block(MEMBERS)
     ports = f"127.0.0.1:{first}-{first + MEMBERS - 1}:2379-2381"
-    with podman.running(image=image, options=f"--read-only --publish {ports}") as name:
+    options = f"--read-only --publish {ports}"
+    with podman.running("--open-to-network", image=image, options=options) as name:
         podman("exec", name, *LEAVE_ORPHAN)
         wait_ready(podman, name)
         yield [name, *(f"127.0.0.1:{first + number}" for number in range(MEMBERS))]
@@ -184,7 +185,7 @@ def test_variables_of_etcd_neither_stop_nor_hide_a_cluster(
         wait_ready(podman, name)
 
         assert podman("exec", name, "etcdctl", "get", "greeting") == "greeting\nhello\n"
-        warning = "ignoring environment variables: ALLOW_NONE_AUTHENTICATION, ETCD_NAME"
+        warning = "ignoring environment variables: ETCD_NAME"
         assert warning in podman.run("logs", name).stderr
 
 

@@ -1,6 +1,7 @@
 """The programs of conclave's container image, which can take the place of an etcd image.
 
 start       the entry point: chooses what the container runs
+access      whether a whole cluster serves other machines
 member      `etcd`: one member, with the defaults of the usual etcd images
 variables   the environment variables of Bitnami's image
 root_user   ETCD_ROOT_PASSWORD

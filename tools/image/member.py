@@ -3,6 +3,8 @@ and of Bitnami's.
 
 - The data lies in the user's volume, and the member runs as the owner of that folder.
 - Members in other containers of this machine are reached by their names.
+- The member listens on loopback, unless it has a password, an address or the permission to do
+  without both.
 - With a root password, the client ports open only when the password is in force.
 """
 
@@ -36,28 +38,26 @@ IMPORT = (
     "FILE`. Then start this image with an empty volume, FILE in /init-snapshot, "
     "ETCD_START_FROM_SNAPSHOT=yes and ETCD_INIT_SNAPSHOT_FILENAME=FILE"
 )
+CLOSED = "clients outside this container are refused, also at published ports"
+HOW_TO_OPEN = (
+    "set ETCD_ROOT_PASSWORD. To let anyone who reaches the port read and write, set "
+    "ALLOW_NONE_AUTHENTICATION=yes or --listen-client-urls"
+)
 
 
-def main(arguments: Sequence[str], *, for_others: bool = False) -> NoReturn:
-    """Run one member.
-
-    Args:
-        for_others: listen at all addresses, unless the flags say otherwise.
-    """
+def main(arguments: Sequence[str]) -> NoReturn:
+    """Run one member."""
     journal = Journal([2], "info", "json")
     try:
         variables = read_variables(os.environ)
     except Refused as error:
         sys.exit(etcd.refuse(journal, "failed to verify variables", error))
-    etcd.main(
-        arguments, variables.of_etcd, partial(_prepare, arguments, variables, for_others, journal)
-    )
+    etcd.main(arguments, variables.of_etcd, partial(_prepare, arguments, variables, journal))
 
 
 def _prepare(
     arguments: Sequence[str],
     variables: Variables,
-    for_others: bool,
     journal: Journal,
     parsed: ParsedFlags,
 ) -> Settings:
@@ -68,7 +68,10 @@ def _prepare(
     """
     directory = _data_directory(parsed, os.environ, of_bitnami=variables.of_bitnami)
     _set(parsed, "data-dir", str(directory))
-    _default_urls(parsed, for_others or variables.of_bitnami or directory == container.BITNAMI_DATA)
+    for_others = bool(variables.root_password) or variables.allows_no_password
+    _default_urls(parsed, for_others)
+    if "listen-client-urls" not in parsed.set_by_user:
+        journal.write("warn", CLOSED, {"hint": HOW_TO_OPEN})
     settings = build_settings(parsed, peers_on_network=True)
     account.become(*account.owner_of(directory), needs=_files(settings, variables))
     _check_data(directory, settings.wal_directory)

@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NoReturn
 
-from conclave.tools.image import account, container
+from conclave.tools.image import access, account, container
 from conclave.tools.image.variables import member_variables, protecting_variables
 
 COMMON_OPTION = re.compile(r"-[vq]+|--(json|verbose|quiet|cluster=.*|color=.*)")
@@ -34,7 +34,7 @@ def main() -> NoReturn:
         account.use_home(container.DATA)
     program, arguments = Path(sys.argv[0]).name, sys.argv[1:]
     if program in ("etcd", "conclave-etcd", "bitnami-etcd"):
-        _member(arguments, for_others=program == "bitnami-etcd")
+        _member(arguments)
     if program == "etcdctl":
         from conclave.tools.image import etcdctl
 
@@ -54,11 +54,13 @@ def _enter(arguments: Sequence[str]) -> NoReturn:
     command = command_of(arguments)
     flags = {word.lstrip("-").partition("=")[0] for word in arguments if word.startswith("-")}
     if (not arguments and _is_meant_as_member()) or (not command and flags & {*MEMBER_FLAGS}):
-        _member(arguments, for_others=True)
+        _member(arguments)
     if not command and flags.isdisjoint(("h", "help", "version")):
         command, arguments = "up", up_arguments(arguments, container.own_address())
     if command == "up":
         _check_up(has_own_place="data" in flags)
+        if not access.is_open(arguments, os.environ) and "client-cert-auth" not in flags:
+            sys.stderr.write(access.NOTE)
     is_own = command in (*conclave.names, *conclave.aliases)
     if command and not is_own and shutil.which(arguments[0]):
         os.execvp(arguments[0], list(arguments))  # noqa: S606
@@ -77,12 +79,17 @@ def command_of(arguments: Sequence[str]) -> str:
 
 
 def up_arguments(options: Sequence[str], address: str) -> list[str]:
-    """Return the arguments of `conclave up` for a container. The cluster is open to the network,
-    because the container engine decides which clients reach its ports."""
+    """Return the arguments of `conclave up` for a container with this address."""
     given = {word.partition("=")[0] for word in options}
     usual = {"--ports": "2379", "--listen": "0.0.0.0", "--advertise": address}  # noqa: S104
+    opening = [access.OPEN] if access.names_address(options) else []
+    is_closed = not access.is_open([*opening, *options], os.environ)
+    if is_closed and "--client-cert-auth" not in given and container.is_rootless():
+        # The engine may forward a published port from inside the container, at its own address.
+        # A node would take those clients for local ones.
+        usual |= {"--listen": "127.0.0.1", "--advertise": "localhost"}
     defaults = [f"{name}={value}" for name, value in usual.items() if name not in given]
-    return ["up", "--attach", *defaults, "--open-to-network", *options]
+    return ["up", "--attach", *defaults, *opening, *options]
 
 
 def _is_meant_as_member() -> bool:
@@ -114,19 +121,23 @@ def _check_up(*, has_own_place: bool) -> None:
     if not has_own_place and not container.has_cluster() and (volume := _etcd_volume()):
         _refuse(f"`conclave up` would not store its data in the volume at {volume}")
     prefixed = (name for name in os.environ if name.startswith("ETCD_"))
-    if ignored := sorted({*prefixed, *member_variables(os.environ)}):
+    if ignored := sorted(
+        {*prefixed, *member_variables(os.environ)} - {"ALLOW_NONE_AUTHENTICATION"}
+    ):
         sys.stderr.write(f"warning: ignoring environment variables: {', '.join(ignored)}\n")
 
 
-def _member(arguments: Sequence[str], *, for_others: bool) -> NoReturn:
+def _member(arguments: Sequence[str]) -> NoReturn:
     from conclave.tools.image import member
 
-    member.main(arguments, for_others=for_others)
+    member.main(arguments)
 
 
 def _conclave(arguments: Sequence[str]) -> NoReturn:
     account.become()
     account.use_home(container.DATA)
+    if (command := command_of(arguments)) in ("up", "run"):
+        access.choose_for_this_start(command)
     program = str(Path(sys.executable).with_name("conclave"))
     os.execv(program, [program, *arguments])  # noqa: S606
 

@@ -75,13 +75,18 @@ def member_variables(environment: Mapping[str, str]) -> list[str]:
     )
 
 
+def allows_no_password(environment: Mapping[str, str]) -> bool:
+    """Return whether the user lets other machines in without a password."""
+    return environment.get("ALLOW_NONE_AUTHENTICATION", "").lower() in YES
+
+
 def protecting_variables(environment: Mapping[str, str]) -> list[str]:
     """Return those of `member_variables` that would keep clients out, or encrypt their traffic."""
-    allows_no_password = environment.get("ALLOW_NONE_AUTHENTICATION", "").lower() in YES
+    is_allowed = allows_no_password(environment)
 
     def protects(name: str, value: str) -> bool:
         if name in OF_PASSWORD:
-            return not allows_no_password or (name != "ALLOW_NONE_AUTHENTICATION" and value != "")
+            return not is_allowed or (name != "ALLOW_NONE_AUTHENTICATION" and value != "")
         if name == "ETCD_LISTEN_CLIENT_URLS":
             return "https:" in value
         return bool(PROTECTING.fullmatch(name)) and value.lower() not in NO
@@ -103,8 +108,8 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
             raise Refused(f"{name} is not supported", f"use ETCD_{name.removeprefix(OF_FILE)}")
     password = given.get("ETCD_ROOT_PASSWORD", "")
     asking = [name for name in OF_PASSWORD if name in environment]
-    allows_no_password = given.get("ALLOW_NONE_AUTHENTICATION", "").lower() in YES
-    if not password and not allows_no_password and asking:
+    is_allowed = allows_no_password(given)
+    if not password and not is_allowed and asking:
         raise Refused(
             f"{asking[0]} is set, but the password for the etcd user 'root' is empty or missing",
             "set ETCD_ROOT_PASSWORD to a non-empty value, or set ALLOW_NONE_AUTHENTICATION=yes",
@@ -113,9 +118,7 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
     mounted = next((path for path in CONFIG_FILES if has_settings(Path(path))), "")
     if config_file := given.get("ETCD_CONF_FILE") or mounted:
         of_etcd.setdefault("ETCD_CONFIG_FILE", config_file)
-    return Variables(
-        of_etcd, not SERVED.isdisjoint(given), password, allows_no_password, _snapshot(given)
-    )
+    return Variables(of_etcd, not SERVED.isdisjoint(given), password, is_allowed, _snapshot(given))
 
 
 def has_settings(path: Path) -> bool:

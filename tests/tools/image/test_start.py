@@ -6,6 +6,7 @@ import pytest
 
 from conclave.tools.image.container import volume_for
 from conclave.tools.image.start import command_of, up_arguments
+from conclave.tools.settings.cluster_options.config import config_from
 
 
 @pytest.mark.parametrize(
@@ -29,6 +30,25 @@ def test_option_of_the_user_replaces_that_of_the_image():
 
     assert "10.88.0.2" not in " ".join(arguments)
     assert arguments[-2:] == ["--advertise", "localhost"]
+
+
+@pytest.mark.parametrize(
+    ("line", "opens"),
+    [
+        ("", False),
+        ("--advertise db.example", False),
+        ("--listen 127.0.0.1", False),
+        ("--listen containers", False),
+        ("--listen 0.0.0.0 --no-open-to-network", False),
+        ("--listen 0.0.0.0", True),
+        ("--listen=::1,10.88.0.2", True),
+        ("--open-to-network", True),
+    ],
+)
+def test_only_an_address_or_the_option_opens_a_cluster(line, opens):
+    _, *options = up_arguments(line.split(), "10.88.0.2")
+
+    assert config_from("image", options).open_to_network == opens
 
 
 @pytest.mark.parametrize(

@@ -1,3 +1,3 @@
 #!/bin/sh
-# Runs one member that listens at all addresses. The arguments are flags of etcd.
+# Runs one member. The arguments are flags of etcd.
 exec /opt/conclave/image/bitnami-etcd "$@"
