@@ -15,6 +15,9 @@ from conclave.cluster.model.external import known_endpoints
 
 TLS_VARIABLES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 """Must be unset for a cluster without TLS, or etcdctl would still use TLS."""
+CREDENTIALS = ("ETCDCTL_USER", "ETCDCTL_PASSWORD", "ETCDCTL_AUTH_JWT_TOKEN", "CONCLAVE_PASSWORD")
+OTHER_ETCD = ("ETCDCTL_DISCOVERY_SRV", "ETCDCTL_DISCOVERY_SRV_NAME")
+"""With these, etcdctl ignores ETCDCTL_ENDPOINTS."""
 
 KUBE_FOLDER = "kube"
 """The files of a Kubernetes control plane, below the data directory of its cluster."""
@@ -39,6 +42,13 @@ ENDPOINT_URLS = "CONCLAVE_ENDPOINT_URLS"
 """For clients that reject `host:port`, such as jetcd."""
 CLUSTER_VARIABLES = ("ETCDCTL_ENDPOINTS", ENDPOINT_URLS, "CONCLAVE_CLUSTER", "CONCLAVE_SOCKET")
 """Set for every cluster."""
+NO_CLUSTER = {
+    "ETCDCTL_ENDPOINTS": "127.0.0.1:0",
+    ENDPOINT_URLS: "http://127.0.0.1:0",
+    "CONCLAVE_SOCKET": "/dev/null/no-cluster",
+}
+"""Nothing can listen at these addresses. Without endpoints, etcdctl would use port 2379 of this
+machine."""
 
 
 def cluster_variables(status: StatusDocument) -> dict[str, str]:
@@ -73,10 +83,10 @@ def without_other_kubernetes(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def with_cluster(environment: Mapping[str, str], variables: Mapping[str, str]) -> dict[str, str]:
-    """An environment with a cluster's variables. If they name a control plane, no other Kubernetes
-    cluster is left in it."""
+    """An environment with a cluster's variables, and no other etcd. If they name a control plane,
+    no other Kubernetes cluster is left in it."""
     kept = without_other_kubernetes(environment) if "KUBECONFIG" in variables else environment
-    return {**kept, **variables}
+    return {**{name: kept[name] for name in kept if name not in OTHER_ETCD}, **variables}
 
 
 def elsewhere_variables(status: StatusDocument, host: str = "") -> dict[str, str]:

@@ -10,7 +10,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.settings.variables import (
     CLUSTER_VARIABLES,
-    ENDPOINT_URLS,
+    NO_CLUSTER,
     TLS_VARIABLES,
     client_variables,
     cluster_variables,
@@ -32,19 +32,12 @@ from conclave.transport.tcp_socket import ANY_ADDRESS
 
 PLACES = ("host", "container", "network")
 """Values of `--for`: this machine, a container on it, or another machine."""
-NOWHERE = {
-    "ETCDCTL_ENDPOINTS": "127.0.0.1:0",
-    ENDPOINT_URLS: "http://127.0.0.1:0",
-    "CONCLAVE_SOCKET": "/dev/null/no-cluster",
-}
-"""The variables that are printed after a failure. Nothing can listen at these addresses. Without
-endpoints, etcdctl would use port 2379 of this machine."""
 
 
 @click.command(
     "env",
     cls=VariablesCommand,
-    nowhere=NOWHERE,
+    nowhere=NO_CLUSTER,
 )
 @shell_option
 @unset_option

@@ -21,7 +21,12 @@ from click.core import ParameterSource
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.model.service_settings import PORT
-from conclave.cluster.settings.variables import TLS_VARIABLES, program_variables, with_cluster
+from conclave.cluster.settings.variables import (
+    CREDENTIALS,
+    TLS_VARIABLES,
+    program_variables,
+    with_cluster,
+)
 from conclave.start import python_command
 from conclave.tools.cli.drill_run import complete_drill, find_drill
 from conclave.tools.cli.framework.chosen_cluster import created_name
@@ -174,6 +179,7 @@ def run_command(
     commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
     judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
     config = config_of(ctx, session, options, usual_leader_loss="etcd" if judges else "fast")
+    forget_credentials(config, is_named=named_here(ctx))
     timeout_s = options["timeout"] and options["timeout"] / 1_000
     launched = launch_cluster(session, config, timeout_s=timeout_s, owner=os.getpid(), level=STEPS)
     client = ClusterClient(config.name)
@@ -414,8 +420,18 @@ def named_here(ctx: click.Context) -> bool:
     return any(c.get_parameter_source("cluster") is ParameterSource.COMMANDLINE for c in contexts)
 
 
+def forget_credentials(config: ClusterConfig, *, is_named: bool) -> None:
+    """Unset the shell's credentials if the cluster has no users. They are those of another one, and
+    services would inherit them from the supervisor."""
+    if not (is_named or config.directory or config.seed_path):
+        for name in CREDENTIALS:
+            os.environ.pop(name, None)
+
+
 def environment_with(variables: Mapping[str, str]) -> dict[str, str]:
     """Our environment with `variables`, and without the TLS settings and the tap of another run."""
-    foreign = (*TLS_VARIABLES, TRACED, *([ENDPOINTS] if TRACED in os.environ else []))
+    is_same = os.environ.get("CONCLAVE_CLUSTER") == variables.get("CONCLAVE_CLUSTER")
+    keeps_tap = is_same and TRACED not in os.environ
+    foreign = (*TLS_VARIABLES, TRACED, *([] if keeps_tap else [ENDPOINTS]))
     kept = {name: value for name, value in os.environ.items() if name not in foreign}
     return with_cluster(kept, variables)

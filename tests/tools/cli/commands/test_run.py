@@ -62,6 +62,16 @@ def test_run_gives_the_command_its_cluster_and_passes_on_its_exit_code(home: Con
     assert ran.stderr == ""
 
 
+def test_run_keeps_the_shells_etcd_and_credentials_from_the_command(home: ConclaveHome) -> None:
+    names = ("ETCDCTL_USER", "ETCDCTL_DISCOVERY_SRV", "CONCLAVE_PASSWORD", "CONCLAVE_ENDPOINTS")
+    home.environment |= dict.fromkeys((*names, "ETCDCTL_ENDPOINTS"), "own.invalid")
+
+    ran = home("run", "-n", "1", "env")
+
+    assert "ETCDCTL_ENDPOINTS=127.0.0.1:" in ran.stdout
+    assert "own.invalid" not in ran.stdout
+
+
 def test_run_of_a_command_that_is_killed_is_128_and_its_signal(home: ConclaveHome) -> None:
     assert home("run", "-n", "1", "sh", "-c", "kill -9 $$").returncode == 128 + signal.SIGKILL
 
