@@ -18,6 +18,14 @@ RENEWED = (b"/registry/events/", b"/registry/masterleases/", b"/registry/leases/
 first_objects = {}
 
 
+@pytest.fixture(scope="session", autouse=True)
+def widest():
+    """Fails unless kubectl reaches a control plane before the first test and after the last."""
+    subprocess.check_call(["kubectl", "get", "namespace", "default"])
+    yield
+    subprocess.check_call(["kubectl", "get", "namespace", "default"])
+
+
 @pytest.fixture(autouse=True)
 def earlier():
     """Runs before `conclave_kube` and ends after it, like a fixture that applies a manifest."""
@@ -79,9 +87,9 @@ def test_kubectl_reaches_this_control_plane_without_being_told(earlier, conclave
     subprocess.check_call(["kubectl", "config", "set-context", "--current", "--namespace=mine"])
 
 
-def test_variables_of_the_user_return():
-    assert os.environ["KUBECONFIG"].endswith("nowhere.yaml")
-    assert "KUBERNETES_SERVICE_HOST" in os.environ
+def test_variables_of_the_user_stay_away():
+    assert not os.environ["KUBECONFIG"].endswith("nowhere.yaml")
+    assert "KUBERNETES_SERVICE_HOST" not in os.environ
 
 
 @pytest.mark.parametrize("number", range(20))

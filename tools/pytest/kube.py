@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -14,6 +13,7 @@ from conclave.tools.api.kube import KubeControlPlane, start_parts
 from conclave.tools.drill.load import DrillCluster
 from conclave.tools.explore.objects.stored import STORES_JSON
 from conclave.tools.kube.control_plane.plane import NAMES
+from conclave.tools.pytest.isolation import name_kubernetes
 
 if TYPE_CHECKING:
     from conclave.tools.api.handle import Duration
@@ -22,9 +22,6 @@ if TYPE_CHECKING:
 
 FAKE_NODES: Final = 3
 NODE_TIMEOUT_MS: Final = 5_000.0
-PACKAGES: Final = ("kubernetes.", "kubernetes_asyncio.")
-READ_AT_IMPORT: Final = "KUBE_CONFIG_DEFAULT_LOCATION"
-"""Modules of these packages copy KUBECONFIG into this constant when they are imported."""
 Some = TypeVar("Some", bound=DrillCluster)
 
 
@@ -169,14 +166,7 @@ class SharedPlane(Generic[Some]):
 def as_only_cluster(kube: KubeControlPlane[Some]) -> Iterator[None]:
     """Point all Kubernetes clients in this process, and in its children, at a control plane."""
     with pytest.MonkeyPatch.context() as patch:
-        for name in os.environ.keys() - kube.env().keys():
-            patch.delenv(name)
-        patch.setenv("KUBECONFIG", str(kube.kubeconfig))
-        for name, module in [*sys.modules.items()]:
-            if name.startswith(PACKAGES) and READ_AT_IMPORT in vars(module):
-                patch.setattr(module, READ_AT_IMPORT, str(kube.kubeconfig))
-            # An operator may have called `load_kube_config` when it was imported.
-            if name.startswith(PACKAGES) and name.endswith(".client.configuration"):
-                ours = kube.configuration() if name == "kubernetes.client.configuration" else None
-                patch.setattr(module.Configuration, "_default", ours, raising=False)
+        name_kubernetes(patch, kube.kubeconfig)
+        if module := sys.modules.get("kubernetes.client.configuration"):
+            patch.setattr(module.Configuration, "_default", kube.configuration())
         yield

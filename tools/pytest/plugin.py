@@ -19,6 +19,10 @@ and reset before each. Both have the Python API, `load` and `explore`. The marke
 `conclave_kube` is a Kubernetes control plane on a cluster that tests share. At the start of each
 test, its objects are those of a new one, and KUBECONFIG names it.
 
+A run that uses a fixture is kept away from the user's own etcd, and with `conclave_kube` from the
+user's own Kubernetes (`tools.pytest.isolation`). Which fixtures it uses is known only after the
+collection. Until then, the same holds while a test file that asks for a fixture is imported.
+
 The first cluster of a run starts the fork server: a process with all modules loaded, from which the
 supervisors of further clusters are forked.
 
@@ -29,9 +33,11 @@ understands: `hookimpl(wrapper=True)` needs 1.2, and Debian 12 has 1.0.
 
 from __future__ import annotations
 
+import ast
+import atexit
 import sys
-from collections.abc import Callable, Generator, Iterator
-from contextlib import ExitStack
+from collections.abc import Callable, Collection, Generator, Iterator
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -53,6 +59,8 @@ FIXTURES = (
 )
 RETURNED: dict[pytest.FixtureDef[Any], Cluster] = {}
 """The clusters of the active fixtures."""
+ISOLATED: set[tuple[pytest.Config, bool]] = set()
+"""The isolated runs, and whether that includes Kubernetes."""
 MARKER = "conclave(nodes=3, **settings): configure the cluster that conclave's fixtures start"
 
 
@@ -61,13 +69,78 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Iterator[None]:
+    """Hide the user's clusters while a test file that asks for a fixture is imported."""
+    asked = fixtures_in(collector) if isinstance(collector, pytest.Module) else ()
+    with ExitStack() as exits:
+        if asked:
+            from conclave.tools.pytest import isolation
+
+            exits.callback(isolation.reread_kubeconfig)
+            patch = exits.enter_context(pytest.MonkeyPatch.context())
+            isolation.hide(patch, kubernetes="conclave_kube" in asked)
+        yield
+
+
+def fixtures_in(module: pytest.Module) -> Collection[str]:
+    """The fixtures that a test file has as parameters or as strings. It is not imported."""
+    try:
+        source = module.path.read_bytes()
+        nodes = ast.walk(ast.parse(source)) if b"conclave_" in source else ()
+    except (AttributeError, OSError, SyntaxError, ValueError):  # pytest 6, or pytest reports it
+        return ()
+    names = [vars(node).get("arg", vars(node).get("value")) for node in nodes]
+    return [name for name in FIXTURES if name in names]
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Start the fork server if a test needs a cluster, so that it loads beside the first tests."""
+    """If a test needs a cluster, isolate the run. Also start the fork server, so that it loads
+    beside the first tests."""
     used = {name for item in session.items for name in getattr(item, "fixturenames", ())}
     if used.intersection(FIXTURES) and not session.config.option.collectonly:
         from conclave.cluster.client.fork_server import preload
 
+        isolate_run(session.config, kubernetes="conclave_kube" in used)
         preload()
+
+
+def isolate_run(config: pytest.Config, *, kubernetes: bool = False) -> None:
+    """Keep the rest of this run away from the user's clusters. Fixtures call this too, because the
+    collection does not show a `getfixturevalue`."""
+    from conclave.tools.pytest.isolation import isolate
+
+    if ISOLATED.isdisjoint({(config, True), (config, kubernetes)}):
+        ISOLATED.add((config, kubernetes))
+        patch = pytest.MonkeyPatch()
+        isolate(patch, kubernetes=kubernetes)
+
+        def end() -> None:
+            """A caller of `pytest.main` gets its environment back. The tests' exit handlers run
+            later, after the one that is registered last."""
+            patch.undo()
+            atexit.register(isolate, patch, kubernetes=kubernetes)
+
+        config.add_cleanup(end)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Start the control plane before a test's other fixtures, so that those of any scope use it."""
+    names: list[str] = getattr(item, "fixturenames", [])
+    if "_conclave_kube" in names:
+        names.sort(key=lambda name: name != "_conclave_kube")
+
+
+@contextmanager
+def in_variables(cluster: PytestCluster) -> Iterator[PytestCluster]:
+    """Let the variables of etcd's tools and of conclave name a cluster."""
+    from conclave.tools.pytest.isolation import name_etcd
+
+    with pytest.MonkeyPatch.context() as patch:
+        name_etcd(patch, cluster.env())
+        yield cluster
 
 
 @pytest.fixture
@@ -75,15 +148,20 @@ def conclave_cluster(request: pytest.FixtureRequest) -> Iterator[PytestCluster]:
     """A new cluster for this test. It stops when the test ends, even if pytest is killed."""
     from conclave.tools.pytest.clusters import new_cluster
 
-    with new_cluster(settings_of(request)) as cluster:
+    isolate_run(request.config)
+    with new_cluster(settings_of(request)) as cluster, in_variables(cluster):
         yield cluster
 
 
 @pytest.fixture
-def conclave_cluster_session(request: pytest.FixtureRequest, _conclave_pool: Pool) -> PytestCluster:
+def conclave_cluster_session(
+    request: pytest.FixtureRequest, _conclave_pool: Pool
+) -> Iterator[PytestCluster]:
     """A cluster shared between tests. Each test starts with all nodes running, no faults and no
     data."""
-    return _conclave_pool.lend(settings_of(request))
+    isolate_run(request.config)
+    with in_variables(_conclave_pool.lend(settings_of(request))) as cluster:
+        yield cluster
 
 
 @pytest.fixture
@@ -95,11 +173,12 @@ def conclave_cluster_async(conclave_cluster: PytestCluster) -> AsyncCluster:
 
 
 @pytest.fixture(scope="session")
-def conclave_cluster_factory() -> Iterator[Callable[..., PytestCluster]]:
+def conclave_cluster_factory(pytestconfig: pytest.Config) -> Iterator[Callable[..., PytestCluster]]:
     """A function that takes `ClusterConfig` fields and starts a cluster. The clusters stop at the
     end of the session."""
     from conclave.tools.pytest.clusters import new_cluster
 
+    isolate_run(pytestconfig)
     with ExitStack() as clusters:
         yield lambda **settings: clusters.enter_context(new_cluster(settings))
 
@@ -109,7 +188,7 @@ def conclave_kube(
     _conclave_kube_lent: PytestKube[PytestCluster],
 ) -> Iterator[PytestKube[PytestCluster]]:
     """A Kubernetes control plane with three fake nodes. Each test starts with all nodes running and
-    only the initial objects. KUBECONFIG points to it during the test."""
+    only the initial objects. KUBECONFIG points to it, also in fixtures with a wider scope."""
     from conclave.tools.pytest.kube import as_only_cluster
 
     with as_only_cluster(_conclave_kube_lent):  # again: an earlier fixture may have set KUBECONFIG
@@ -129,17 +208,18 @@ def _conclave_kube_lent(
     _conclave_kube: SharedPlane[PytestCluster],
 ) -> Iterator[PytestKube[PytestCluster]]:
     """The control plane, for one test."""
-    with _conclave_kube.lend() as kube:
+    with _conclave_kube.lend() as kube, in_variables(kube.cluster):
         yield kube
 
 
 @pytest.fixture(scope="session")
-def _conclave_kube() -> Iterator[SharedPlane[PytestCluster]]:
+def _conclave_kube(pytestconfig: pytest.Config) -> Iterator[SharedPlane[PytestCluster]]:
     """The control plane of this process."""
     from conclave.tools.pytest.clusters import new_cluster
-    from conclave.tools.pytest.kube import SharedPlane, new_plane
+    from conclave.tools.pytest.kube import SharedPlane, as_only_cluster, new_plane
 
-    with new_cluster({}) as cluster, new_plane(cluster) as kube:
+    isolate_run(pytestconfig, kubernetes=True)
+    with new_cluster({}) as cluster, new_plane(cluster) as kube, as_only_cluster(kube):
         yield SharedPlane(kube)
 
 
