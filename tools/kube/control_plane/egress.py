@@ -1,9 +1,10 @@
-"""The proxy through which the API server connects to nodes, pods and services. Kubernetes calls
-this traffic egress.
+"""The proxy through which the API server connects to nodes, pods, services and webhooks.
+Kubernetes calls this traffic egress.
 
 The API server sends an HTTP CONNECT for `kubectl logs`, `kubectl exec`, `…/pods/NAME/proxy/` and
-webhooks. The addresses of fake pods and of Kubernetes services may belong to other machines, so
-this proxy never connects beyond this machine. It decides by the address:
+webhooks. The objects may be a copy of production's, and the addresses of fake pods and Services may
+belong to other machines. So this proxy never connects beyond this machine. It decides by the
+address:
 
 - A Service or a pod is offered to each stand-in (`tools.kube.stand_in`), until one accepts it.
 - A fake node or pod runs no containers. The proxy itself answers, with a log or an explanation.
@@ -18,7 +19,7 @@ import json
 import os
 import socket
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
@@ -33,10 +34,12 @@ import yaml
 
 from conclave import syscalls
 from conclave.cluster.host.places import SOCKET_PATH_MAX
+from conclave.cluster.settings.variables import without_other_kubernetes
 from conclave.node.kernel import name_process
 from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.control_plane.address import own_server
 from conclave.tools.kube.control_plane.files import SERVICE_RANGE, PlaneFiles
+from conclave.tools.kube.control_plane.this_machine import addresses_here
 from conclave.tools.kube.errors import NOT_READY, KubeError
 from conclave.tools.kube.fake_addresses import KUBELET_PORT, POOL
 from conclave.tools.kube.fake_logs import log_pieces
@@ -44,6 +47,8 @@ from conclave.transport.readable import readable
 
 SOCKET: Final = "egress.sock"
 CONFIG: Final = "egress.yaml"
+TRAFFIC: Final = ("cluster", "controlplane")
+"""Kubernetes' names for its connections to nodes, pods and Services, and to webhooks with a URL."""
 CONNECT_S: Final = 10.0
 OFFER_S: Final = 4.0
 """A stand-in may be paused. A webhook's default timeout leaves time for another replica."""
@@ -100,12 +105,13 @@ class EgressHandler(BaseHTTPRequestHandler):
             self._speak_tls()  # the next requests are answered below
             return
         self.close_connection = True
-        if there is None and not is_here(host):
+        addresses = [] if there else addresses_here(host)
+        if there is None and not addresses:
             unserved = NOT_READY if self.server.files.stand_ins.exists() else NO_SERVICE
             self._refuse(unserved if is_service(host) else ELSEWHERE)
             return
         try:
-            there = there or socket.create_connection((host, int(port)), CONNECT_S)
+            there = there or _connect_here(addresses, int(port))
         except OSError as error:
             self._refuse(str(error.strerror or error))
             return
@@ -191,17 +197,12 @@ def is_service(host: str) -> bool:
     return False
 
 
-def is_here(host: str) -> bool:
-    """Whether an address belongs to this machine. Names are never looked up."""
-    if host == "localhost":
-        return True
-    try:
-        family = socket.AF_INET if ip_address(host).version == 4 else socket.AF_INET6
-        with socket.socket(family) as probe:
-            probe.bind((host, 0))
-    except (OSError, ValueError):
-        return False
-    return True
+def _connect_here(addresses: Sequence[str], port: int) -> socket.socket:
+    """Connect to the first address that accepts. Raises `OSError`."""
+    for address in addresses[:-1]:
+        with suppress(OSError):
+            return socket.create_connection((address, port), CONNECT_S)
+    return socket.create_connection((addresses[-1], port), CONNECT_S)
 
 
 def begin(files: PlaneFiles) -> str:
@@ -211,14 +212,11 @@ def begin(files: PlaneFiles) -> str:
         The path of the configuration for kube-apiserver.
     """
     path = _socket_path(files.folder)
-    selection = {
-        "name": "cluster",
-        "connection": {"proxyProtocol": "HTTPConnect", "transport": {"uds": {"udsName": path}}},
-    }
+    connection = {"proxyProtocol": "HTTPConnect", "transport": {"uds": {"udsName": path}}}
     config = {
         "apiVersion": "apiserver.k8s.io/v1beta1",
         "kind": "EgressSelectorConfiguration",
-        "egressSelections": [selection],
+        "egressSelections": [{"name": name, "connection": connection} for name in TRAFFIC],
     }
     files.write(CONFIG, yaml.safe_dump(config).encode())
     (files.folder / SOCKET).unlink(missing_ok=True)
@@ -239,8 +237,10 @@ def begin(files: PlaneFiles) -> str:
 
 
 def direct_environment() -> dict[str, str]:
-    """The environment of this process, without HTTP proxies."""
-    return {key: text for key, text in os.environ.items() if key.upper() not in PROXY_VARIABLES}
+    """The environment of a part: without HTTP proxies, and without the cluster of a surrounding
+    pod, from which the controller manager and the scheduler would read their client CAs."""
+    kept = without_other_kubernetes(os.environ)
+    return {key: text for key, text in kept.items() if key.upper() not in PROXY_VARIABLES}
 
 
 @contextmanager

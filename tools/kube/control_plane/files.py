@@ -11,7 +11,7 @@
     kubeconfig                     for kubectl; it belongs to the user, who may change it
     programs.kubeconfig            for the user's programs that conclave starts
     controller-manager.kubeconfig, scheduler.kubeconfig
-    egress.yaml egress.sock        the proxy through which the API server reaches nodes and pods
+    egress.yaml egress.sock        the proxy through which the API server makes its connections
     stand-ins/NAME/                the files and the socket of a running stand-in
     stand-ins/NAME.json            how its last start differed from a pod's
     stand-ins/NAME.failures        the destinations that it could not reach

@@ -36,11 +36,10 @@ def become(
     """
     program = require(part.program, folders() if bin_folder is None else [bin_folder])
     files, cluster = PlaneFiles(Path(status["directory"])), status["cluster"]
-    environment, own = dict(os.environ), list[str]()
+    own = list[str]()
     if part is APISERVER:
         files.prepare(cluster)
         publish(files, cluster, port)
-        environment = direct_environment()
         own = [f"--egress-selector-config-file={egress.begin(files)}"]
         more = [*more, NO_COMPACTION] if KEEP_HISTORY in os.environ else more
     elif files.read_port():
@@ -48,7 +47,7 @@ def become(
     else:
         raise NoControlPlane(cluster)
     arguments = [*arguments_of(part, files, port, status["endpoints"], status["tls"]), *own, *more]
-    _execute(program, arguments, environment)
+    _execute(program, arguments, direct_environment())
 
 
 def become_kubectl(client: ClusterClient, arguments: Sequence[str]) -> NoReturn:

@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from conclave.tools.kube.client import Document
-from conclave.tools.kube.control_plane.egress import is_here
+from conclave.tools.kube.control_plane.this_machine import is_here
 from conclave.tools.kube.informer import key_of
 from conclave.tools.kube.manifests.documents import (
     DEFINITION,

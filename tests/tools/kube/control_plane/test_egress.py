@@ -4,6 +4,7 @@ import json
 import socket
 import ssl
 import threading
+from pathlib import Path
 
 import pytest
 import yaml
@@ -13,11 +14,12 @@ from conclave.tools.kube.control_plane.egress import (
     NO_CONTAINERS,
     Egress,
     direct_environment,
-    is_here,
 )
 from conclave.tools.kube.control_plane.files import PlaneFiles
+from conclave.tools.kube.control_plane.this_machine import addresses_here, is_here
 from conclave.tools.kube.fake_addresses import KUBELET_PORT
 from conclave.tools.kube.fake_nodes.node import node_address
+from tests.support.other_host import ONLY_ROOT, own_network
 
 ADDRESS = node_address("fake-1")
 REQUEST = b"GET / HTTP/1.1\r\nHost: it\r\n\r\n"
@@ -74,9 +76,10 @@ def test_service_without_a_program_says_how_to_serve_it(connect):
     assert answer.startswith("HTTP/1.1 502 nothing is running behind this Service; to route it")
 
 
-def test_program_on_this_machine_is_reached(connect):
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "Hook.localhost", socket.gethostname()])
+def test_program_on_this_machine_is_reached(connect, host):
     with socket.create_server(("127.0.0.1", 0)) as server:
-        connection, answer = connect(f"127.0.0.1:{server.getsockname()[1]}")
+        connection, answer = connect(f"{host}:{server.getsockname()[1]}")
         there, _ = server.accept()
         with there:
             connection.sendall(b"asked")
@@ -153,6 +156,22 @@ def test_log_of_a_pod_is_its_annotation(connect, monkeypatch, query, shown):
     assert all_of(connection).partition(b"\r\n\r\n")[2] == shown
 
 
+def test_hosts_file_names_only_addresses_of_this_machine(tmp_path):
+    hosts = tmp_path / "hosts"
+    hosts.write_text("127.0.0.7 other hook.test # far.test\n192.0.2.7 far.test\nbroken\n")
+
+    assert addresses_here("hook.test.", hosts) == ["127.0.0.7"]
+    assert addresses_here("far.test", hosts) == []
+
+
+@ONLY_ROOT
+def test_address_that_can_be_bound_need_not_be_here():
+    with own_network():
+        Path("/proc/sys/net/ipv4/ip_nonlocal_bind").write_text("1")
+
+        assert not is_here("192.0.2.7")
+
+
 def test_names_are_never_looked_up(monkeypatch):
     """Threads of earlier tests may look up other names meanwhile."""
     names = []
@@ -167,9 +186,9 @@ def test_names_are_never_looked_up(monkeypatch):
     assert "webhook.example.com" not in names
 
 
-def test_proxies_of_the_user_are_left_out(monkeypatch):
-    for name in ("http_proxy", "HTTPS_PROXY", "all_proxy"):
-        monkeypatch.setenv(name, "http://127.0.0.1:3128")
+def test_proxies_and_the_surrounding_cluster_are_left_out(monkeypatch):
+    names = ("http_proxy", "HTTPS_PROXY", "all_proxy", "KUBERNETES_SERVICE_HOST")
+    for name in names:
+        monkeypatch.setenv(name, "127.0.0.1")
 
-    left = {name.upper() for name in direct_environment()}
-    assert left.isdisjoint({"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"})
+    assert direct_environment().keys().isdisjoint(names)
