@@ -5,8 +5,8 @@ The Pythons of conda-forge and uv are built against an old libc. They lack names
 Python has it, and calls the kernel by number otherwise. Both raise OSError. `make check` bans
 Python's names in all other modules.
 
-Sources: syscall(2), and the kernel's headers unistd.h, fcntl.h, memfd.h, mount.h, prctl.h and
-wait.h.
+Sources: syscall(2), seccomp(2), and the kernel's headers unistd.h, fcntl.h, memfd.h, mount.h,
+prctl.h and wait.h.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import os
 import signal
 import struct
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 MFD_CLOEXEC: Final = 1
@@ -41,6 +41,15 @@ _NUMBERS: Final = {
     "x86_64": {"eventfd2": 290, "memfd_create": 319, **_SHARED_NUMBERS},
     "aarch64": {"eventfd2": 19, "memfd_create": 279, **_SHARED_NUMBERS},
 }
+# BPF instructions, offsets in `seccomp_data`, results of a filter, and arguments of prctl(2) and
+# seccomp(2).
+_INSTRUCTION: Final = struct.Struct("=HBBI")
+_LOAD, _EQUAL, _RETURN = 0x20, 0x15, 0x06
+_NUMBER_AT, _MACHINE_AT = 0, 4
+_ALLOW, _ANSWER_ZERO = 0x7FFF0000, 0x00050000
+_SET_NO_NEW_PRIVILEGES, _SET_FILTER, _KEEP_SPECULATION = 38, 1, 4
+_SECCOMP: Final = {"x86_64": (0xC000003E, 317), "aarch64": (0xC00000B7, 277)}
+"""By machine: its AUDIT_ARCH value, and the number of the system call `seccomp`."""
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
 
@@ -105,6 +114,30 @@ def die_with_parent(number: int = signal.SIGKILL) -> None:
 def adopt_orphans() -> None:
     """Become the parent of descendants whose own parent ends, if the kernel allows."""
     _libc.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def skip(numbers_by_machine: Mapping[str, Sequence[int]]) -> bool:
+    """Let these system calls of this thread succeed without any effect. False = the system refuses.
+
+    Threads and children that are created later inherit the seccomp filter. They can gain no
+    privileges any more: setuid programs run as this user.
+    """
+    if (machine := os.uname().machine) not in _SECCOMP:
+        return False
+    (architecture, seccomp), numbers = _SECCOMP[machine], numbers_by_machine[machine]
+    rules = [
+        (_LOAD, 0, 0, _MACHINE_AT),
+        (_EQUAL, 0, len(numbers) + 1, architecture),
+        (_LOAD, 0, 0, _NUMBER_AT),
+        *((_EQUAL, len(numbers) - place, 0, number) for place, number in enumerate(numbers)),
+        (_RETURN, 0, 0, _ALLOW),
+        (_RETURN, 0, 0, _ANSWER_ZERO),
+    ]
+    code = ctypes.create_string_buffer(b"".join(_INSTRUCTION.pack(*rule) for rule in rules))
+    program = struct.pack("@HP", len(rules), ctypes.addressof(code))
+    if _libc.prctl(_SET_NO_NEW_PRIVILEGES, 1, 0, 0, 0) != 0:
+        return False
+    return bool(_libc.syscall(seccomp, _SET_FILTER, _KEEP_SPECULATION, program) == 0)
 
 
 def unshare(flags: int) -> None:

@@ -1,4 +1,4 @@
-"""A real control plane connects to no other machine, whatever its objects name."""
+"""A real control plane reaches no other machine and deletes no file, whatever its objects name."""
 
 from __future__ import annotations
 
@@ -94,8 +94,16 @@ def objects_of_production() -> list[dict[str, Any]]:
     ]
 
 
+def released_volume(directory: Path) -> dict[str, Any]:
+    spec = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"]}
+    spec |= {"hostPath": {"path": str(directory)}, "persistentVolumeReclaimPolicy": "Delete"}
+    spec |= {"claimRef": {"namespace": "default", "name": "deleted", "uid": "1"}}
+    return document("v1", "PersistentVolume", "released", spec=spec)
+
+
 def test_objects_of_production_reach_only_this_machine(tmp_path: Path) -> None:
-    calls = tmp_path / "calls"
+    calls, mine = tmp_path / "calls", tmp_path / "tmp/mine"
+    mine.mkdir(parents=True)
     with (
         far_machine(calls),
         socket.create_server(("127.0.0.1", 0)) as local,
@@ -112,7 +120,9 @@ def test_objects_of_production_reach_only_this_machine(tmp_path: Path) -> None:
             return kubectl("create", "--raw", path, "-f", "-", given=given)
 
         near = webhook("limitranges", {"url": f"https://localhost:{local.getsockname()[1]}/"})
-        items = document("v1", "List", "", items=[*objects_of_production(), near])
+        items = document(
+            "v1", "List", "", items=[*objects_of_production(), near, released_volume(mine)]
+        )
         assert kubectl("create", "--validate=false", "-f", "-", given=items) == ""
         core, named = "/api/v1/namespaces/default", {"metadata": {"generateName": "a"}}
         pod = {"spec": {"containers": [{"name": "a", "image": "a"}]}}
@@ -128,5 +138,7 @@ def test_objects_of_production_reach_only_this_machine(tmp_path: Path) -> None:
         until(
             lambda: create(f"{core}/limitranges", named) and readable(local.fileno(), timeout_s=0)
         )
+        until(lambda: "NotFound" in kubectl("get", "persistentvolume", "released"))
 
         assert calls.read_text() == "listening\n"
+        assert mine.exists()

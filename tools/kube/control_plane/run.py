@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NoReturn
+from typing import Final, NoReturn
 
+from conclave import syscalls
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import StartFailed
@@ -16,10 +17,15 @@ from conclave.tools.kube.control_plane.address import kubeconfig_here, publish, 
 from conclave.tools.kube.control_plane.arguments import KEEP_HISTORY, NO_COMPACTION, arguments_of
 from conclave.tools.kube.control_plane.egress import direct_environment
 from conclave.tools.kube.control_plane.files import PlaneFiles
-from conclave.tools.kube.control_plane.part import APISERVER, Part
+from conclave.tools.kube.control_plane.part import APISERVER, CONTROLLER_MANAGER, Part
 from conclave.tools.kube.control_plane.plane import running_folders
 from conclave.tools.kube.control_plane.programs import HOW_TO_GET, folders, require
 from conclave.tools.kube.errors import NoControlPlane
+
+DELETIONS: Final = {"x86_64": (84, 87, 263), "aarch64": (35,)}
+"""The numbers of `rmdir`, `unlink` and `unlinkat`. The controller manager deletes the directory of
+a released `hostPath` volume on its own machine, if the path has `/tmp/`. No flag prevents that, and
+it needs to delete nothing else."""
 
 
 def become(
@@ -47,6 +53,8 @@ def become(
     else:
         raise NoControlPlane(cluster)
     arguments = [*arguments_of(part, files, port, status["endpoints"], status["tls"]), *own, *more]
+    if part is CONTROLLER_MANAGER:
+        syscalls.skip(DELETIONS)
     _execute(program, arguments, direct_environment())
 
 
