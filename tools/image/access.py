@@ -13,7 +13,7 @@ from itertools import pairwise
 
 from conclave.tools.image.variables import allows_no_password
 
-OPEN = "--open-to-network"
+OPEN, CLOSED = "--open-to-network", "--no-open-to-network"
 NOTE = """\
 note: without a password, clients outside this container are refused, also at published ports
   next: to let anyone who reaches the ports read and write, add to the container's command:
@@ -25,7 +25,7 @@ note: without a password, clients outside this container are refused, also at pu
 
 def is_open(options: Sequence[str], environment: Mapping[str, str]) -> bool:
     """Return whether `up` with these options serves other machines without a password."""
-    switches = [word for word in options if word in (OPEN, "--no-open-to-network")]
+    switches = [word for word in options if word in (OPEN, CLOSED)]
     return switches[-1] == OPEN if switches else allows_no_password(environment)
 
 

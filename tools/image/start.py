@@ -20,7 +20,11 @@ from pathlib import Path
 from typing import NoReturn
 
 from conclave.tools.image import access, account, container
-from conclave.tools.image.variables import member_variables, protecting_variables
+from conclave.tools.image.variables import (
+    allows_no_password,
+    member_variables,
+    protecting_variables,
+)
 
 COMMON_OPTION = re.compile(r"-[vq]+|--(json|verbose|quiet|cluster=.*|color=.*)")
 MEMBER_FLAGS = ("listen-client-urls", "advertise-client-urls", "config-file")
@@ -82,14 +86,15 @@ def up_arguments(options: Sequence[str], address: str) -> list[str]:
     """Return the arguments of `conclave up` for a container with this address."""
     given = {word.partition("=")[0] for word in options}
     usual = {"--ports": "2379", "--listen": "0.0.0.0", "--advertise": address}  # noqa: S104
-    opening = [access.OPEN] if access.names_address(options) else []
-    is_closed = not access.is_open([*opening, *options], os.environ)
+    is_allowed = access.names_address(options) or allows_no_password(os.environ)
+    choice = access.OPEN if is_allowed else access.CLOSED
+    is_closed = not access.is_open([choice, *options], os.environ)
     if is_closed and "--client-cert-auth" not in given and container.is_rootless():
         # The engine may forward a published port from inside the container, at its own address.
         # A node would take those clients for local ones.
         usual |= {"--listen": "127.0.0.1", "--advertise": "localhost"}
     defaults = [f"{name}={value}" for name, value in usual.items() if name not in given]
-    return ["up", "--attach", *defaults, *opening, *options]
+    return ["up", "--attach", *defaults, choice, *options]
 
 
 def _is_meant_as_member() -> bool:
@@ -121,9 +126,8 @@ def _check_up(*, has_own_place: bool) -> None:
     if not has_own_place and not container.has_cluster() and (volume := _etcd_volume()):
         _refuse(f"`conclave up` would not store its data in the volume at {volume}")
     prefixed = (name for name in os.environ if name.startswith("ETCD_"))
-    if ignored := sorted(
-        {*prefixed, *member_variables(os.environ)} - {"ALLOW_NONE_AUTHENTICATION"}
-    ):
+    of_etcd = {*prefixed, *member_variables(os.environ)}
+    if ignored := sorted(of_etcd - {"ALLOW_NONE_AUTHENTICATION"}):
         sys.stderr.write(f"warning: ignoring environment variables: {', '.join(ignored)}\n")
 
 
