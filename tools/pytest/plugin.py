@@ -98,7 +98,7 @@ def fixtures_in(module: pytest.Module) -> Collection[str]:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """If a test needs a cluster, isolate the run. Also start the fork server, so that it loads
     beside the first tests."""
-    used = {name for item in session.items for name in getattr(item, "fixturenames", ())}
+    used = {name for item in session.items for name in fixtures_of(item)}
     if used.intersection(FIXTURES) and not session.config.option.collectonly:
         from conclave.cluster.client.fork_server import preload
 
@@ -106,9 +106,16 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         preload()
 
 
+def fixtures_of(item: pytest.Item) -> list[str]:
+    """The fixtures of a test, with those that its code names for `getfixturevalue`."""
+    code = getattr(getattr(item, "function", None), "__code__", None)
+    named = [each for each in getattr(code, "co_consts", ()) if each in FIXTURES]
+    return [*getattr(item, "fixturenames", ()), *named]
+
+
 def isolate_run(config: pytest.Config, *, kubernetes: bool = False) -> None:
     """Keep the rest of this run away from the user's clusters. Fixtures call this too, because the
-    collection does not show a `getfixturevalue`."""
+    collection does not show each `getfixturevalue`."""
     from conclave.tools.pytest.isolation import isolate
 
     if ISOLATED.isdisjoint({(config, True), (config, kubernetes)}):

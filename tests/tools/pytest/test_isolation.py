@@ -115,6 +115,15 @@ def test_no_part_of_a_run_reaches_the_users_clusters(
 
 
 @pytest.mark.e2e
+@pytest.mark.long
+def test_fixture_that_a_test_requests_later_counts(home: ConclaveHome, own: socket.socket) -> None:
+    tests = "def test_it(request): request.getfixturevalue('conclave_kube')"
+
+    assert "1 skipped" in run_pytest(home, tests, conftest=CONFTEST)
+    assert not readable(own.fileno(), timeout_s=0)
+
+
+@pytest.mark.e2e
 def test_variables_name_the_cluster_of_the_test(home: ConclaveHome) -> None:
     tests = """
         import os, pytest
