@@ -39,13 +39,14 @@ from conclave.cluster.process.child import wait_exit
 from conclave.cluster.traffic.gate import Gate, Rules
 from conclave.cluster.traffic.relay_connection import End, RelayedConnection
 from conclave.node.access.audience import EVERYONE, Audience
-from conclave.node.api.browser import PageRules
+from conclave.node.api.browser import HINT_OF_CLUSTER, PageRules
 from conclave.node.api.handshake import RefusedClients
 from conclave.node.faults.active import ActiveFaults
 from conclave.node.faults.client_links import ClientLinks, combined
 from conclave.node.faults.schema import CLIENTS, FaultSet, LinkFault
 from conclave.node.faults.service_sockets import is_exiting, state_of
 from conclave.node.metrics.event_log import EventLog
+from conclave.node.options.settings import LOOPBACK
 from conclave.transport.impaired_stream import StreamFaults
 from conclave.transport.impaired_transport import BothWays
 from conclave.transport.local_socket import is_listening
@@ -210,7 +211,7 @@ class Relay:
             partial(faults_of, route.member), named=route.callers == "peers"
         )
         if route.page_origins is not None:
-            connection.check_pages(PageRules(route.page_origins))
+            connection.check_pages(PageRules((LOOPBACK, *route.page_origins), (), HINT_OF_CLUSTER))
         connection.dialler.on_connected = partial(self._on_connected, connection, route)
         connection.dialler.on_closed = partial(self._open.pop, connection, None)
         connection.listener.on_ending = partial(self._check_member, place)

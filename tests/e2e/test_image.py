@@ -282,6 +282,9 @@ def test_data_of_a_real_etcd_stays_as_it_is_and_is_imported_as_the_message_says(
         f"--network=none --volume={saved}:/init-snapshot:ro --env=ETCD_START_FROM_SNAPSHOT=yes "
         "--env=ETCD_INIT_SNAPSHOT_FILENAME=old.db"
     )
+    (saved / "cut.db").write_bytes((saved / "old.db").read_bytes()[:-32])
+    unchecked = podman.run("run", "--rm", *options.replace("old.db", "cut.db").split(), image)
+    assert "has no checksum" in unchecked.stderr
     with podman.running(image=image, options=options) as name:
         until(
             lambda: (

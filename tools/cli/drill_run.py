@@ -239,7 +239,7 @@ def running_cluster(session: Session) -> ClusterClient | None:
             failure.hint = "; or ".join(filter(None, [failure.hint, OWN_HINT]))
             raise failure from error
         return None
-    return client
+    return connect(session, writes=True)
 
 
 def show_plans(session: Session, drills: Sequence[Drill]) -> None:

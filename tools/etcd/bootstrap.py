@@ -128,12 +128,19 @@ def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> 
 
 
 def _digest_of(snapshot: Path) -> str:
-    from conclave.node.storage.restore import digest_of
+    from conclave.node.storage.snapshot_file import SnapshotFile
 
     try:
-        return digest_of(snapshot)
+        file = SnapshotFile.at(snapshot)
     except ConfigError as error:
         raise Refused(str(error), "use another backup") from error
+    if not file.has_checksum:
+        raise Refused(
+            f"{snapshot} has no checksum, so its values cannot be verified",
+            "use a file from snapshot save, or start on the directory that etcdutl snapshot "
+            "restore --skip-hash-check makes of this one",
+        )
+    return file.digest
 
 
 def _prepare_peer_certificates(settings: Settings) -> None:

@@ -450,7 +450,7 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
         if fault not in WEAKNESSES:
             known = ", ".join(WEAKNESSES)
             raise click.BadParameter(f"unknown fault {fault!r}; use {known}", param_hint="--faults")
-    drill_service(session, connect(session), name, chosen, options)
+    drill_service(session, connect(session, writes=True), name, chosen, options)
 
 
 @drill_command.command("replay", short_help="Replay the run recorded in a report.")

@@ -305,7 +305,7 @@ def _restore(subject: Subject) -> Iterator[Step]:
     caught up again, which takes about as long as the time since the snapshot."""
     file = quote(subject.snapshot)
     yield from (Exec(command=f"conclave snapshot save {file}"), subject.fault, subject.fault)
-    yield Exec(command=f"conclave snapshot restore {file} --yes && rm {file}")
+    yield Exec(command=f"conclave snapshot restore {file} --keep-revisions --yes && rm {file}")
     yield from (CONVERGED, subject.fault)
 
 
