@@ -22,7 +22,6 @@ import asyncio
 import re
 from collections.abc import Callable
 from email.parser import BytesHeaderParser
-from email.policy import HTTP
 from functools import partial
 from typing import Final, TypeAlias, cast
 
@@ -38,7 +37,7 @@ UNKNOWN: Final = 0
 END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
 HEAD_BYTES_MAX: Final = 1 << 20
 """As in etcd."""
-_HEADERS: Final = BytesHeaderParser(policy=HTTP)
+_HEADERS: Final = BytesHeaderParser()
 
 
 class RelayedConnection:
@@ -83,7 +82,9 @@ class RelayedConnection:
         protocol, is_whole = protocol_of(bytes(head[:4])), END_OF_HEAD.search(head)
         if protocol == "http1" and (is_whole or len(head) > HEAD_BYTES_MAX):
             fields = head[: is_whole.end() if is_whole else 0].partition(b"\n")[2]
-            headers = {name.lower(): value for name, value in _HEADERS.parsebytes(fields).items()}
+            headers = {
+                name.lower(): str(text) for name, text in _HEADERS.parsebytes(fields).items()
+            }
             if not is_whole:
                 self.dialler.refuse(forbidden("the request's headers are too large\n"))
             elif refusal := rules.refusal(headers, secure=False):
@@ -118,12 +119,14 @@ class End(asyncio.BaseProtocol):
         self.on_connected: Callable[[], object] = lambda: None
         self.on_closed: Callable[[], object] = lambda: None
         self.on_ending: Callable[[], object] = lambda: None
-        """Called before the other end learns that this one sends no more."""
+        """Called before the other end learns that this one sends no more, unless it ended first."""
         self.look = look
         self.data_received: Callable[[bytes], None] = self._take
         """Called by the transport. uvloop reads it in `set_protocol` only."""
         self._other: End | None = None
         self._is_refused = False
+        self._has_ended = False
+        """This side sends no more, and all its data was passed on."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -163,16 +166,20 @@ class End(asyncio.BaseProtocol):
 
     def eof_received(self) -> bool:
         """This side sends no more, but may still receive."""
-        self.on_ending()
+        self._announce_end()
         self.stream.finish(self._pass_eof_on)
         return True
 
     def connection_lost(self, error: Exception | None) -> None:
         """Close the other end, after the data for it."""
         self.transport = None
-        self.on_ending()
+        self._announce_end()
         self.stream.finish(self._close_other)
         self.on_closed()
+
+    def _announce_end(self) -> None:
+        if self._other is None or not self._other._has_ended:
+            self.on_ending()
 
     def close(self) -> None:
         """Close the connection at this end."""
@@ -184,7 +191,11 @@ class End(asyncio.BaseProtocol):
             self._other.transport.write(data)
 
     def _pass_eof_on(self) -> None:
-        if self._other is not None and self._other.transport is not None:
+        self._has_ended = True
+        if self._other is not None and self._other._has_ended:  # no transport closes by itself
+            self._other.close()
+            self.close()
+        elif self._other is not None and self._other.transport is not None:
             self._other.transport.write_eof()
 
     def _close_other(self) -> None:

@@ -125,6 +125,26 @@ def test_bytes_pass_both_ways(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
+def test_sockets_are_closed_when_both_sides_have_ended(tmp_path: Path) -> None:
+    async def run() -> None:
+        async with harness(tmp_path) as on:
+            reader, writer = await on.dial()
+            await exactly(reader, len(HEAD))
+            before = len(os.listdir("/proc/self/fd"))
+
+            for _ in range(20):
+                reader, other = await on.dial()
+                other.write_eof()
+                assert await reader.read() == HEAD
+                other.close()
+
+            await asyncio.sleep(HOLD_S)
+            assert len(os.listdir("/proc/self/fd")) <= before
+            writer.close()
+
+    asyncio.run(run())
+
+
 @pytest.mark.parametrize("to_member", [True, False])
 def test_blocked_link_holds_data_until_it_is_healed(tmp_path: Path, to_member: bool) -> None:
     async def run() -> None:
