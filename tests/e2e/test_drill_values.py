@@ -1,14 +1,15 @@
 """Reports have the values of a cluster only if it was created for the run, or on request."""
 
 import gzip
+import os
 import re
 import shutil
+import sys
 
 import pytest
 
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.conclave_process import ConclaveHome
-from tests.support.control_plane import SEARCH_PATH
 
 pytestmark = pytest.mark.e2e
 
@@ -50,7 +51,8 @@ HIDDEN = r"\(16 bytes, hash \w{8}\)"
 @pytest.fixture(scope="module")
 def home(tmp_path_factory):
     home = ConclaveHome(tmp_path_factory.mktemp("values"))
-    home.environment |= {"PATH": SEARCH_PATH, "GITHUB_STEP_SUMMARY": "out/summary.md"}
+    path = f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
+    home.environment |= {"PATH": path, "GITHUB_STEP_SUMMARY": "out/summary.md"}
     home.done("up", "1", "--ports", "auto")
     for key, value in VALUES.items():
         home.done("kv", "put", key, value)
@@ -84,6 +86,17 @@ def test_report_of_the_running_cluster_has_no_value(home):
     assert "<testsuite" in everything
     assert re.search(f"range traced → {HIDDEN}", everything)
     assert shown_in(everything) == []
+
+
+def test_value_of_the_history_is_hidden(home):
+    home.done("compact")
+    revision = home.document("kv", "put", "changed", old := "Zq81xKpLm93TTa")["header"]["revision"]
+    home.done("kv", "put", "changed", "new")
+
+    everything = drilled(home, f"steps: [exec: conclave kv get changed --rev {revision}; exit 1]")
+
+    assert "(hidden)" in everything
+    assert old not in everything
 
 
 @pytest.mark.long

@@ -6,8 +6,9 @@ read, even without a trace. So the values are read from the cluster, to find the
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Container, Generator, Iterable, Iterator
+from contextlib import closing, suppress
+from itertools import islice
 from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
@@ -17,8 +18,8 @@ from conclave.cluster.host.digest_key import digest_key
 from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import CUT, Record
-from conclave.node.client.etcd_client import ClientError
-from conclave.node.proto import rpc
+from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.proto import kv, rpc
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 from conclave.tools.scenario.secret.fields import Named
 from conclave.tools.scenario.secret.stored import StoredValues
@@ -27,6 +28,7 @@ from conclave.tools.scenario.secret.traced import without_values
 KEYS_MAX: Final = 50_000
 BYTES_MAX: Final = 8 << 20
 PAGE_KEYS: Final = 250
+IDLE_S: Final = 1.0
 
 
 class ClusterValues:
@@ -56,7 +58,7 @@ class ClusterValues:
             self.are_shown &= self._consent.shows_values(self._client, own_restores)
 
     def read(self, own_restores: int = 0) -> None:
-        """Review the decision, and learn the values that the cluster has now."""
+        """Review the decision, and learn the values that the cluster and its history have now."""
         self.review(own_restores)
         with suppress(ClusterError):
             services = service_rows(self._client.status())
@@ -82,19 +84,48 @@ class ClusterValues:
 
 
 def _read(client: ClusterClient) -> Iterator[Named]:
-    """Yield the first keys with their values; none if the cluster is down, or denies access."""
-    start, keys, size = b"\0", 0, 0
+    """Yield keys with their values; none if the cluster is down, or denies access."""
     with (
         suppress(ClusterError, ClientError),
         connect(client.status(), client.token(), CALL_S) as etcd,
     ):
-        while keys < KEYS_MAX and size < BYTES_MAX:
-            page = etcd.range(
-                rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE_KEYS, serializable=True)
-            )
-            for pair in (each for each in page.kvs if not each.key.startswith(LOAD_KEYS)):
-                keys, size = keys + 1, size + len(pair.value)
-                yield pair.key.decode(errors="replace"), pair.value.decode(errors="surrogateescape")
-            if not page.more:
+        yield from _limited(_current(etcd))
+        yield from _limited(_replaced(etcd))
+
+
+def _limited(pairs: Generator[kv.KeyValue, None, None]) -> Iterator[Named]:
+    size = 0
+    with closing(pairs):
+        for pair in islice((it for it in pairs if not it.key.startswith(LOAD_KEYS)), KEYS_MAX):
+            yield pair.key.decode(errors="replace"), pair.value.decode(errors="surrogateescape")
+            if (size := size + len(pair.value)) >= BYTES_MAX:
                 return
-            start = page.kvs[-1].key + b"\0"
+
+
+def _current(etcd: EtcdClient) -> Generator[kv.KeyValue, None, None]:
+    request = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=PAGE_KEYS, serializable=True)
+    while True:
+        page = etcd.range(request)
+        yield from page.kvs
+        if not page.more:
+            return
+        request.key = page.kvs[-1].key + b"\0"
+
+
+def _replaced(etcd: EtcdClient) -> Generator[kv.KeyValue, None, None]:
+    """Yield the values that the latest revisions have overwritten or deleted."""
+    last = etcd.status().header.revision
+    request = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", prev_kv=True, fragment=True)
+    request.start_revision = max(2, last - KEYS_MAX)
+    while request.start_revision <= last:
+        with closing(etcd.watch(request, idle_s=IDLE_S)) as responses:
+            for response in responses:
+                yield from (event.prev_kv for event in response.events)
+                if response.compact_revision:
+                    request.start_revision = response.compact_revision + 1
+                    break
+                reached = response.events[-1].kv.mod_revision if response.events else last
+                if reached >= last and not (response.created or response.fragment):
+                    return
+            else:
+                return
