@@ -6,14 +6,18 @@ this process also refuses to connect to the user's servers.
 
 from __future__ import annotations
 
+import atexit
 import errno
 import os
 import re
+import shutil
 import socket
 import sys
+import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
+from shlex import quote
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -39,6 +43,15 @@ PACKAGES: Final = ("kubernetes.", "kubernetes_asyncio.")
 READ_AT_IMPORT: Final = "KUBE_CONFIG_DEFAULT_LOCATION"
 """Modules of these packages copy KUBECONFIG into this constant when they are imported."""
 LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
+USUAL_PORT: Final = 2379
+"""Where clients without endpoints connect, and where `conclave up` listens."""
+WRAPPER: Final = """#!/bin/sh
+case " $* " in
+*" --endpoints"*) ;;
+*) export ETCDCTL_ENDPOINTS="${{ETCDCTL_ENDPOINTS:-$CONCLAVE_ENDPOINT_URLS}}" ;;
+esac
+exec {etcdctl} "$@"
+"""
 
 
 def hide(patch: pytest.MonkeyPatch, *, kubernetes: bool) -> None:
@@ -51,6 +64,8 @@ def hide(patch: pytest.MonkeyPatch, *, kubernetes: bool) -> None:
 def isolate(patch: pytest.MonkeyPatch, *, kubernetes: bool) -> None:
     """As `hide`, and refuse the connections of existing clients too."""
     refuse_connections(patch, [*own_etcd(), *(own_kubernetes() if kubernetes else ())])
+    if not _is_for_this_run() and ENDPOINTS not in os.environ and _is_used(LOOPBACK[1], USUAL_PORT):
+        wrap_etcdctl(patch)
     hide(patch, kubernetes=kubernetes)
 
 
@@ -67,6 +82,17 @@ def name_etcd(patch: pytest.MonkeyPatch, variables: Mapping[str, str]) -> None:
     for name, value in variables.items():
         if name.startswith(prefixes):
             patch.setenv(name, value)
+
+
+def wrap_etcdctl(patch: pytest.MonkeyPatch) -> None:
+    """Let an `etcdctl` without endpoints use the test's cluster. The variable cannot do that, for
+    the reason that `name_etcd` gives."""
+    if etcdctl := shutil.which("etcdctl"):
+        wrapper = Path(tempfile.mkdtemp(prefix="conclave-etcdctl-"), "etcdctl")
+        atexit.register(shutil.rmtree, wrapper.parent, ignore_errors=True)
+        wrapper.write_text(WRAPPER.format(etcdctl=quote(etcdctl)))
+        wrapper.chmod(0o700)
+        patch.setenv("PATH", str(wrapper.parent), prepend=os.pathsep)
 
 
 def name_kubernetes(patch: pytest.MonkeyPatch, kubeconfig: Path) -> None:
@@ -92,7 +118,8 @@ def reread_kubeconfig() -> None:
 
 def own_etcd() -> list[str]:
     """Return the endpoints of the shell's etcd."""
-    return [] if _is_for_this_run() else os.environ.get(ENDPOINTS, "").split(",")
+    endpoints = os.environ.get(ENDPOINTS) or f"localhost:{USUAL_PORT}"
+    return [] if _is_for_this_run() else endpoints.split(",")
 
 
 def own_kubernetes() -> Iterator[str]:

@@ -17,6 +17,7 @@ import pytest
 from conclave.tools.pytest import isolation
 from conclave.transport.readable import readable
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
+from tests.support.etcd_choice import packaged
 
 CONFTEST = """
     import atexit, os, socket, pytest
@@ -163,6 +164,29 @@ def test_endpoints_stay_unset_for_the_flag_of_etcdctl(monkeypatch: pytest.Monkey
 
     assert "ETCDCTL_ENDPOINTS" not in os.environ
     assert os.environ["CONCLAVE_CLUSTER"] != "mine"
+
+
+def test_etcdctl_without_endpoints_spares_the_etcd_at_its_usual_port(monkeypatch) -> None:
+    monkeypatch.delenv("ETCDCTL_ENDPOINTS", raising=False)
+    monkeypatch.setenv("PATH", str(packaged("etcdctl").parent), prepend=":")
+
+    def reaches(server: socket.socket, *options: str) -> bool:
+        command = ["etcdctl", *options, "--command-timeout=300ms", "put", "k", "v"]
+        subprocess.run(command, capture_output=True, timeout=DEADLINE_S)
+        return bool(readable(server.fileno(), timeout_s=0))
+
+    with (
+        socket.create_server(("127.0.0.1", 0)) as own,
+        socket.create_server(("127.0.0.1", 0)) as it,
+    ):
+        monkeypatch.setattr(isolation, "USUAL_PORT", own.getsockname()[1])
+        isolation.isolate(monkeypatch, kubernetes=False)
+        monkeypatch.setenv("CONCLAVE_ENDPOINT_URLS", f"http://127.0.0.1:{it.getsockname()[1]}")
+
+        with pytest.raises(ConnectionRefusedError, match="your own cluster"):
+            socket.create_connection(own.getsockname())
+        assert reaches(it)
+        assert reaches(own, f"--endpoints=127.0.0.1:{own.getsockname()[1]}")
 
 
 def test_cluster_of_conclave_run_stays_in_reach(monkeypatch: pytest.MonkeyPatch) -> None:
