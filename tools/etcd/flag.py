@@ -34,6 +34,8 @@ INTEGER = re.compile(
     r"[+-]?(0x(_?[0-9a-f])+|0o(_?[0-7])+|0b(_?[01])+|[1-9](_?[0-9])*|(?P<octal>0(_?[0-7])*))",
     re.IGNORECASE,
 )
+SECRET = re.compile("PASS|PWD|SECRET|TOKEN")
+"""Variables of clients whose values the log must not show."""
 
 
 class Kind(Enum):
@@ -247,7 +249,7 @@ def _read_environment(
             )
         if not name or name == "version":
             if variable.startswith(PREFIX):
-                text = f"{variable}={value}"
+                text = f"{variable}={'(hidden)' if SECRET.search(variable) else value}"
                 parsed.warnings.append(
                     ("unrecognized environment variable", {"environment-variable": text})
                 )

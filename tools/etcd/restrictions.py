@@ -31,6 +31,7 @@ OF_PEERS: Final = ("peer-client-cert-auth", "peer-trusted-ca-file", *PEER_RULES)
 SHARED_TLS: Final = ("cipher-suites", "tls-min-version", "tls-max-version")
 """Flags for the TLS of both clients and peers."""
 RESTRICTIONS: Final = (*OF_CLIENTS, *OF_PEERS, *SHARED_TLS, "host-whitelist", "enable-grpc-gateway")
+ROOT_PASSWORD: Final = ("ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE")
 WORDS: Final = re.compile(
     r"allowed|crl|white.?list|cipher|cert.?auth|tls.?(info|min|max)", re.IGNORECASE
 )
@@ -46,10 +47,17 @@ def require_unset(parsed: ParsedFlags, flags: Collection[str], reason: str, hint
 def check_spelling(environment: Mapping[str, str]) -> None:
     """Raises Refused if a variable is a misspelt restriction."""
     known = flags_by_variable(FLAGS)
+    for prefix in (PREFIX, f"{PREFIX}PEER_"):  # etcd 3.3 required certificates with this variable
+        old, new = f"{prefix}CA_FILE", f"{prefix}TRUSTED_CA_FILE"
+        if all(map(environment.get, (old, f"{prefix}CERT_FILE"))) and not environment.get(new):
+            raise unknown(f"unrecognized environment variable {old}", new)
     for variable, value in environment.items():
         if not value or not variable.startswith(PREFIX) or variable in known:
             continue
-        near = meant(variable, list(map(variable_of, RESTRICTIONS)))
+        if variable in ROOT_PASSWORD:
+            hint = "unset it; add the users with etcdctl, and run etcdctl auth enable"
+            raise Refused(f"{variable} works only in conclave's container image", hint)
+        near = meant(variable, [*map(variable_of, RESTRICTIONS), *ROOT_PASSWORD])
         # Clients have variables with shorter names, such as ETCD_HOST.
         if WORDS.search(variable) or (near and not near.startswith(variable)):
             raise unknown(f"unrecognized environment variable {variable}", near)

@@ -118,6 +118,10 @@ def reason_of(
         ("ETCD_CLIENT_CERT_AUHT", "did you mean ETCD_CLIENT_CERT_AUTH?"),
         ("ETCD_PEER_CERT_ALLOWED_CNS", "unrecognized environment variable"),
         ("ETCD_HOST_WHITE_LIST", "did you mean ETCD_HOST_WHITELIST?"),
+        ("ETCD_ROOT_PASSWORD", "works only in conclave's container image"),
+        ("ETCD_ROOT_PASWORD", "did you mean ETCD_ROOT_PASSWORD?"),
+        ("ETCD_PASSWORD", ACCEPTED),
+        ("ETCD_CA_FILE", ACCEPTED),
         ("ETCD_HOST", ACCEPTED),
         ("ETCD_CLIENT_CERT", ACCEPTED),
         ("ETCD_PORT_2379_TCP", ACCEPTED),
@@ -127,6 +131,18 @@ def test_only_a_misspelt_restriction_among_unknown_variables_is_refused(
     variable: str, reason: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
     assert reason in reason_of([], {variable: "true"}, capfd)
+
+
+def test_former_name_of_the_trusted_ca_is_refused(capfd: pytest.CaptureFixture[str]) -> None:
+    variables = {"ETCD_CERT_FILE": "server.crt", "ETCD_CA_FILE": "ca.crt"}
+
+    assert "did you mean ETCD_TRUSTED_CA_FILE?" in reason_of([], variables, capfd)
+
+
+def test_password_of_a_client_is_not_logged() -> None:
+    ((_, facts),) = read([], {"ETCD_PASSWORD": "hunter2"}, FLAGS).warnings
+
+    assert facts == {"environment-variable": "ETCD_PASSWORD=(hidden)"}
 
 
 @pytest.mark.parametrize(
