@@ -12,6 +12,7 @@ The first record also keeps a start from serving the copy that a move has left b
 
 from __future__ import annotations
 
+import filecmp
 import os
 from collections.abc import Mapping
 from contextlib import suppress
@@ -80,6 +81,12 @@ def _write_spare(name: str, document: Mapping[str, object], file: Path) -> None:
         ) from error
 
 
+def older_copy(name: str) -> Path | None:
+    """The default directory, if a move has left the cluster's data there."""
+    usual = data_root() / name
+    return usual if recorded_directory(name) and os.path.exists(usual / "cluster.json") else None
+
+
 def missing_directory(name: str) -> Path | None:
     """The recorded directory of a cluster, if the cluster is not in it."""
     return None if custom_directory(name) else recorded_directory(name)
@@ -89,7 +96,7 @@ def absent_clusters() -> dict[str, Path]:
     """The missing directories that may still exist, by the names of their clusters."""
     names = sorted(file.parent.name for file in data_root().glob("*/elsewhere.json"))
     found = {name: directory for name in names if (directory := missing_directory(name))}
-    return {name: each for name, each in found.items() if not _was_deleted(name, each)}
+    return {name: each for name, each in found.items() if not was_deleted(name, each)}
 
 
 def check_location(name: str, named: Path | None) -> None:
@@ -102,15 +109,21 @@ def check_location(name: str, named: Path | None) -> None:
     if directory is None or (named and os.path.realpath(named) != os.path.realpath(directory)):
         return
     check_no_stores(directory)
-    usual = data_root() / name
-    if os.path.exists(usual / "cluster.json"):
+    if older := older_copy(name):
+        is_deleted = was_deleted(name, directory)
+        first = (
+            f"to delete that too: conclave rm -c {name}"
+            if is_deleted
+            else "mount or restore that directory, then run the command again"
+        )
         raise Conflict(
-            f"cluster {name!r} was last served from {directory}, where its data is missing",
-            hint=f"mount or restore that directory, then run the command again; to go on with the "
-            f"older copy: conclave up -c {name} --data {quote(str(usual))}",
+            f"cluster {name!r} was last served from {directory}, where its data "
+            f"{'was deleted' if is_deleted else 'is missing'}; {older} has an older copy",
+            hint=f"{first}; to go on with the older copy: conclave up -c {name} --data "
+            f"{quote(str(older))}",
             data={"directory": str(directory)},
         )
-    if not (named and _was_deleted(name, directory)):
+    if not (named and was_deleted(name, directory)):
         has_backups = os.path.exists(backups_location_file(name))
         raise Conflict(
             f"the data of cluster {name!r} is missing from {directory}",
@@ -153,18 +166,35 @@ def unused_name() -> str:
 
 def location_warnings(name: str, named: Path) -> list[str]:
     """Warn if a start with this value of `--data` takes the place of another cluster."""
+    last = recorded_directory(name) or data_root() / name
     try:
         owner = read_json(named / "cluster.json")["config"]["name"]
     except (OSError, ValueError, KeyError, TypeError):
-        missing = absent_clusters().get(name)
-        back = f"conclave down -c {name}, then conclave up -c {name} --data DIR"
-        text = f"{name} is a new, empty cluster, and its data is missing from {missing}"
-        return [f"{text}; if that data is in DIR: {back}"] if missing else []
-    text = f"{named} had the data of cluster {owner!r}, and now belongs to {name!r}"
-    return [] if owner == name else [text]
+        back = f"conclave down -c {name}, then conclave up -c {name} --data"
+        if missing := absent_clusters().get(name):
+            text = f"{name} is a new, empty cluster, and its data is missing from {missing}"
+            return [f"{text}; if that data is in DIR: {back} DIR"]
+        text = f"{name} is a new, empty cluster; to return to the previous one: {back}"
+        return [f"{text} {quote(str(last))}"] if custom_directory(name) else []
+    if owner != name:
+        return [f"{named} had the data of cluster {owner!r}, and now belongs to {name!r}"]
+    text = (
+        f"{named} is an older copy of the data in {last}, so it uses revisions again; "
+        "restart the clients that watch"
+    )
+    return [text] if _is_behind(named, last) else []
 
 
-def _was_deleted(name: str, directory: Path) -> bool:
+def _is_behind(copy: Path, last: Path) -> bool:
+    """Whether a cluster has run in `last` since it was copied. Each run adds events."""
+    with suppress(OSError, ValueError, KeyError, TypeError):
+        ids = {str(read_json(each / "cluster.json")["cluster_id"]) for each in (copy, last)}
+        ours, theirs = copy / "events.jsonl", last / "events.jsonl"
+        return len(ids) == 1 and not filecmp.cmp(ours, theirs, shallow=False)
+    return False
+
+
+def was_deleted(name: str, directory: Path) -> bool:
     """Whether the directory's file system is there, and the directory has not been moved."""
     file = location_record(name)
     with suppress(OSError):

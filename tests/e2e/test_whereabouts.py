@@ -196,7 +196,7 @@ def moved_and_changed(home: ConclaveHome) -> tuple[Path, Path]:
     """The old copy and the directory that was served last."""
     old = stopped_with_a_key(home)
     moved = Path(shutil.copytree(old, home.directory / "moved", symlinks=True))
-    home.done("up", "--data", str(moved))
+    assert "older copy" not in home("up", "--data", str(moved)).stderr
     home.done("kv", "put", "key", "newer")
     home.done("down")
     return old, moved
@@ -213,17 +213,37 @@ def test_up_serves_the_data_that_was_served_last(home: ConclaveHome) -> None:
     old, _ = moved_and_changed(home)
 
     assert served(home) == "newer"
-    assert (served(home, "--data", str(old)), served(home)) == ("kept", "kept")
+    assert "is an older copy" in home("up", "--data", str(old)).stderr
+    home.done("down")
+    assert served(home) == "kept"
+
+
+def test_restore_of_the_old_copy_goes_back_with_a_bump(home: ConclaveHome) -> None:
+    old, _ = moved_and_changed(home)
+
+    assert home.document("snapshot", "restore", str(old), "--yes")["bumped_to"] > 3
+    assert served(home) == "kept"
+
+
+def test_new_directory_names_the_previous_one(home: ConclaveHome) -> None:
+    first = stopped_with_a_key(home, "--data", "first")
+
+    said = home("up", "1", "--data", "second", "--ports", "auto").stderr
+
+    assert f"then conclave up -c default --data {first}" in said
 
 
 def test_old_copy_does_not_return_after_a_wipe_of_the_moved_data(home: ConclaveHome) -> None:
     old, _ = moved_and_changed(home)
-    home.done("down", "--wipe", "--yes")
+    assert f"an older copy remains in {old}" in home("down", "--wipe", "--yes").stderr
 
     refused = home("up")
 
     assert refused.returncode == Exit.CONFLICT
     assert f"older copy: conclave up -c default --data {old}" in refused.stderr
+    assert "to delete that too: conclave rm -c default" in refused.stderr
+    home.done("rm", "-c", "default", "--yes")
+    assert (home.document("ls")["clusters"], old.exists()) == ([], False)
 
 
 def test_missing_directory_does_not_become_a_new_cluster(home: ConclaveHome) -> None:

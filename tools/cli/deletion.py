@@ -15,7 +15,7 @@ from conclave.cluster.directories.known_clusters import (
     expect_down,
     is_ephemeral,
 )
-from conclave.cluster.directories.missing import check_location, missing_directory
+from conclave.cluster.directories.missing import check_location, missing_directory, older_copy
 from conclave.cluster.directories.removal import deletable_paths, remove
 from conclave.cluster.model.errors import NotRunning
 from conclave.tools.cli.framework.chosen_cluster import is_guess
@@ -41,6 +41,8 @@ def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
         was_running = _take_down(name, wipe, timeout)
         if wipe:
             wiped.delete(name)
+        if wipe and (older := older_copy(name)):
+            session.warn([f"an older copy remains in {older}; to delete it: conclave rm -c {name}"])
         return was_running
     except (KeyboardInterrupt, Terminated):
         again = f"conclave down{' --wipe' * wipe} -c {name}"

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import os
-
 import click
 
 from conclave.cluster.client.client import known_clusters
 from conclave.cluster.directories import wiped
 from conclave.cluster.directories.known_clusters import describe, is_connected
-from conclave.cluster.directories.missing import missing_directory
+from conclave.cluster.directories.missing import missing_directory, older_copy, was_deleted
 from conclave.cluster.directories.removal import remove_location_file
 from conclave.tools.cli.deletion import (
     FORGOTTEN,
@@ -41,12 +39,18 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
     if not victim and session.cluster is None:
         session.require_settings()  # they may name the cluster
     name = session.chosen = checked_name(victim) if victim else chosen_name(session, wipes=True)
-    if (missing := missing_directory(name)) and describe(name).state != "running":
+    missing = None if describe(name).state == "running" else missing_directory(name)
+    if missing and (older := older_copy(name)) and was_deleted(name, missing):
+        confirm_deletion(session, f"{name} in {older}", yes)
+        remove_location_file(name)
+        missing, yes = None, True
+    if missing:
         confirm(session, f"forget that cluster {name} has its data in {missing}", yes)
+        older = older_copy(name)
         remove_location_file(name)
         document = {"schema": "conclave/rm.v1", "cluster": name, "removed": True}
         lines = [f"{name} removed; nothing in {missing} was deleted"]
-        if os.path.exists((older := describe(name).directory) / "cluster.json"):
+        if older:
             lines.append(f"  its older copy in {older} is the cluster's data again")
         session.done(document, map(printable, lines))
         return
