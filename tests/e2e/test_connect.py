@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from conclave import Cluster
+from conclave import Cluster, DrillCluster
 from conclave.cluster.model.errors import BadRequest
 from tests.support.connected import (
     MAINTAIN,
@@ -58,13 +58,14 @@ def test_observation_writes_nothing_and_sends_few_requests(home, staging):
     assert cluster.history()[-1]["leader"] == staging.leader()
     assert cluster.env()["ETCDCTL_ENDPOINTS"] == ",".join(staging.endpoints)
     assert 'conclave_node_up{node="c"} 1.0' in cluster.metrics()
-    for refused in (cluster.compact, cluster.clear, cluster.disarm, cluster.leader.kill):
+    load = DrillCluster("prod").load
+    for refused in (cluster.compact, cluster.clear, cluster.disarm, cluster.leader.kill, load):
         with pytest.raises(BadRequest, match="is not allowed"):
             refused()
     for write in (lambda: cluster.kv.put("k", "v"), lambda: cluster.kv.delete(prefix="")):
         with pytest.raises(BadRequest, match="is not allowed"):
             write()
-    for line in ("kv put k v", "kv del --prefix / --yes"):
+    for line in ("kv put k v", "kv del / --prefix"):
         assert "--allow-maintenance" in home(*line.split()).stderr
     assert "etcdutl snapshot restore" in home.document("recover", "--yes")["hint"]
     del home.environment["CONCLAVE_CLUSTER"]

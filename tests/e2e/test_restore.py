@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave import BadRequest, Conflict
+from conclave import BadRequest, Conflict, Degraded
 from conclave.cluster.model.recovery import BUMP
 from conclave.cluster.operations.backups.restore import Options, read_source
 from conclave.cluster.operations.keys import timeline_file
@@ -56,7 +56,10 @@ def test_save_takes_the_most_current_node(fresh, file):
     cluster.client.kill(["n2"])
     told = conclave(cluster, "snapshot", "save", file)
     assert "node n2, revision 3, 2 keys" in told.stdout
-    assert "warning: there is no quorum" in told.stderr
+    assert (told.returncode, "warning: there is no quorum" in told.stderr) == (5, True)
+    with pytest.raises(Degraded, match="may lack acknowledged writes") as doubt:
+        cluster.client.save_snapshot(str(file))
+    assert doubt.value.data["keys"] == 2
 
     lose_disks(cluster, "n2")  # the file is now the last copy
     assert saved() == (0, False)

@@ -498,6 +498,9 @@ class Cluster(Nodes):
 
         Returns its `revision`, `keys`, `sha256` and `warnings`. A previous file that it does not
         supersede is kept under another name. With `compress`, the file has gzip's format.
+
+        Raises:
+            Degraded: there is no quorum. The file is written, and `data` has the result.
         """
         return self.client.save_snapshot(_absolute(path), compress=compress)
 

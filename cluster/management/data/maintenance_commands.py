@@ -16,6 +16,7 @@ from conclave.cluster.management import params as api
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import Degraded
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
 
@@ -50,7 +51,14 @@ class MaintenanceCommands:
     async def _save(self, params: api.SaveSnapshot) -> Result:
         order = {"path": params.path, "compress": params.compress, "login": self._requests.login}
         save = partial(self._worker.run, "save", **order)
-        return cast("Result", await self._turns.run("snapshot save", save))
+        saved = cast("Result", await self._turns.run("snapshot save", save))
+        if not saved["quorum"]:
+            raise Degraded(
+                f"{params.path} was saved without a quorum, so it may lack acknowledged writes",
+                hint="conclave health",
+                data=dict(saved),
+            )
+        return saved
 
     async def _check(self, params: api.CheckSnapshot) -> Result:
         check = partial(self._worker.run, "status", path=params.path)

@@ -165,7 +165,7 @@ def add(
     """
     containers = _containers(names, options["run"], options["group"], container, compose)
     keys = _keys(options)
-    client, added = connect(session), list[dict[str, Any]]()
+    client, added = connect(session, writes=True), list[dict[str, Any]]()
     try:
         for name, each in containers.items():
             added.append(client.add_service(declare(name, {**keys, "container": each})))
