@@ -23,8 +23,8 @@ FIRST_SUPPORTED: Final = (3, 5, 0)
 FIRST_SAFE: Final = (3, 5, 6)
 """Before it, a kill can lose writes (up to 3.5.2), or apply them twice during a defragmentation."""
 HINT: Final = (
-    "put etcd 3.5.6 or later on PATH (https://etcd.io/docs/latest/install/), or name its binary: "
-    f"conclave up --etcd PATH, `etcd` under `settings` in a drill file, or {VARIABLE}"
+    "put etcd 3.5.6 or later first on PATH (https://etcd.io/docs/latest/install/), or name its "
+    f"binary: conclave up --etcd PATH, `etcd` under `settings` in a drill file, or {VARIABLE}"
 )
 
 
@@ -65,7 +65,7 @@ def find_etcd(wanted: str) -> Etcd:
     if release.numbers < FIRST_SAFE and not named:
         raise StartFailed(
             f"{path} is etcd {release.text}, which can lose or repeat writes when it is killed",
-            hint=f"{HINT}; a release that you name runs even so",
+            hint=f"{HINT}; a release that you name runs even so; existing data needs 3.5 or 3.6",
         )
     return Etcd(path, release)
 

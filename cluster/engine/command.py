@@ -85,6 +85,8 @@ def chosen_flags(config: ClusterConfig, known: Collection[str]) -> dict[str, str
     """
     chosen = {}
     for name in chosen_limits(config):
+        if name == "cors" and config.relays_clients and not config.tls.on:
+            continue  # the relay checks pages, and etcd's list cannot name those of loopback
         flag = next((f for f in (flag_of(name), f"experimental-{flag_of(name)}") if f in known), "")
         if not flag:
             raise BadRequest(

@@ -117,13 +117,14 @@ def test_tls_without_client_certificates_admits_no_other_account(fresh, engine):
 
 
 def test_real_etcd_refuses_a_foreign_web_page(fresh):
-    cluster = fresh(1, *ENGINES["etcd"])
+    cluster = fresh(1, *ENGINES["etcd"], "--cors=https://app.example")
 
     def put_from(origin):
         url, body = f"http://{cluster.endpoint('n1')}/v3/kv/put", b'{"key":"YQ=="}'
         with urlopen(Request(url, body, {"Origin": origin}), timeout=20) as response:
+            assert response.headers["Access-Control-Allow-Origin"] in ("*", origin)
             return json.load(response)["header"]["revision"]
 
     with pytest.raises(HTTPError, match="403"):
         put_from("https://other.example")
-    assert put_from("http://localhost:3000") == "2"
+    assert (put_from("http://localhost:3000"), put_from("https://app.example")) == ("2", "3")
