@@ -128,7 +128,7 @@ def test_health_names_the_member_with_a_fault(home, staging, role, fault, undo, 
     assert home.document("leader")["name"] != name
     gaps_ms = [each["gap_ms"] for each in Cluster("prod").history()[1:]]
     assert sum(gaps_ms) > 300 if role == "leader" else gaps_ms == []
-    home.done("kv", "put", "key", "value")
+    home.done("kv", "get", "key")
     staging.run(name, undo)
     home.done("wait", "healthy")
 

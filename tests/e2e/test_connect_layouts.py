@@ -163,7 +163,7 @@ def test_peers_report_on_members_behind_one_endpoint(tmp_path, entrance):
         names = {"leader": [leader], "follower": [follower], "balancer": staging.names}[entrance]
         with Tunnel(*(address(staging, name) for name in names)) as tunnel:
             assert home.document("health", "--endpoints", tunnel.endpoint)["state"] == "healthy"
-            home.done("connect", "prod", "--endpoints", tunnel.endpoint)
+            home.done("connect", "prod", "--endpoints", tunnel.endpoint, "--allow-maintenance")
 
             assert await_health(home, "healthy")["may_fail"] == 1
             assert Cluster("prod").endpoints == [tunnel.endpoint]

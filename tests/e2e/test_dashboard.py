@@ -277,7 +277,7 @@ def test_watch_of_a_prefix_marks_a_restore_and_a_compaction_and_goes_on(
         put(cluster, b"a/k", b"undone")
         expect(changes).to_contain_text("a/k undone")
 
-        cluster.client.restore("empty")
+        cluster.client.restore("empty", keep_revisions=True)
         for _ in range(3):
             put(cluster, b"other", b"")
         expect(changes).to_contain_text("restored or replaced")

@@ -153,16 +153,17 @@ def test_connected_cluster_follows_a_renewal_and_skips_a_small_gain(tmp_path):
 
 
 @pytest.mark.long
-def test_backup_that_cannot_be_written_becomes_a_warning(tmp_path):
+def test_backup_that_cannot_be_written_degrades_the_cluster(tmp_path):
     with at_home(tmp_path) as home:
         directory = tmp_path / "backups"
         home.done("up", "1", "--ports=auto", "--backup-every=2s", f"--backup-to={directory}")
         cluster = Cluster()
         until(cluster.snapshots)
-        assert not warnings(cluster.health(), "backup-overdue")
+        assert not cluster.health()["reasons"]
 
         shutil.rmtree(directory)
         directory.write_text("a file is in the way")
         cluster.kv.put("key", "value")
 
-        assert str(directory) in await_warning(cluster, "backup-overdue")["text"]
+        (reason,) = until(lambda: cluster.health()["reasons"])
+        assert (reason["code"], str(directory) in reason["text"]) == ("backup-overdue", True)

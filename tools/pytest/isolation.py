@@ -6,18 +6,15 @@ this process also refuses to connect to the user's servers.
 
 from __future__ import annotations
 
-import atexit
 import errno
 import os
 import re
 import shutil
 import socket
 import sys
-import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from shlex import quote
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -45,13 +42,7 @@ READ_AT_IMPORT: Final = "KUBE_CONFIG_DEFAULT_LOCATION"
 LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 USUAL_PORT: Final = 2379
 """Where clients without endpoints connect, and where `conclave up` listens."""
-WRAPPER: Final = """#!/bin/sh
-case " $* " in
-*" --endpoints"*) ;;
-*) export ETCDCTL_ENDPOINTS="${{ETCDCTL_ENDPOINTS:-$CONCLAVE_ENDPOINT_URLS}}" ;;
-esac
-exec {etcdctl} "$@"
-"""
+WRAPPER: Final = Path(__file__).with_name("bin") / "etcdctl"
 
 
 def hide(patch: pytest.MonkeyPatch, *, kubernetes: bool) -> None:
@@ -87,12 +78,9 @@ def name_etcd(patch: pytest.MonkeyPatch, variables: Mapping[str, str]) -> None:
 def wrap_etcdctl(patch: pytest.MonkeyPatch) -> None:
     """Let an `etcdctl` without endpoints use the test's cluster. The variable cannot do that, for
     the reason that `name_etcd` gives."""
-    if etcdctl := shutil.which("etcdctl"):
-        wrapper = Path(tempfile.mkdtemp(prefix="conclave-etcdctl-"), "etcdctl")
-        atexit.register(shutil.rmtree, wrapper.parent, ignore_errors=True)
-        wrapper.write_text(WRAPPER.format(etcdctl=quote(etcdctl)))
-        wrapper.chmod(0o700)
-        patch.setenv("PATH", str(wrapper.parent), prepend=os.pathsep)
+    if (etcdctl := shutil.which("etcdctl")) and not os.path.samefile(etcdctl, WRAPPER):
+        patch.setenv("CONCLAVE_REAL_ETCDCTL", etcdctl)
+        patch.setenv("PATH", str(WRAPPER.parent), prepend=os.pathsep)
 
 
 def name_kubernetes(patch: pytest.MonkeyPatch, kubeconfig: Path) -> None:
