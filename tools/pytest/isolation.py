@@ -20,7 +20,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from conclave.cluster.directories.known_clusters import TEMPORARY_NAME
+from conclave.cluster.directories.known_clusters import TEMPORARY_NAME, is_temporary, known_clusters
+from conclave.cluster.directories.own_endpoints import is_own_endpoint
 from conclave.cluster.settings.kubeconfig import clusters_in, parse_kubeconfig
 from conclave.cluster.settings.variables import (
     CREDENTIALS,
@@ -132,7 +133,7 @@ def refuse_connections(patch: pytest.MonkeyPatch, servers: Iterable[str]) -> Non
 
     def check(host: object, port: object) -> None:
         name = host.decode() if isinstance(host, bytes) else str(host)
-        if (name.lower(), str(port)) in refused:
+        if (name.lower(), str(port)) in refused and not _is_of_a_test(f"{name}:{port}"):
             raise ConnectionRefusedError(
                 errno.ECONNREFUSED,
                 f"{name}:{port} is your own cluster, and this pytest run uses conclave's fixtures; "
@@ -150,6 +151,12 @@ def refuse_connections(patch: pytest.MonkeyPatch, servers: Iterable[str]) -> Non
 
     patch.setattr(socket.socket, "connect", checked_connect)
     patch.setattr(socket, "getaddrinfo", checked_look_up)
+
+
+def _is_of_a_test(endpoint: str) -> bool:
+    """Whether a temporary cluster has taken over a port that was in use when the run began."""
+    running = (each for each in known_clusters() if each.state == "running" and is_temporary(each))
+    return any(is_own_endpoint(endpoint, each.directory) for each in running)
 
 
 def _addresses(server: str) -> list[tuple[str, str]]:

@@ -15,9 +15,12 @@ from textwrap import dedent
 import pytest
 
 from conclave.tools.pytest import isolation
+from conclave.tools.pytest.clusters import new_cluster
 from conclave.transport.readable import readable
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
 from tests.support.etcd_choice import packaged
+from tests.support.home import at_home
+from tests.support.ports import free_block
 
 CONFTEST = """
     import atexit, os, socket, pytest
@@ -214,6 +217,16 @@ def test_name_of_an_own_server_is_not_looked_up(monkeypatch: pytest.MonkeyPatch)
 
     with pytest.raises(ConnectionRefusedError, match="your own"):
         socket.getaddrinfo("own.invalid", 443)
+
+
+@pytest.mark.e2e
+def test_port_that_a_temporary_cluster_takes_over_may_be_used(monkeypatch, tmp_path) -> None:
+    with socket.create_server(("127.0.0.1", port := free_block(1))):
+        isolation.refuse_connections(monkeypatch, [f"localhost:{port}"])
+
+    with at_home(tmp_path), new_cluster({"nodes": 1, "port_base": port}) as cluster:
+        assert cluster.endpoints == [f"127.0.0.1:{port}"]
+        socket.create_connection(("localhost", port)).close()
 
 
 def test_free_port_of_a_stopped_cluster_may_be_used(monkeypatch: pytest.MonkeyPatch) -> None:
