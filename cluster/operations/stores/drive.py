@@ -22,7 +22,7 @@ from conclave.cluster.directories.lock import claim
 from conclave.cluster.directories.missing import check_location, check_no_stores, unused_name
 from conclave.cluster.directories.removal import is_half_wiped
 from conclave.cluster.host.places import read_json
-from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
+from conclave.cluster.model.errors import ClusterError, Conflict, Held, NotRunning
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
 from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.stores.prepare import (
@@ -64,6 +64,12 @@ class Driver:
         Raises:
             NotRunning: it neither runs nor has data.
         """
+        try:
+            return self._site()
+        except Held:  # the supervisor of an interrupted command may have been starting
+            return self._site()
+
+    def _site(self) -> Site:
         try:
             status = self._client.status()
         except NotRunning:
