@@ -33,8 +33,7 @@ class Keyspace:
     Args:
         endpoint: the member to use now; "" = none serves.
         tls: the TLS context for https:// endpoints.
-        token: the supervisor's token; "" = members do not use one. A running supervisor of 0.7.0
-            passes it as a string.
+        token: the supervisor's token; "" = members do not use one.
         read_only: the keys belong to others, as those of a target do.
     """
 
@@ -42,13 +41,13 @@ class Keyspace:
         self,
         endpoint: Callable[[], str],
         tls: Callable[[], ssl.SSLContext | None],
-        token: Callable[[], str] | str,
+        token: Callable[[], str],
         read_only: bool = False,
     ) -> None:
         self._read_only = read_only
         self._endpoint = endpoint
         self._tls = tls
-        self._token: Callable[[], str] = (lambda: token) if isinstance(token, str) else token
+        self._token = token
         self._tasks: set[asyncio.Task[None]] = set()
 
     def handle(self, request: Request, response: Responder) -> None:

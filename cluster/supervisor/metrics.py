@@ -10,7 +10,7 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, get_args
+from typing import get_args
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import (
@@ -22,6 +22,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from conclave.cluster.model.document import (
+    BackupsDocument,
     FaultKind,
     HealthDocument,
     HealthState,
@@ -32,10 +33,6 @@ from conclave.cluster.model.document import (
 from conclave.cluster.supervisor.health import STILL_SERVING
 from conclave.cluster.supervisor.status import STATE_WORDS
 from conclave.transport.mesh.traffic import Via
-
-if TYPE_CHECKING:
-    # A running supervisor of 0.7.0 imports this file late, and its documents lack this name.
-    from conclave.cluster.model.document import BackupsDocument
 
 NODE_GAUGES: Mapping[str, tuple[str, str, float]] = {
     "uptime_ms": ("conclave_node_uptime_seconds", "Time since the process started.", 1e-3),
