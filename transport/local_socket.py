@@ -48,6 +48,7 @@ RESPONSE_BYTES_MAX: Final = 400
 """The attributes after inet_diag_msg are not needed, and may be cut off."""
 SHORTAGES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS)
 ALL_USER_IDS: Final = ["0", "0", str((1 << 32) - 1)]
+OVERFLOW_USER_ID: Final = Path("/proc/sys/kernel/overflowuid")
 SocketName: TypeAlias = tuple[Any, ...]
 
 
@@ -146,8 +147,15 @@ def why_accounts_are_unknown() -> str:
     """
     if not kernel_answers():
         return "this kernel or sandbox has no sock_diag"
-    with suppress(FileNotFoundError):  # a kernel without user namespaces
-        is_partial = Path("/proc/self/uid_map").read_text().split() != ALL_USER_IDS
-        if is_partial and os.geteuid() == int(Path("/proc/sys/kernel/overflowuid").read_text()):
+    with suppress(FileNotFoundError):  # a sandbox may hide /proc/sys
+        if has_user_namespace() and os.geteuid() == int(OVERFLOW_USER_ID.read_text()):
             return "all accounts have the same ID in this user namespace"
     return ""
+
+
+def has_user_namespace() -> bool:
+    """Whether this process sees only some of the machine's accounts, as in a rootless container."""
+    try:
+        return Path("/proc/self/uid_map").read_text().split() != ALL_USER_IDS
+    except FileNotFoundError:  # the kernel has no user namespaces
+        return False

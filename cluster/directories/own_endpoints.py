@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,10 +20,7 @@ def is_own_endpoint(endpoint: str, data: Path) -> bool:
 
 
 def _is_local_address(host: str) -> bool:
-    """Only an address of this machine can be bound."""
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    with suppress(OSError), socket.socket(family) as probe:
-        socket.inet_pton(family, host)
-        probe.bind((host, 0))
-        return True
-    return False
+    from conclave.transport.mesh.route import is_own_address  # the usual hosts need no lookup
+    from conclave.transport.tcp_socket import ANY_ADDRESS
+
+    return host in ANY_ADDRESS or is_own_address(host)

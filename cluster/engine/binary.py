@@ -118,12 +118,16 @@ def release_of(binary: str) -> Release:
     raise StartFailed(f"{binary} is not an etcd", hint=HINT)
 
 
+def etcd_environment() -> dict[str, str]:
+    """The environment without the user's ETCD_… variables, which are for another etcd. They would
+    contradict the flags, and an invalid one stops even `--version`."""
+    return {name: text for name, text in os.environ.items() if not name.startswith("ETCD_")}
+
+
 def _output(binary: str, option: str) -> str:
-    # etcd refuses to run if one of the user's variables is invalid.
-    kept = {name: text for name, text in os.environ.items() if not name.startswith("ETCD_")}
     try:
         ran = subprocess.run(
-            [binary, option], capture_output=True, timeout=10.0, check=True, env=kept
+            [binary, option], capture_output=True, timeout=10.0, check=True, env=etcd_environment()
         )
     except (OSError, subprocess.SubprocessError) as error:
         raise StartFailed(f"{binary} {option}: {error}", hint=HINT) from error

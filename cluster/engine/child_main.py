@@ -19,6 +19,7 @@ from typing import NoReturn, TypeAlias
 import msgspec
 
 from conclave import syscalls
+from conclave.cluster.engine.binary import etcd_environment
 from conclave.cluster.process.child_main import CRASHED, Descriptor, exit_code_after, leave_parents
 from conclave.transport.tls import ClientFiles
 
@@ -93,6 +94,4 @@ def _exec_etcd(order: MemberOrder) -> NoReturn:
         os._exit(CRASHED)  # the zygote had already ended
     os.chdir(order.directory)
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
-    # The user's ETCD_… variables are for another etcd and would contradict the flags.
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
-    os.execve(order.command[0], order.command, kept)  # noqa: S606
+    os.execve(order.command[0], order.command, etcd_environment())  # noqa: S606

@@ -31,7 +31,7 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, 
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import START_TIMEOUT_MS
 from conclave.cluster.supervisor.catching_up import reporting
-from conclave.cluster.supervisor.health import of_members
+from conclave.cluster.supervisor.health import obstacles
 from conclave.cluster.supervisor.table import Node
 
 
@@ -198,7 +198,7 @@ class Rolling:
             await self.until(lambda: spared() or hopeless(), patience_ms, "health")
         self._check_caller()
         if not spared():
-            reasons = [e for e in of_members(supervisor.health.look()) if e["code"] != "unfinished"]
+            reasons = obstacles(supervisor.health.look())
             causes = "; ".join(each["text"] for each in reasons if each["member"] != node.name)
             raise Unsafe(
                 f"not {self._done}, because quorum would be lost: "

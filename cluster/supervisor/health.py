@@ -198,6 +198,11 @@ def of_members(health: HealthDocument) -> list[HealthReason]:
     return [each for each in health["reasons"] if each["code"] != "backup-overdue"]
 
 
+def obstacles(health: HealthDocument) -> list[HealthReason]:
+    """The reasons that hold up an operation. That it is unfinished is not one of them."""
+    return [each for each in of_members(health) if each["code"] != "unfinished"]
+
+
 def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
     if (backups := cluster.backups) is None or not backups["overdue"]:
         return

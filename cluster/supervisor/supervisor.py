@@ -37,7 +37,7 @@ from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.exit_cause import NOTHING, cause_of
-from conclave.cluster.supervisor.health import of_members
+from conclave.cluster.supervisor.health import obstacles
 from conclave.cluster.supervisor.health_monitor import HealthMonitor
 from conclave.cluster.supervisor.memory import MemoryKills
 from conclave.cluster.supervisor.readiness import Probe, Readiness
@@ -228,8 +228,7 @@ class Supervisor(Processes[Node]):
 
     def with_obstacles(self, message: str) -> str:
         """Add the likely causes to the message of a timeout."""
-        reasons = of_members(self.health.look())
-        return "; ".join([message, *(r["text"] for r in reasons if r["code"] != "unfinished")])
+        return "; ".join([message, *(each["text"] for each in obstacles(self.health.look()))])
 
     async def _until_started(self, process: Node, started: Callable[[], bool], what: str) -> None:
         # A real etcd serves only with a quorum, so it may wait for the work of the others.

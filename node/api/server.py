@@ -504,7 +504,7 @@ class SniffProtocol(asyncio.Protocol):
         protocol = protocol_of(self._first)
         if protocol == "tls":
             self._port.attach_tls(self._transport, self._first, self._listener)
-        elif self._listener is not None and protocol == self._listener.refused_protocol:
+        elif protocol == self._listener.refused_protocol:
             self._transport.close()
         elif protocol != "unknown-yet":
             self._port.attach_protocol(self._transport, self._first, http2=protocol == "http2")

@@ -59,14 +59,6 @@ def own_address() -> str:
     return f"[{address}]" if ":" in address else address
 
 
-def is_rootless() -> bool:
-    """Return whether the container has a user namespace. Source: user_namespaces(7)."""
-    try:
-        return Path("/proc/self/uid_map").read_text().split() != ["0", "0", str(2**32 - 1)]
-    except FileNotFoundError:  # the kernel has no user namespaces
-        return False
-
-
 def private_folder() -> Path:
     """Return the folder for the member's private socket and its list of URLs.
 

@@ -25,6 +25,7 @@ from conclave.tools.image.variables import (
     member_variables,
     protecting_variables,
 )
+from conclave.transport.local_socket import has_user_namespace
 
 COMMON_OPTION = re.compile(r"-[vq]+|--(json|verbose|quiet|cluster=.*|color=.*)")
 MEMBER_FLAGS = ("listen-client-urls", "advertise-client-urls", "config-file")
@@ -89,7 +90,7 @@ def up_arguments(options: Sequence[str], address: str) -> list[str]:
     is_allowed = access.names_address(options) or allows_no_password(os.environ)
     choice = access.OPEN if is_allowed else access.CLOSED
     is_closed = not access.is_open([choice, *options], os.environ)
-    if is_closed and "--client-cert-auth" not in given and container.is_rootless():
+    if is_closed and "--client-cert-auth" not in given and has_user_namespace():
         # The engine may forward a published port from inside the container, at its own address.
         # A node would take those clients for local ones.
         usual |= {"--listen": "127.0.0.1", "--advertise": "localhost"}

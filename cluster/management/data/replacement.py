@@ -28,7 +28,7 @@ from conclave.cluster.operations.stores.next_step import Actual, Step, next_step
 from conclave.cluster.operations.stores.rescue import rescue
 from conclave.cluster.operations.turns import Turns, Unfinished
 from conclave.cluster.settings.config import ClusterPaths
-from conclave.cluster.supervisor.health import of_members
+from conclave.cluster.supervisor.health import obstacles
 from conclave.progress import report
 
 START_MS: Final = 300_000
@@ -207,9 +207,7 @@ class Replacement:
         supervisor, nodes = self._supervisor, self._supervisor.nodes
 
         def is_healthy() -> bool:
-            return all(
-                each["code"] == "unfinished" for each in of_members(supervisor.health.look())
-            )
+            return not obstacles(supervisor.health.look())
 
         if not list(supervisor.faults):
             with suppress(WaitTimeout):

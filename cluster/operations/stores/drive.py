@@ -113,7 +113,7 @@ class Driver:
     def examine(self) -> tuple[Site, Survey]:
         """Read the stores. A restore that follows at once does not read them again."""
         site = self.site()
-        check_can_install(site)
+        _check_can_install(site)
         if intent.pending(site.paths) is not None:  # its stores are being moved
             return site, Survey(cluster=site.config.name, nodes=())
         with site.explaining():
@@ -129,7 +129,7 @@ class Driver:
             _, site, found = recent
         else:
             site, found = self.site(), None
-            check_can_install(site)
+            _check_can_install(site)
         if _is_unfinished(site):
             earlier = self._complete(site)
             if _is_same(earlier, source, bump):
@@ -175,7 +175,7 @@ def _is_unfinished(site: Site) -> bool:
     return committed is not None and committed.result is not None
 
 
-def check_can_install(site: Site) -> None:
+def _check_can_install(site: Site) -> None:
     """Check that a running supervisor's nodes can open the stores that this process builds.
 
     Raises:
@@ -202,5 +202,6 @@ def _restart_error(site: Site) -> ClusterError:
 def _is_same(earlier: Replaced, source: Source, bump: Bump) -> bool:
     """Whether an operation has done what this restore would do."""
     jump = (earlier["bumped_to"] or earlier["revision"]) - earlier["revision"]
-    same_jump = jump >= (1 if bump == "auto" else bump) if bump else jump == 0
+    jump_min = 1 if bump == "auto" else bump
+    same_jump = jump >= jump_min if jump_min else jump == 0
     return earlier["sha256"] == source.summary.sha256 and same_jump

@@ -88,6 +88,8 @@ def test_write_does_not_guess_beside_a_stopped_default(
         ("127.0.0.1:2379", True),
         ("http://localhost:22379/", True),
         ("https://etcd.example:2379,127.0.0.1:2379", True),
+        ("0.0.0.0:2379", True),
+        ("127.0.0.2:2379", True),
         ("127.0.0.1:2479", False),
         ("https://etcd.example:2379", False),
         ("192.0.2.1:2379", False),
