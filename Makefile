@@ -180,8 +180,9 @@ fuzz: .venv/installed
 
 MEASURE = $(MODULE) conclave.tools.bench.interpreter
 BENCH_HEAVY = $(MEASURE) tests.bench.heavy_requests $(ETCD:%=--etcd %)
-BENCH_SIZE = $(MEASURE) tests.bench.data_size \
-	$(ETCD:%=--etcd %) $(BENCHMARK:%=--benchmark %) $(KEYS:%=--keys %)
+SIZE_OPTIONS = $(ETCD:%=--etcd %) $(BENCHMARK:%=--benchmark %) $(KEYS:%=--keys %)
+BENCH_SIZE = $(MEASURE) tests.bench.whole_store $(SIZE_OPTIONS) && \
+	$(MEASURE) tests.bench.data_size $(SIZE_OPTIONS)
 BENCH_COMMANDS = $(MODULE) tests.bench.commands $(BASELINE:%=--baseline %)
 BENCH_PROXY = $(MEASURE) conclave.tools.bench.proxy $(MINUTES:%=--minutes %)
 BENCH_EXPLORE = $(MEASURE) conclave.tools.bench.explore

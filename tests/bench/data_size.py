@@ -51,6 +51,9 @@ class Ours(ConclaveSide):
     def save_to(self, file):
         self.conclave("snapshot", "save", file)
 
+    def inspect(self, file):
+        self.conclave("snapshot", "status", file)
+
     def restore_from(self, file):
         self.conclave("snapshot", "restore", file, "--yes")
 
@@ -81,6 +84,9 @@ class Theirs(EtcdSide):
 
     def save_to(self, file):
         self.etcdctl(0, "snapshot", "save", file)
+
+    def inspect(self, file):
+        run(self._etcdctl.with_name("etcdutl"), "snapshot", "status", file)
 
     def restore_from(self, file):
         self._cluster.restore(file)
@@ -199,29 +205,35 @@ def measure(side, keys, benchmark):
     return results
 
 
-def main():
+def compare(description, measure, *, keys, rounds):
+    """Run `measure` on both sides in alternating rounds. Returns 1 if conclave had an election."""
     parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        description=description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--keys", type=int, action="append")
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=rounds)
     parser.add_argument("--etcd", action="append", default=[], help="etcd, beside its tools")
     parser.add_argument("--benchmark", help="by default, the one beside etcd")
     chosen = parser.parse_args()
     binary, version = newest_etcd(chosen.etcd)
     benchmark = chosen.benchmark or shutil.which("benchmark", path=Path(binary).parent)
-    for keys in chosen.keys or [300_000]:
-        rounds = [
-            [measure(side, keys, benchmark) for side in (Ours(), Theirs(binary))]
+    elections = 0
+    for size in chosen.keys or [keys]:
+        pairs = [
+            [measure(side, size, benchmark) for side in (Ours(), Theirs(binary))]
             for _ in range(chosen.rounds)
         ]
         rows = [
-            paired_row(*row, [(ours[row], theirs[row]) for ours, theirs in rounds])
-            for row in rounds[0][0]
+            paired_row(*row, [(ours[row], theirs[row]) for ours, theirs in pairs])
+            for row in pairs[0][0]
         ]
-        print(f"{keys:,} keys, etcd {version}, loads by {benchmark or 'the own client'}")
+        print(f"{size:,} keys, etcd {version}, loads by {benchmark or 'the own client'}")
         print(rendered(rows), flush=True)
+        elections += sum(ours["elections", ""] for ours, _ in pairs)
+    if elections:
+        print("bench: conclave had an election", file=sys.stderr)
+    return int(bool(elections))
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(compare(__doc__, measure, keys=300_000, rounds=3))
