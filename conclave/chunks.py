@@ -1,12 +1,12 @@
 """Cuts a scan into chunks, the unit of all work on a whole store.
 
 A Python call for each record costs several times as much as reading the record. A chunk is handled
-by `map`, `join` and one checksum, which loop in C. It is limited in records and in bytes, because
-large values may follow small ones.
+by a comprehension or `map`, one `join` and one checksum. It is limited in records and in bytes,
+because large values may follow small ones.
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import accumulate, islice, takewhile, tee
+from itertools import islice
 from operator import itemgetter
 from typing import Final
 
@@ -27,10 +27,18 @@ def take_chunk(
     bytes_max: int = CHUNK_BYTES,
 ) -> Chunk:
     """Read the next records. The last one is that whose value fills the chunk. [] = the end."""
-    taken, measured = tee(islice(records, records_max))
-    sizes = accumulate(map(len, map(value_of, measured)), initial=0)
-    # `zip` asks for room before it takes a record, so none is lost between two chunks.
-    return list(map(value_of, zip(takewhile(bytes_max.__gt__, sizes), taken, strict=False)))
+    chunk = []
+    for record in islice(records, records_max):
+        chunk.append(record)
+        bytes_max -= len(record[1])
+        if bytes_max <= 0:
+            break
+    return chunk
+
+
+def is_full(chunk: Chunk, records_max: int = CHUNK_RECORDS) -> bool:
+    """Whether a limit has ended the chunk. If not, its scan has no further records."""
+    return len(chunk) == records_max or sum(map(len, map(value_of, chunk))) >= CHUNK_BYTES
 
 
 def chunks(

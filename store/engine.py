@@ -13,6 +13,8 @@ Threads: one thread writes, any thread reads. Call `close` after all of them hav
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol, Self
 
+from conclave.chunks import Chunk
+
 Operation = tuple[bytes, bytes | None]
 """Key (not empty) and new value. None deletes the key, which does not have to exist."""
 Ranges = Sequence[tuple[bytes, bytes]]
@@ -28,12 +30,20 @@ class Reader(Protocol):
         """Records with `lo <= key < hi` in key order, or in reverse order.
 
         The iterator shows the records as of the call to `scan`, even if they change meanwhile. An
-        empty `hi` means "to the end".
+        empty `hi` means "to the end". Like a snapshot, an unfinished scan uses disk space.
         """
 
 
+class ChunkReader(Reader, Protocol):
+    """Read access for work on many records."""
+
+    def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
+        """The records of `scan`, in chunks. Faster than cutting a scan."""
+
+
 class EngineSnapshot(Reader, Protocol):
-    """The engine's content at one instant. Uses disk space until it is closed."""
+    """The engine's content at one instant. Until it is closed, the records that are deleted or
+    overwritten afterwards keep their disk space."""
 
     def close(self) -> None:
         """Release the snapshot. It cannot be read afterwards."""
@@ -50,7 +60,7 @@ class Engine(Reader, Protocol):
     def failures(self) -> tuple[type[Exception], ...]:
         """Exceptions of reads and writes that are caused by the disk, not by the caller."""
 
-    def prefixed(self, prefix: bytes) -> Reader:
+    def prefixed(self, prefix: bytes) -> ChunkReader:
         """The records whose keys begin with `prefix`, without the prefix. As fast as the engine
         itself.
 
@@ -91,7 +101,8 @@ class Engine(Reader, Protocol):
         """
 
     def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = (), *, thorough: bool = True) -> None:
-        """Free the space of all deleted or overwritten records in `[lo, hi)`.
+        """Free the space of all deleted or overwritten records in `[lo, hi)`. The disk has that
+        space when the call returns.
 
         Blocks the caller, but not other threads. Any thread may call it, one at a time. `lo` and
         `hi` are not empty. No record has a key up to and including `lo`, or the key just below
@@ -103,6 +114,7 @@ class Engine(Reader, Protocol):
 
         Raises:
             NoRoom: as `compact`.
+            StillRead: a snapshot or a scan from before the call has not ended in time.
         """
 
     def close(self) -> None:

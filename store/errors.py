@@ -1,7 +1,7 @@
 """The errors of the store.
 
 - `StoreError` at start: this member does not serve.
-- `store.room.NoRoom`: a compaction was not begun or not completed, and the member continues.
+- `NotFreed`: a compaction was not begun or not completed, and the member continues.
 - `QueueFull`: the writer is behind, the caller tries again later.
 - `InvariantViolated`: a bug. The state of the process cannot be trusted, so only the `__main__`
   module catches it.
@@ -31,6 +31,17 @@ def check(condition: bool, message: str, *facts: object) -> None:
 
 class StoreError(Exception):
     """Base class of the errors that the disk or the operator can cause."""
+
+
+class NotFreed(StoreError):
+    """A compaction has not freed the space of deleted records. The database is intact."""
+
+
+class StillRead(NotFreed):
+    """A snapshot or a scan is older than the deletions."""
+
+    def __init__(self) -> None:
+        super().__init__("a transfer of a snapshot, or another long read, still needs the old data")
 
 
 class Damaged(StoreError):

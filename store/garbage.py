@@ -8,10 +8,11 @@ Source: LevelDB doc/table_format.md, table/block_builder.cc, table/filter_block.
 """
 
 import time
-from collections.abc import Iterable, Iterator
+from itertools import chain
 from os.path import commonprefix
 from typing import Final
 
+from conclave.chunks import Chunk, chunks
 from conclave.store.engine import Engine, Ranges
 
 GARBAGE_FRACTION_MAX: Final = 0.05
@@ -31,8 +32,9 @@ _GRACE_SECONDS: Final = 0.25
 def worth_rewriting(engine: Engine, parts: Ranges, block_bytes: int) -> Ranges:
     """Return the parts that have garbage, with neighbours joined. Recent writes must be in tables.
 
-    Reading needs the interpreter lock, so it is slow in a busy member. It ends when it has taken as
-    long as a rewrite, and the remaining parts are returned unread.
+    A part is read until it has shown enough garbage. Reading needs the interpreter lock, so it is
+    slow in a busy member. It ends when it has taken as long as a rewrite, and the remaining parts
+    are returned unread.
     """
     deadline = time.monotonic() + _GRACE_SECONDS
     chosen: list[tuple[bytes, bytes]] = []
@@ -40,36 +42,29 @@ def worth_rewriting(engine: Engine, parts: Ranges, block_bytes: int) -> Ranges:
     for lo, hi in parts:
         size = engine.size_of(lo, hi)
         deadline += size / _REWRITE_BYTES_PER_SECOND
-        garbage = float(size)
-        for live in () if is_late else table_bytes(engine.scan(lo, hi), block_bytes):
-            garbage -= live
-            if is_late := time.monotonic() > deadline:
+        garbage_max = GARBAGE_FRACTION_MAX * max(size, _PART_BYTES_MIN)
+        live = 0.0
+        for chunk in () if is_late else chunks(engine.scan(lo, hi)):
+            live += table_bytes(chunk, block_bytes)
+            is_late = time.monotonic() > deadline
+            if is_late or engine.size_of(lo, chunk[-1][0]) - live > garbage_max:
                 break
-        if garbage > GARBAGE_FRACTION_MAX * max(size, _PART_BYTES_MIN):
+        if size - live > garbage_max:
             continues = chosen and chosen[-1][1] == lo
             chosen.append((chosen.pop()[0] if continues else lo, hi))
     return chosen
 
 
-def table_bytes(records: Iterable[tuple[bytes, bytes]], block_bytes: int) -> Iterator[float]:
-    """Estimate the size of sorted records in a table. Yields the sizes of small groups of them."""
-    count = size = shared = 0
-    previous = b""
-    for key, value in records:
-        count += 1
-        size += len(key) + len(value)
-        if count == _SAMPLE_RECORDS:
-            shared = len(commonprefix((previous, key)))  # noqa: RUF071  keys are not paths
-            yield _group_bytes(count, size, shared, block_bytes)
-            count = size = 0
-        previous = key
-    if count:
-        yield _group_bytes(count, size, shared, block_bytes)
+def table_bytes(chunk: Chunk, block_bytes: int) -> float:
+    """Estimate the size of sorted records in a table.
 
-
-def _group_bytes(count: int, size: int, shared: int, block_bytes: int) -> float:
-    """A key lacks the bytes that it shares with the key before it, except the first of a block. The
-    index has these bytes too. A block ends with the record that fills it."""
+    A key lacks the bytes that it shares with the key before it, except the first of a block. The
+    index has these bytes too. A block ends with the record that fills it.
+    """
+    count, size = len(chunk), sum(map(len, chain.from_iterable(chunk)))
+    pairs = list(zip(chunk[::_SAMPLE_RECORDS], chunk[1::_SAMPLE_RECORDS], strict=False))
+    prefixes = (commonprefix((one[0], other[0])) for one, other in pairs)  # noqa: RUF071  no paths
+    shared = sum(map(len, prefixes)) // max(1, len(pairs))
     stored = max(count, size + count * (_RECORD_OVERHEAD_BYTES - shared))
     blocks = count / (block_bytes * count // stored + 1)
     return stored + blocks * (_BLOCK_OVERHEAD_BYTES + 2 * shared)

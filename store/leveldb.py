@@ -30,23 +30,23 @@ does not exist in the child, which would hang at its first flush.
 
 import errno
 import os
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from functools import partial
-from itertools import chain, takewhile
-from operator import gt
+from itertools import chain
 from pathlib import Path
-from typing import Any, Final, Self
-from weakref import WeakSet
+from typing import Any, Final
 
 from conclave.failpoint import armed, failpoint
 from conclave.store.background import Background, final_time
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation, Ranges, Reader
+from conclave.store.errors import StillRead
 from conclave.store.garbage import worth_rewriting
 from conclave.store.room import NoRoom, Room
+from conclave.store.scan import LiveRecords, Readers, Snapshot
 from conclave.store.space import reserve_for
 from conclave.store.tables import Table, parse_tables, parts_of, step_bytes
 
@@ -69,9 +69,14 @@ _SLOWDOWN_BYTES_PER_SECOND: Final = 32 << 20
 _SLOWDOWN_WRITE_BYTES: Final = 4 << 10
 """Smaller writes are not slowed down here: LevelDB's own millisecond is longer than their pause."""
 _PAUSE_SECONDS_MAX: Final = 0.25
-_FLUSH_POLL_SECONDS: Final = 0.01
+_POLL_SECONDS: Final = 0.01
 _FLUSH_SECONDS_MAX: Final = 120.0
 """After a failed flush, the log stays."""
+_COMPACT_WAIT_SECONDS: Final = 1.0
+_REWRITE_WAIT_SECONDS: Final = 10.0
+"""Longest waits for older snapshots and scans, for which LevelDB would keep deleted records."""
+_DELETE_TRIES: Final = 3
+_NO_KEY: Final = b"\xff"
 _RECORD_OVERHEAD_BYTES: Final = 16
 """A table also has a record's sequence number, its lengths, and its part of index and filter."""
 _COUNT_SECONDS_MAX: Final = 20.0
@@ -115,8 +120,7 @@ class LevelDBEngine:
         self._path = path
         self._config = config
         self.room = Room(path)
-        self._snapshots: WeakSet[LevelDBSnapshot] = WeakSet()
-        """The open snapshots."""
+        self._readers = Readers()
         self._background = Background(path, lowers_priority=config.serves_clients)
         self._db: Any = plyvel.DB(
             os.fspath(path),
@@ -146,14 +150,14 @@ class LevelDBEngine:
         except BaseException:
             self.close()
             raise
-        # An attribute instead of a method: state reads are frequent, and this saves a Python frame.
-        self.get: Callable[[bytes], bytes | None] = partial(self._db.get, verify_checksums=True)
+        self._records = LiveRecords(self._db, self._readers)
+        self.get = self._records.get
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        return _scan(self._db, b"", lo, hi, reverse)
+        return self._records.scan(lo, hi, reverse=reverse)
 
-    def prefixed(self, prefix: bytes) -> Reader:
-        return _Prefixed(self._db, prefix)
+    def prefixed(self, prefix: bytes) -> LiveRecords:
+        return LiveRecords(self._db, self._readers, prefix)
 
     def write(self, operations: Iterable[Operation]) -> None:
         self._commit(*self._batch_of(operations))
@@ -197,8 +201,8 @@ class LevelDBEngine:
         if armed:
             failpoint("store.after-sync")
 
-    def snapshot(self) -> "LevelDBSnapshot":
-        return LevelDBSnapshot(self._db.snapshot(), self._snapshots)
+    def snapshot(self) -> Snapshot:
+        return self._records.snapshot()
 
     def size_on_disk(self) -> int:
         return self._bytes_of_files("")
@@ -211,7 +215,7 @@ class LevelDBEngine:
         return self._bytes_of_files(".log")
 
     def compact(self, lo: bytes, hi: bytes) -> None:
-        self._compact(lo, hi, _KeptRecords(self))
+        self._compact(lo, hi, _KeptRecords(self, self._await_readers(_COMPACT_WAIT_SECONDS)))
 
     def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = (), *, thorough: bool = True) -> None:
         """Merge all tables of the range, including the lowest level.
@@ -225,22 +229,22 @@ class LevelDBEngine:
         """
         if armed:
             failpoint("defragmentation.before-rewrite")
+        is_still_read = self._await_readers(_REWRITE_WAIT_SECONDS)
         bounds = [lo, *chain.from_iterable(clean), hi]
         ranges: Ranges = list(zip(bounds[::2], bounds[1::2], strict=True))
         if not thorough and not self._room_is_low():
-            self._compact_range(hi, hi)  # only writes the records in memory to a table
-            tables = self._tables()
-            parts = [part for each in ranges for part in parts_of(tables, *each)]
-            ranges = worth_rewriting(self, parts, self._config.block_bytes)
-        kept = _KeptRecords(self)
+            ranges = self._with_garbage(ranges)
+        kept = _KeptRecords(self, is_still_read)
         for _ in range(2 if ranges else 0):
             if self._room_is_low():  # even the two deletions need some
-                with self._background.holding_nothing():
-                    self._check_room(kept)
+                self._check_room(kept)
             ends, _ = self._batch_of([(lo, None), (_before(hi), None)])
             ends.write()
             for start, stop in ranges:
                 self._compact(start, stop, kept)
+        self._delete_replaced_files()
+        if is_still_read and self._with_garbage(ranges):
+            raise StillRead
         if armed:
             failpoint("defragmentation.after-rewrite")
 
@@ -249,6 +253,29 @@ class LevelDBEngine:
             self._background.close()
             self._db.close()
             os.close(self._directory)
+
+    def _await_readers(self, seconds: float) -> bool:
+        """Wait for the snapshots and scans that are open. Returns True if one has not ended."""
+        return not _wait_while(self._readers.so_far(), seconds)
+
+    def _with_garbage(self, ranges: Ranges) -> Ranges:
+        self._flush()
+        tables = self._tables()
+        parts = [part for each in ranges for part in parts_of(tables, *each)]
+        return worth_rewriting(self, parts, self._config.block_bytes)
+
+    def _delete_replaced_files(self) -> None:
+        """LevelDB deletes files only at the end of a compaction or a flush. It misses those that a
+        read uses at that moment."""
+        with self._background.holding_nothing():
+            for _ in range(_DELETE_TRIES):
+                if self._bytes_of_files(".ldb") <= sum(each.size_bytes for each in self._tables()):
+                    return
+                self._flush()
+
+    def _flush(self) -> None:
+        """Write the records in memory to a table."""
+        self._compact_range(_NO_KEY, _NO_KEY)
 
     def _compact(self, lo: bytes, hi: bytes, kept: "_KeptRecords") -> None:
         """On a low disk, compact part by part, and check the space before each."""
@@ -273,9 +300,9 @@ class LevelDBEngine:
     def _check_room(self, kept: "_KeptRecords") -> None:
         """Each member needs room for one step, and for the writes meanwhile. That covers its
         reserve, because LevelDB runs no other compaction at the same time."""
-        config = self._config
-        count = (lambda bytes_max: bytes_max) if self._snapshots else kept.size_up_to
-        step = step_bytes(self._tables(), self.unsettled_bytes(), config.table_bytes, count)
+        self._delete_replaced_files()
+        config, tables = self._config, self._tables()
+        step = step_bytes(tables, self.unsettled_bytes(), config.table_bytes, kept.size_up_to)
         needed = self.room.for_all(step + min(reserve_for(step), config.write_buffer_bytes))
         if (free := self.room.free_bytes()) < needed:
             raise NoRoom(free, needed)
@@ -286,11 +313,9 @@ class LevelDBEngine:
         A compaction would wait for this at the head of LevelDB's queue of writes. After a long
         change, that blocks the Raft log for seconds, and a leader is replaced.
         """
-        deadline = time.monotonic() + _FLUSH_SECONDS_MAX
         with suppress(OSError):  # for example, no descriptor is free
             full = sorted(self._path.glob("[0-9]*.log"), key=lambda log: (len(log.name), log))[:-1]
-            while any(map(Path.exists, full)) and time.monotonic() < deadline:
-                time.sleep(_FLUSH_POLL_SECONDS)
+            _wait_while(lambda: any(map(Path.exists, full)), _FLUSH_SECONDS_MAX)
 
     def _open_tables(self) -> None:
         """Open the existing tables. LevelDB opens new tables itself when it checks them.
@@ -340,39 +365,14 @@ class LevelDBEngine:
         self._directory_synced_ns = final_time(changed_ns)
 
 
-class LevelDBSnapshot:
-    """The database at one instant."""
-
-    def __init__(self, snapshot: Any, open_ones: "WeakSet[LevelDBSnapshot]") -> None:
-        self._snapshot = snapshot
-        self._open_ones = open_ones
-        open_ones.add(self)
-
-    def get(self, key: bytes) -> bytes | None:
-        value: bytes | None = self._snapshot.get(key, verify_checksums=True)
-        return value
-
-    def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        return _scan(self._snapshot, b"", lo, hi, reverse)
-
-    def close(self) -> None:
-        self._snapshot.close()
-        self._open_ones.discard(self)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-
 class _KeptRecords:
-    """Measures the records that a compaction keeps if no snapshot is open. It reads only as many as
-    it has to, and each of them once."""
+    """Measures the records that a compaction keeps. It reads only as many as it has to, and each of
+    them once."""
 
-    def __init__(self, reader: Reader) -> None:
+    def __init__(self, reader: Reader, is_still_read: bool) -> None:
+        """`is_still_read`: an old snapshot is open, so any number of deleted records may stay."""
         self._reader = reader
-        self._size = 0
+        self._size = sys.maxsize if is_still_read else 0
         self._next: bytes | None = b""
         """The key at which counting continues; None = all are counted."""
         self._deadline = time.monotonic() + _COUNT_SECONDS_MAX
@@ -389,70 +389,16 @@ class _KeptRecords:
         return min(self._size, bytes_max)
 
 
-class _Prefixed:
-    """The records below a prefix. plyvel adds and removes the prefix in C."""
-
-    def __init__(self, whole: Any, prefix: bytes) -> None:
-        self._whole = whole
-        self._prefix = prefix
-        self._records = whole.prefixed_db(prefix)
-        self.get: Callable[[bytes], bytes | None] = partial(
-            self._records.get, verify_checksums=True
-        )
-
-    def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        return _scan(self._records, self._prefix, lo, hi, reverse, self._whole)
+def _wait_while(condition: Callable[[], bool], seconds: float) -> bool:
+    """Returns False if the condition still holds after this time."""
+    deadline = time.monotonic() + seconds
+    while condition():
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(_POLL_SECONDS)
+    return True
 
 
 def _before(hi: bytes) -> bytes:
     """A key below `hi`, and above nearly all others below it: 73 ff … for 74."""
     return hi[:-1] + bytes((hi[-1] - 1,)) + b"\xff" * 32
-
-
-def _scan(
-    reader: Any, prefix: bytes, lo: bytes, hi: bytes, reverse: bool, whole: Any = None
-) -> Iterator[tuple[bytes, bytes]]:
-    """Iterate over a range. A plyvel iterator shows the database as of its creation, as `scan`
-    promises.
-
-    An empty range (`lo >= hi`) is answered here, because LevelDB does not accept it. plyvel gets as
-    few bounds as possible. In reverse order, version 1.5 skips a record at `start` if it is the
-    first one found. In key order, a record behind `hi` shows that plyvel has checked for errors,
-    which saves a second pass over the deleted records before it.
-    """
-    if hi and lo >= hi:
-        return iter(())
-    if reverse:
-        found = reader.iterator(stop=hi or None, reverse=True, verify_checksums=True)
-    else:
-        found = reader.iterator(verify_checksums=True)
-        found.seek(lo)
-    first = next(found, None)
-    if first is None:
-        again = (reader if whole is None else whole).raw_iterator(verify_checksums=True)
-        with closing(again):
-            again.seek(prefix + lo)  # the same blocks, to get the same error
-        return iter(())
-    records = chain((first,), found, _end_error(found, first[0]))
-    if reverse:
-        return _down_to(lo, records) if lo else records
-    return takewhile(partial(gt, (hi,)), records) if hi else records  # compares keys, in C
-
-
-def _end_error(found: Any, seen: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield no records, but raise the error that may have ended the scan `found`.
-
-    LevelDB skips a block that it cannot read, and remembers the error. plyvel checks for it when it
-    has found a record, but not at the end. Without this check, a scan would miss the last blocks
-    and look complete. Seeking a key that was `seen` makes plyvel check. A step back would pass over
-    all deleted records again.
-    """
-    found.seek(seen)
-    yield from ()
-
-
-def _down_to(lo: bytes, records: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    for record in records:
-        if record[0] < lo:
-            return
-        yield record

@@ -14,9 +14,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from threading import Lock
 from typing import Self
 
+from conclave.chunks import Chunk, chunks
 from conclave.store import record
 from conclave.store.config import StoreConfig
-from conclave.store.engine import Operation, Ranges, Reader
+from conclave.store.engine import ChunkReader, Operation, Ranges, Reader
 from conclave.store.errors import check
 from conclave.store.mark import Mark, MemoryMark
 
@@ -111,7 +112,7 @@ class MemoryEngine(_Records):
 
     # -- as an engine ----------------------------------------------------------------------------
 
-    def prefixed(self, prefix: bytes) -> Reader:
+    def prefixed(self, prefix: bytes) -> ChunkReader:
         return _Prefixed(self, prefix)
 
     def write(self, operations: Iterable[Operation]) -> None:
@@ -164,6 +165,9 @@ class _Prefixed:
         skip = len(self._prefix)
         records = self._records.scan(self._prefix + lo, stop, reverse=reverse)
         return ((key[skip:], value) for key, value in records)
+
+    def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
+        return chunks(self.scan(lo, hi))
 
 
 def _apply(order: list[bytes], values: dict[bytes, bytes], key: bytes, value: bytes | None) -> None:

@@ -27,9 +27,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from operator import gt, lt
 from typing import Self
 
+from conclave.chunks import Chunk, chunks
 from conclave.failpoint import armed, failpoint
 from conclave.store import record
-from conclave.store.engine import Engine, EngineSnapshot, Operation, Reader
+from conclave.store.engine import ChunkReader, Engine, EngineSnapshot, Operation
 from conclave.store.errors import check
 from conclave.store.record import Position
 
@@ -62,7 +63,7 @@ class StateView:
         self._order: list[bytes] = []
         self._names: set[bytes] = set()
         self._arrived: list[Operation] = []
-        self._records: Reader
+        self._records: ChunkReader
         self._frozen: KeptState | None
         self._use_generation(generation)
 
@@ -114,6 +115,12 @@ class StateView:
         if not self._latest:
             return records
         return _patched(records, self._patch(lo, hi), reverse)
+
+    def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
+        """The records of `scan`, in chunks."""
+        if self._latest and self._patch(lo, hi):
+            return chunks(self.scan(lo, hi))
+        return self._records.chunks(lo, hi)
 
     def stage(self, operations: Sequence[Operation]) -> None:
         """Make effects visible. For equal keys, the later operation wins."""
@@ -261,6 +268,9 @@ class KeptState:
         found = self._snapshot.scan(prefix + lo, stop, reverse=reverse)
         records = ((key[skip:], value) for key, value in found)
         return _patched(records, _between(self._order, self._latest, lo, hi), reverse)
+
+    def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
+        return chunks(self.scan(lo, hi))
 
 
 def _between(

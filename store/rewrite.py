@@ -15,13 +15,12 @@ from functools import partial
 from typing import Protocol
 
 from conclave.store.engine import Engine, Ranges
-from conclave.store.errors import check
-from conclave.store.room import NoRoom
+from conclave.store.errors import NotFreed, check
 
 EVERYTHING = (b"\x00", b"\xff")
 """A range that contains all keys of a member's database. They begin with letters."""
-Shortage = list[NoRoom]
-"""The result of a rewrite. It has an element if the rewrite has stopped for lack of disk space."""
+Shortage = list[NotFreed]
+"""The result of a rewrite. It has an element if the rewrite could not free the space."""
 
 
 class Rewriter(Protocol):
@@ -84,6 +83,6 @@ def _rewrite(engine: Engine, ranges: Ranges, clean: Ranges, *, thorough: bool) -
             engine.compact(lo, hi)
         if not ranges:
             engine.rewrite(*EVERYTHING, clean, thorough=thorough)
-    except NoRoom as shortage:
+    except NotFreed as shortage:
         return [shortage.with_traceback(None)]
     return []

@@ -7,12 +7,12 @@ hold the same data. So a member assumes that each of the others needs as much as
 from collections.abc import Callable
 from pathlib import Path
 
-from conclave.store.errors import StoreError
+from conclave.store.errors import NotFreed
 from conclave.store.space import free_bytes, reserve_for, size_of_tree
 
 
-class NoRoom(StoreError):
-    """The disk has too little space for a compaction. The database is intact."""
+class NoRoom(NotFreed):
+    """The disk has too little space for a compaction."""
 
     def __init__(self, free_bytes: int, needed_bytes: int) -> None:
         super().__init__(

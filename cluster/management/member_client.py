@@ -306,6 +306,8 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
             return ClusterError(text, hint="check the user and the password")
         if "no space left on device" in error.text:
             return ClusterError(text, hint="free space on its disk, then run the command again")
+        if "still needs the old data" in error.text:
+            return ClusterError(text, hint="run the command again when that has ended")
         if "too many learner" in error.text:
             return ClusterError(text, hint="conclave promote learners, or conclave remove learners")
     return ClusterError(text, hint="conclave status")

@@ -187,8 +187,8 @@ REFUSALS: dict[type[Refusal], GrpcError] = {
     refusals.InvalidAuthToken: ETCD_ERRORS["InvalidAuthToken"],
     refusals.PermissionDenied: ETCD_ERRORS["PermissionDenied"],
 }
-"""All refusals except `Malformed` and `DiskTooLow`, whose texts contain a reason. A test checks
-that none is missing."""
+"""All refusals except `Malformed` and `CannotDefragment`, whose texts contain a reason. A test
+checks that none is missing."""
 
 DEADLINE_EXCEEDED = GrpcError(Status.DEADLINE_EXCEEDED, "context deadline exceeded")
 LEADER_TRANSFER_TIMEOUT = GrpcError(
@@ -215,7 +215,7 @@ def error_of(refusal: Refusal) -> GrpcError:
     """The gRPC error for a refusal."""
     if isinstance(refusal, Malformed):
         return malformed_message(refusal.reason)
-    if isinstance(refusal, refusals.DiskTooLow):
+    if isinstance(refusal, refusals.CannotDefragment):
         text = f"etcdserver: cannot defragment: {refusal.reason}"
         return GrpcError(Status.RESOURCE_EXHAUSTED, text)
     return REFUSALS[type(refusal)]

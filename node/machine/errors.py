@@ -91,8 +91,8 @@ class NoSpace(Refusal, frozen=True):
     disarmed."""
 
 
-class DiskTooLow(Refusal, frozen=True):
-    """This member's disk has too little space for a defragmentation."""
+class CannotDefragment(Refusal, frozen=True):
+    """A defragmentation could not free the space, for example because the disk is too low."""
 
     reason: str
 

@@ -101,7 +101,7 @@ def test_unreadable_state_at_the_start_is_quarantined(place: Place) -> None:
     """The start has verified the log, and the state machine finds the damage."""
     child = place.start()
     with child.serving() as client:
-        for number in range(9):
+        for number in range(30):
             put(client, b"key %d" % number, b"value %d " % number * 90)
     child.process.send_signal(signal.SIGTERM)
     assert child.ended() == 0
@@ -111,7 +111,7 @@ def test_unreadable_state_at_the_start_is_quarantined(place: Place) -> None:
     engine.close()
     (table,) = directory.glob("*.ldb")
     content = bytearray(table.read_bytes())
-    content[content.rindex(b"value 0")] ^= 1
+    content[content.rindex(b"value 20")] ^= 1
     table.write_bytes(content)
 
     child = place.start()

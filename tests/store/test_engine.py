@@ -321,7 +321,7 @@ def test_compaction_begins_after_a_full_write_buffer_has_become_a_table(
     database, logs = engine._db, []
 
     class Observed:
-        write_batch = database.write_batch
+        write_batch, get_property = database.write_batch, database.get_property
 
         def compact_range(self, start: bytes, stop: bytes) -> None:
             logs.append(len(list(path.glob("*.log"))))

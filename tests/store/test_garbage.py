@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from conclave.chunks import chunks
 from conclave.store import garbage
 from conclave.store.config import MIB, OFFLINE
 from conclave.store.leveldb import LevelDBEngine
@@ -48,7 +49,9 @@ def test_estimate_of_live_records_hides_no_garbage(engine, shape):
     engine.write((b"s" + key, bytes(size)) for key, size in records)
     engine.rewrite(*EVERYTHING)
 
-    estimate = sum(garbage.table_bytes(engine.scan(b"s", b"t"), OFFLINE.block_bytes))
+    estimate = sum(
+        garbage.table_bytes(chunk, OFFLINE.block_bytes) for chunk in chunks(engine.scan(b"s", b"t"))
+    )
 
     assert 0.88 < estimate / engine.size_of(*EVERYTHING) < 1.02
 

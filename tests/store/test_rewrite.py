@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import threading
+from contextlib import closing
 from pathlib import Path
 
+import psutil
 import pytest
 
+from conclave.store import leveldb
 from conclave.store.boot import Store, open_store
 from conclave.store.config import StoreConfig
 from conclave.store.directory import DataDirectory
 from conclave.store.engine import Engine
-from conclave.store.errors import InvariantViolated
+from conclave.store.errors import InvariantViolated, StillRead
 from conclave.store.leveldb import LevelDBEngine
 from conclave.store.log import Batch
 from conclave.store.memory import MemoryEngine, MemoryEngineFailed
 from conclave.store.record import HardState
-from conclave.store.rewrite import ImmediateRewriter, ThreadRewriter
+from conclave.store.rewrite import EVERYTHING, ImmediateRewriter, ThreadRewriter
 from conclave.store.room import NoRoom
 from conclave.store.space import free_bytes
 from tests.support.small_disk import leave_free, run_on_small_disk
@@ -111,6 +114,7 @@ def test_rewrite_on_a_low_disk_works_or_is_refused(tmp_path: Path) -> None:
 
 
 def rewrite_on_a_low_disk(disk: Path) -> None:
+    leveldb._REWRITE_WAIT_SECONDS = 0.1  # this is a process of its own
     config = StoreConfig(write_buffer_bytes=MIB, group_bytes_max=MIB, table_bytes=MIB)
     engine = LevelDBEngine(disk / "db", config, create=True)
     rewriter, keys = ImmediateRewriter(engine), [b"k%03d" % number for number in range(400)]
@@ -138,6 +142,59 @@ def rewrite_on_a_low_disk(disk: Path) -> None:
     assert free_bytes(disk) > 40 * MIB
     engine.write([(b"last", b"v")])
     assert [key for key, _ in engine.scan(b"", b"")] == [keys[0], b"last"]
+
+
+@pytest.fixture
+def filled(tmp_path: Path):
+    """20 MB, and the deletions of three quarters of them."""
+    keys = [b"k%05d" % number for number in range(2_000)]
+    with closing(LevelDBEngine(tmp_path, StoreConfig(), create=True)) as engine:
+        engine.write((key, bytes(10_000)) for key in keys)
+        engine.rewrite(*EVERYTHING)
+        yield engine, [(key, None) for number, key in enumerate(keys) if number % 4]
+
+
+def test_paused_scan_keeps_no_replaced_table(filled, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(leveldb, "_REWRITE_WAIT_SECONDS", 0.0)
+    engine, deletions = filled
+    engine.write(deletions)
+    scan = engine.scan(b"", b"")
+    next(scan)
+
+    engine.rewrite(*EVERYTHING)
+
+    assert engine.size_on_disk() < 6_000_000
+    held = [each.path for each in psutil.Process().memory_maps()]
+    held += [str(each.resolve()) for each in Path("/proc/self/fd").iterdir()]
+    assert [each for each in held if str(tmp_path) in each and "(deleted)" in each] == []
+    assert len(list(scan)) == 499
+
+
+def test_rewrite_waits_for_a_scan_that_sees_the_deleted_records(filled) -> None:
+    engine, deletions = filled
+    scan, read = engine.scan(b"", b""), []
+    engine.write(deletions)
+    reader = threading.Timer(0.3, lambda: read.extend(scan))
+    reader.start()
+
+    engine.rewrite(*EVERYTHING)
+
+    reader.join()
+    assert (len(read), engine.size_on_disk() < 6_000_000) == (2_000, True)
+
+
+def test_rewrite_fails_if_a_snapshot_keeps_the_space(filled, monkeypatch) -> None:
+    monkeypatch.setattr(leveldb, "_REWRITE_WAIT_SECONDS", 0.0)
+    engine, deletions = filled
+    with engine.snapshot():
+        engine.write(deletions)
+        for _ in range(2):
+            with pytest.raises(StillRead):
+                engine.rewrite(*EVERYTHING)
+
+    engine.rewrite(*EVERYTHING)
+
+    assert engine.size_on_disk() < 6_000_000
 
 
 def test_immediate_rewriter_finishes_within_begin() -> None:

@@ -1,0 +1,146 @@
+"""Reads ranges of a LevelDB database, without keeping its files.
+
+An open iterator keeps every table that existed at its creation, also after a compaction has
+replaced it. A slow reader would double the size of the directory. So a scan holds a snapshot, which
+keeps only the records that have changed since, and opens an iterator for one chunk at a time.
+
+Source: LevelDB db/db_impl.cc (NewInternalIterator, DeleteObsoleteFiles).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from functools import partial
+from itertools import chain, takewhile
+from operator import gt, le
+from typing import Any, Final, Self
+from weakref import ref
+
+from conclave.chunks import CHUNK_RECORDS, Chunk, is_full, take_chunk
+
+_FIRST_RECORDS: Final = 16
+_GROWTH: Final = 4
+"""Chunks begin small, because many readers need only a few records."""
+
+
+class _Period:
+    """The time between two calls of `Readers.so_far`. Each snapshot refers to its period, and each
+    period to the next. So a period exists as long as a snapshot of it, or an older one, is open."""
+
+    __slots__ = ("__weakref__", "following")
+    following: _Period
+
+
+class Readers:
+    """The open snapshots of one database. Any thread may use it."""
+
+    def __init__(self) -> None:
+        self.period = _Period()
+
+    def so_far(self) -> Callable[[], bool]:
+        """Return a function that tells whether any snapshot from before this call is open."""
+        ended = self.period
+        self.period = ended.following = _Period()
+        alive = ref(ended)
+        return lambda: alive() is not None
+
+
+class LiveRecords:
+    """The records below a prefix, without it. plyvel adds and removes the prefix in C."""
+
+    def __init__(self, database: Any, readers: Readers, prefix: bytes = b"") -> None:
+        self._records = database.prefixed_db(prefix) if prefix else database
+        self._readers = readers
+        self._prefix = prefix
+        # An attribute instead of a method: state reads are frequent, and this saves a Python frame.
+        self.get: Callable[[bytes], bytes | None] = partial(
+            self._records.get, verify_checksums=True
+        )
+
+    def snapshot(self) -> Snapshot:
+        period = (
+            self._readers.period
+        )  # first, so that the snapshot cannot count as newer than it is
+        return Snapshot(self._records.snapshot(), self._prefix, period)
+
+    def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        return self.snapshot().scan(lo, hi, reverse=reverse)
+
+    def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
+        return self.snapshot().chunks(lo, hi)
+
+
+class Snapshot:
+    """The records at one instant. It is released by `close`, or with the last reference to it."""
+
+    __slots__ = ("_period", "_prefix", "_snapshot")
+
+    def __init__(self, snapshot: Any, prefix: bytes, period: _Period) -> None:
+        self._snapshot = snapshot
+        self._prefix = prefix
+        self._period: _Period | None = period
+
+    def get(self, key: bytes) -> bytes | None:
+        value: bytes | None = self._snapshot.get(key, verify_checksums=True)
+        return value
+
+    def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        return chain.from_iterable(self.chunks(lo, hi, reverse=reverse))
+
+    def chunks(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[Chunk]:
+        records_max = _FIRST_RECORDS
+        while chunk := take_chunk(self._iterate(lo, hi, reverse=reverse), records_max):
+            continues, last = is_full(chunk, records_max), chunk[-1][0]
+            yield chunk
+            if not continues:
+                return
+            lo, hi = (lo, last) if reverse else (last + b"\0", hi)
+            records_max = min(records_max * _GROWTH, CHUNK_RECORDS)
+
+    def close(self) -> None:
+        self._snapshot.close()
+        self._period = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _iterate(self, lo: bytes, hi: bytes, *, reverse: bool) -> Iterator[tuple[bytes, bytes]]:
+        """Open an iterator.
+
+        An empty range (`lo >= hi`) is answered here, because LevelDB does not accept it. plyvel
+        gets as few bounds as possible. In reverse order, version 1.5 skips a record at `start` if
+        it is the first one found. In key order, a record behind `hi` shows that plyvel has checked
+        for errors, which saves a second pass over the deleted records before it.
+        """
+        if hi and lo >= hi:
+            return iter(())
+        if reverse:
+            found = self._snapshot.iterator(stop=hi or None, reverse=True, verify_checksums=True)
+        else:
+            found = self._snapshot.iterator(verify_checksums=True)
+            found.seek(lo)
+        first = next(found, None)
+        if first is None:
+            with closing(self._snapshot.raw_iterator(verify_checksums=True)) as again:
+                again.seek(self._prefix + lo)  # the same blocks, to get the same error
+            return iter(())
+        records = chain((first,), found, _end_error(found, first[0]))
+        if reverse:  # a tuple with only a key compares the keys, in C
+            return takewhile(partial(le, (lo,)), records)
+        return takewhile(partial(gt, (hi,)), records) if hi else records
+
+
+def _end_error(found: Any, seen: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield no records, but raise the error that may have ended the scan `found`.
+
+    LevelDB skips a block that it cannot read, and remembers the error. plyvel checks for it when it
+    has found a record, but not at the end. Without this check, a scan would miss the last blocks
+    and look complete. Seeking a key that was `seen` makes plyvel check. A step back would pass over
+    all deleted records again.
+    """
+    found.seek(seen)
+    yield from ()
