@@ -17,8 +17,8 @@ Used by the writer's thread.
 """
 
 from collections import deque
-from itertools import islice
 
+from conclave.chunks import Chunk, take_chunk, value_of
 from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Engine, Operation
@@ -26,6 +26,10 @@ from conclave.store.errors import check
 from conclave.store.record import Floor, Position
 
 _KEY_AFTER = b"\0"
+_STEP_BYTES = 16 << 20
+"""One step reads at most this much. It is more than a group commit adds."""
+_COMPACT_BYTES = 32 << 20
+"""Fewer deleted records are worth a compaction too, if they are this large."""
 
 
 class Sweep:
@@ -44,7 +48,7 @@ class Sweep:
         self._ranges: deque[tuple[bytes, bytes]] = deque()
         """Ranges of deleted keys that wait for a compaction."""
         self._range_lo = self._range_hi = b""
-        self._range_records = 0
+        self._range_records = self._range_bytes = 0
         for found in _generations(engine):
             if found != generation:
                 self.add_generation(found)
@@ -111,25 +115,27 @@ class Sweep:
     def _deletions_in(self, lo: bytes, hi: bytes, records_max: int) -> tuple[list[Operation], bool]:
         """Deletions of the records in a range, and whether more records remain."""
         found = self._engine.scan(lo, hi)
-        operations: list[Operation] = [(key, None) for key, _ in islice(found, records_max)]
-        if operations:
-            self._extend_range(operations[0][0], operations[-1][0] + _KEY_AFTER, len(operations))
-        return operations, next(found, None) is not None
+        chunk = take_chunk(found, records_max, _STEP_BYTES)
+        if chunk:
+            self._extend_range(chunk)
+        return [(key, None) for key, _ in chunk], next(found, None) is not None
 
-    def _extend_range(self, lo: bytes, hi: bytes, records: int) -> None:
+    def _extend_range(self, deleted: Chunk) -> None:
+        lo = deleted[0][0]
         # The first two bytes of a key tell the log's entries and each generation apart.
         if self._range_records and self._range_lo[:2] != lo[:2]:
             self._end_range()  # entries and generations are far apart: skip the keys between
         if not self._range_records:
             self._range_lo = lo
-        self._range_hi = hi
-        self._range_records += records
-        if self._range_records >= self._compact_after:
+        self._range_hi = deleted[-1][0] + _KEY_AFTER
+        self._range_records += len(deleted)
+        self._range_bytes += sum(map(len, map(value_of, deleted)))
+        if self._range_records >= self._compact_after or self._range_bytes >= _COMPACT_BYTES:
             self._end_range()
 
     def _end_range(self) -> None:
         self._ranges.append((self._range_lo, self._range_hi))
-        self._range_records = 0
+        self._range_records = self._range_bytes = 0
 
 
 def _generations(engine: Engine) -> list[int]:

@@ -88,12 +88,7 @@ class Maintenance:
             else:
                 call.refuse(refusal)
 
-        # The checksum of the last compaction keeps the old files open.
-        hashes = self._member.machine.compaction_hashes
-        if hashes.computing:
-            self._run_in_steps(call, hashes.work, lambda: self._member.defragment(done))
-        else:
-            self._member.defragment(done)
+        self._member.defragment(done)
 
     def downgrade(self, call: Call, message: bytes) -> None:
         """Validate, enable or cancel a downgrade. The answer contains the cluster's version before
@@ -179,7 +174,7 @@ class Maintenance:
             )
             call.respond(response)
 
-        self._run_in_steps(call, begun.work, done)
+        self._run_in_steps(call, begun.step, done)
 
     def hash(self, call: Call, message: bytes) -> None:
         """Answer a checksum of all records of this member. Only its changes are meaningful."""
@@ -193,14 +188,14 @@ class Maintenance:
 
         self._run_in_steps(call, begun.step, lambda: call.respond(rpc.HashResponse(hash=begun.crc)))
 
-    def _run_in_steps(
-        self, call: Call, work: Callable[[int], bool], done: Callable[[], None]
-    ) -> None:
-        def cancelled() -> bool:
-            return not call.awaited
-
-        call.connection.schedule(
-            lambda: run_in_steps(call.connection, self._member.now, cancelled, work, done)
+    def _run_in_steps(self, call: Call, step: Callable[[], bool], done: Callable[[], None]) -> None:
+        run_in_steps(
+            call.connection,
+            self._member.now,
+            lambda: not call.awaited,
+            lambda _: step(),
+            done,
+            urgent=True,
         )
 
 

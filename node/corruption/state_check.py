@@ -43,13 +43,6 @@ from conclave.node.raft.membership import members_of
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX
 
-HASH_SECONDS = 0.001
-"""Time for a check in one tick."""
-HASH_URGENT_SECONDS = 0.006
-"""Time for a check in one tick while this member serves no clients, or is idle and another member
-waits for the verdict."""
-HASH_STEPS_MAX = 16
-HASH_URGENT_STEPS_MAX = 96
 CHECKPOINT_SECONDS = 1.0
 """Time to compare one checkpoint if a member does not answer."""
 REQUEST_SECONDS = 0.2
@@ -179,10 +172,18 @@ class StateChecker:
 
     @property
     def computing(self) -> bool:
-        """Whether `continue_check` should be called at every tick."""
-        if self._state_hash is not None or self._machine().compaction_hashes.computing:
-            return True
-        return self._core.leads and self._is_urgent()
+        """Whether this member has work for a check at every tick."""
+        return self.hashing or (self._core.leads and self._is_urgent())
+
+    @property
+    def hashing(self) -> bool:
+        """Whether `step` has something to do."""
+        return self._state_hash is not None
+
+    def is_awaited(self, *, idle: bool) -> bool:
+        """Whether the checksum is urgent: this member serves no clients yet, or it is `idle` and
+        another member waits for the verdict."""
+        return self._clients_wait or (idle and self._verdict_awaited)
 
     def bytes_in_use(self) -> int | None:
         """The size of the live records; None = not measured yet. Records stay alive until a
@@ -230,38 +231,21 @@ class StateChecker:
         if self._state_hash is None:
             self._finish(None)
 
-    def continue_check(self, *, idle: bool) -> None:
-        """Continue to compute the checksum. Called at every tick.
-
-        `idle`: this member has had little work since the last tick.
-        """
+    def hasten(self) -> None:
+        """As the leader, speed up a check for which a member waits. Called at every tick."""
         if self._core.leads and self._is_urgent():
             self.tick()
             self._core.hasten_heartbeat()
-        state_hash = self._state_hash
-        if state_hash is None:
-            self._continue_compaction_hash()
-            return
-        urgent = self._clients_wait or (idle and self._verdict_awaited)
-        until = self._clock() + (HASH_URGENT_SECONDS if urgent else HASH_SECONDS)
-        for _ in range(HASH_URGENT_STEPS_MAX if urgent else HASH_STEPS_MAX):
-            if state_hash.step():
-                self.figures.records = state_hash.records
-                self._measured = state_hash.bytes, self._written_at_check
-                self._compacted_at_measurement = self._compacted_at_check
-                self._finish(state_hash.crc)
-                return
-            if self._clock() >= until:
-                return
 
-    def _continue_compaction_hash(self) -> None:
-        """This checksum is only for HashKV, so it gets the ticks that no check needs."""
-        hashes = self._machine().compaction_hashes
-        if hashes.computing:
-            until = self._clock() + HASH_SECONDS
-            for _ in range(HASH_STEPS_MAX):
-                if hashes.work() or self._clock() >= until:
-                    return
+    def step(self) -> bool:
+        """Continue to compute the checksum. Returns True if it is complete."""
+        state_hash = self._state_hash
+        if state_hash is not None and state_hash.step():
+            self.figures.records = state_hash.records
+            self._measured = state_hash.bytes, self._written_at_check
+            self._compacted_at_measurement = self._compacted_at_check
+            self._finish(state_hash.crc)
+        return not self.hashing
 
     def state_replaced(self) -> None:
         """A snapshot has replaced the state: drop all results of the old one."""

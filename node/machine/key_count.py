@@ -10,8 +10,8 @@ the rest:
     cached count       ?   │  512   │  498   │ unknown  │  512
     scanned            ████│        │        │██████████│███
 
-The cache is filled only by requests and never stored. It affects the time of an answer, not the
-result, so it may differ between members.
+The cache is filled by requests and by an idle member (`node.member.background`), and never stored.
+It affects the time of an answer, not the result, so it may differ between members.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ UNKNOWN = -1
 class KeyCountCache:
     """The known key counts of one keyspace. Keys are record keys, with the byte of their table."""
 
-    __slots__ = ("_changes", "_counts", "_current", "_marks", "_starts")
+    __slots__ = ("_changes", "_counts", "_current", "_marks", "_starts", "_uncounted")
 
     def __init__(self) -> None:
         """Start with no known counts."""
@@ -57,10 +57,22 @@ class KeyCountCache:
         # The marks of the current count, and (record key, +1 or -1) for changes since its start.
         self._marks: list[list[bytes]] = []
         self._changes: list[tuple[bytes, int]] = []
+        self._uncounted = sys.maxsize
+        """An estimate of the keys in unknown segments."""
+
+    @property
+    def incomplete(self) -> bool:
+        """Whether a count of all keys would have to scan more than a few segments."""
+        return self._uncounted > SEGMENT_KEYS * SEGMENT_GROWTH_MAX
+
+    def note_complete(self) -> None:
+        """All keys were just counted."""
+        self._uncounted = 0
 
     def update(self, events: list[Event]) -> None:
         """Update the counts after puts and deletes."""
         if len(self._starts) == 1 and self._current is None:
+            self._uncounted += len(events)
             return
         for event in events:
             change = -1 if event.deleted else int(version_of(event.record) == 1)
@@ -111,6 +123,7 @@ class KeyCountCache:
         starts, counts = self._starts, self._counts
         at = bisect_right(starts, name) - 1
         if counts[at] == UNKNOWN:
+            self._uncounted += change
             return
         counts[at] += change
         if counts[at] > SEGMENT_KEYS * SEGMENT_GROWTH_MAX:
@@ -120,6 +133,7 @@ class KeyCountCache:
             self._merge(at)
 
     def _forget(self, at: int) -> None:
+        self._uncounted += self._counts[at]
         self._counts[at] = UNKNOWN
         self._merge(at + 1)
         self._merge(at)
@@ -196,6 +210,10 @@ class KeyCount:
         if cache is not None and not self._scans:
             cache.learn()
         return not self._scans
+
+    def step(self) -> bool:
+        """Count the keys of about one segment. Returns True if none are left."""
+        return self.count(SEGMENT_KEYS)
 
     def _next_scan(self) -> None:
         """Continue with the next scan."""

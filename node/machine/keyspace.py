@@ -6,14 +6,24 @@ applied. Revisions start at 1, so the first write has revision 2.
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from conclave.node.machine import history
 from conclave.node.machine.errors import Compacted, FutureRevision, Refusal
 from conclave.node.machine.key_count import KeyCountCache
 from conclave.node.machine.key_filter import KeyFilter
 from conclave.node.machine.record import COMPACT_REVISION, TOMBSTONE_REVISION, unpack_number
-from conclave.node.machine.view import LiveView
+from conclave.node.machine.view import StoredView
 
 NEVER_COMPACTED = -1
+
+
+class KnownHash(NamedTuple):
+    """A result of `node.machine.digest`. A later one is greater."""
+
+    compact_revision: int
+    revision: int
+    crc: int
 
 
 class Keyspace:
@@ -23,17 +33,19 @@ class Keyspace:
         "compact_revision",
         "key_counts",
         "key_filter",
+        "known_hash",
         "revision",
         "tombstone_revision",
         "view",
     )
 
-    def __init__(self, view: LiveView) -> None:
+    def __init__(self, view: StoredView) -> None:
         """Load the numbers in constant time."""
         self.view = view
         self.revision = history.newest_revision(view)
         self.key_filter = KeyFilter(complete=self.revision == history.UNCHANGED)
         self.key_counts = KeyCountCache()
+        self.known_hash: KnownHash | None = None
         stored = view.get(COMPACT_REVISION)
         self.compact_revision = NEVER_COMPACTED if stored is None else unpack_number(stored)
         """Reads below it are refused. NEVER_COMPACTED if there was no compaction."""

@@ -52,19 +52,27 @@ from conclave.node.machine.errors import (
     NoSpace,
     Refusal,
 )
-from conclave.node.machine.key_count import KeyCount
+from conclave.node.machine.key_count import KeyCount, KeyCountCache
 from conclave.node.machine.keyspace import Keyspace
 from conclave.node.machine.lease import Lease
 from conclave.node.machine.long_effects import LONG_BYTES, LongEffects
 from conclave.node.machine.moment import Moment, Reading, answer_of
 from conclave.node.machine.paging import Page, Paging
 from conclave.node.machine.range import range_body, read
-from conclave.node.machine.record import COMPACT_REVISION, CURRENT, bounds, number
+from conclave.node.machine.record import (
+    COMPACT_REVISION,
+    CURRENT,
+    REVISION,
+    bounds,
+    is_tombstone,
+    number,
+    position,
+)
 from conclave.node.machine.roster import Roster
 from conclave.node.machine.run import KINDS, Logged, Run
 from conclave.node.machine.state_hash import StateHash
 from conclave.node.machine.steps import Pace, Steps, finish
-from conclave.node.machine.view import LiveView
+from conclave.node.machine.view import StoredView
 from conclave.node.machine.wire import varint
 from conclave.node.metrics.counters import OperationCounters
 from conclave.node.metrics.status import Alarm, MemberRecord
@@ -101,7 +109,7 @@ class Machine:
 
     def __init__(
         self,
-        view: LiveView,
+        view: StoredView,
         applied_index: int = 0,
         member_id: int = NO_MEMBER,
         tally: OperationCounters | None = None,
@@ -116,7 +124,7 @@ class Machine:
         self._keyspace = Keyspace(view)
         self._compaction = Compaction(self._keyspace, self.tally)
         self.compaction_hashes = CompactionHashes()
-        """The owner calls its `work` while it is `computing`."""
+        """The owner calls its `step` while it is `computing`."""
         self._long: dict[int, Begin] = {
             RequestKind.DELETE_RANGE: self._delete_steps,
             RequestKind.TXN: self._txn_steps,
@@ -312,6 +320,11 @@ class Machine:
         """Return a view for a read in steps. After `Moment.keep`, it shows no later entries."""
         return Moment(self._keyspace.view, self._keyspace.key_counts)
 
+    @property
+    def key_counts(self) -> KeyCountCache:
+        """The known numbers of keys."""
+        return self._keyspace.key_counts
+
     def key_count(self) -> KeyCount:
         """Start to count all keys."""
         keyspace = self._keyspace
@@ -398,6 +411,11 @@ class Machine:
         """
         return history.events(self._keyspace.view, lo, hi)
 
+    def is_deletion(self, revision: int) -> bool:
+        """Whether a stored revision begins with the deletion of a key."""
+        record = self._keyspace.view.get(REVISION + position(max(revision, 0), 0))
+        return record is not None and is_tombstone(record)
+
     def previous_kv(self, event: Event) -> bytes | None:
         """The KeyValue (field 2) before an event, or None if there was none or it is compacted."""
         if event.revision - 1 < self._keyspace.compact_revision:
@@ -405,7 +423,7 @@ class Machine:
         return history.previous_kv(self._keyspace.view, event)
 
     def hash_kv(self, revision: int) -> int | Refusal:
-        """Compute `keyspace_hash` at once. This reads the whole history."""
+        """Compute `keyspace_hash` at once. This may read the whole history."""
         checksum = self.keyspace_hash(revision)
         return checksum.finish() if isinstance(checksum, KeyspaceHash) else checksum
 
@@ -420,8 +438,7 @@ class Machine:
         return self._hash_at(revision if revision > 0 else self.revision)
 
     def _hash_at(self, revision: int) -> KeyspaceHash:
-        removed = self._compaction.finished_revision
-        return KeyspaceHash(self._keyspace.view, revision, self.compact_revision, removed)
+        return KeyspaceHash(self._keyspace, revision, self._compaction.finished_revision)
 
     def state_hash(self) -> StateHash | None:
         """Start a checksum of the current state.

@@ -16,9 +16,11 @@ make the database verify its own checksums, and fill `node.machine.key_filter` w
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain, islice
-from zlib import crc32
+from itertools import chain
 
+from fastcrc.crc32 import iso_hdlc as crc32  # zlib's checksum, but faster
+
+from conclave.chunks import Chunk, key_of, value_of
 from conclave.node.machine.key_filter import KeyFilter
 from conclave.node.machine.record import (
     ALARM,
@@ -31,67 +33,57 @@ from conclave.node.machine.record import (
     main_of,
     table_end,
 )
-from conclave.node.machine.view import View
+from conclave.node.machine.view import StoredView
 
-SLICE_RECORDS = 128
-SLICE_BYTES = 64 * 1024
-"""Limits of one step, which takes about 0.1 ms unless the disk is slow."""
+_RANGES = (
+    (ALARM, CURRENT),
+    (CURRENT, DEAD),
+    (DEAD, table_end(DEAD)),
+    (table_end(DEAD), COMPACT_PROGRESS),
+    (COMPACT_PROGRESS + b"\0", table_end(REVISION)),
+)
+"""The tables of current and of dead keys have their own rules, and so their own chunks."""
 _ONES = 0xFFFF_FFFF
 
 
 class StateHash:
     """A checksum of the records that existed when it was created."""
 
-    __slots__ = ("_crc", "_key_filter", "_records", "bytes", "finished", "records")
+    __slots__ = ("_chunks", "_compact_revision", "_key_filter", "bytes", "crc", "records")
 
-    def __init__(self, view: View, compact_revision: int, key_filter: KeyFilter) -> None:
+    def __init__(self, view: StoredView, compact_revision: int, key_filter: KeyFilter) -> None:
         """Start the scans. The physical compaction to `compact_revision` must be finished."""
-        self._key_filter = None if key_filter.complete else key_filter
-        dead = (
-            (key, record)
-            for key, record in view.scan(DEAD, table_end(DEAD))
-            if main_of(record) >= compact_revision
-        )
-        self._records: Iterator[tuple[bytes, bytes]] = chain(
-            view.scan(ALARM, DEAD),
-            dead,
-            view.scan(table_end(DEAD), COMPACT_PROGRESS),
-            view.scan(COMPACT_PROGRESS + b"\0", table_end(REVISION)),
-        )
-        self._crc = 0
+        self._compact_revision = compact_revision
+        self._key_filter = key_filter
+        self._chunks: Iterator[Chunk] = chain(*(view.chunks(lo, hi) for lo, hi in _RANGES))
+        self.crc = 0
+        """The checksum of the records read so far."""
         self.records = 0
-        """Number of records read so far."""
+        """Their number."""
         self.bytes = 0
         """Bytes of their keys and values."""
-        self.finished = False
 
-    @property
-    def crc(self) -> int:
-        """The checksum of the records read so far. It covers all of them once `finished` is
-        true."""
-        return self._crc
-
-    def step(self, records_max: int = SLICE_RECORDS, bytes_max: int = SLICE_BYTES) -> bool:
-        """Read the next records. Returns True if the checksum is complete."""
-        crc, seen, room, key_filter = self._crc, 0, bytes_max, self._key_filter
-        for key, record in islice(self._records, records_max):
-            is_current = key[:1] == CURRENT
-            checksum = _crc_if_inline if is_current and has_summary(record) else crc32
-            crc = checksum(record, crc32(key, crc))
-            seen += 1
-            if is_current and key_filter is not None:
-                key_filter.add(key)
-            room -= len(key) + len(record)
-            if room <= 0:
-                break
+    def step(self) -> bool:
+        """Read the next chunk. Returns True if the checksum is complete."""
+        chunk = next(self._chunks, None)
+        if chunk is None:
+            self._key_filter.complete = True
+            return True
+        table = chunk[0][0][:1]
+        if table == DEAD:
+            chunk = [each for each in chunk if main_of(each[1]) >= self._compact_revision]
+        elif table == CURRENT and not self._key_filter.complete:
+            self._key_filter.add_all(list(map(key_of, chunk)))
+        joined = b"".join(chain.from_iterable(chunk))
+        if table == CURRENT and any(map(has_summary, map(value_of, chunk))):
+            for key, record in chunk:
+                checksum = _crc_if_inline if has_summary(record) else crc32
+                self.crc = checksum(record, crc32(key, self.crc))
         else:
-            self.finished = seen < records_max
-            if self.finished and key_filter is not None:
-                key_filter.complete = True
-        self._crc = crc
-        self.records += seen
-        self.bytes += bytes_max - room
-        return self.finished
+            self.crc = crc32(joined, self.crc)
+        self.records += len(chunk)
+        self.bytes += len(joined)
+        return False
 
 
 def _crc_if_inline(reference: bytes, crc: int, /) -> int:

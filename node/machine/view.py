@@ -10,6 +10,7 @@ from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
+from conclave.chunks import Chunk, chunks
 from conclave.node.machine.answer import Operation
 
 
@@ -37,6 +38,13 @@ class LiveView(View, Protocol):
         space until the last reference to them is gone."""
 
 
+class StoredView(LiveView, Protocol):
+    """The records of the applied state."""
+
+    def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
+        """The records of `scan`, in chunks."""
+
+
 class MemoryView:
     """A view in memory."""
 
@@ -53,6 +61,10 @@ class MemoryView:
         """See `View.scan`."""
         keys = self._keys[bisect_left(self._keys, lo) : bisect_left(self._keys, hi)]
         return iter([(key, self._records[key]) for key in (reversed(keys) if reverse else keys)])
+
+    def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
+        """See `StoredView.chunks`."""
+        return chunks(self.scan(lo, hi))
 
     def get_all(self, keys: list[bytes]) -> Iterator[bytes | None]:
         """See `LiveView.get_all`."""

@@ -92,7 +92,13 @@ def new_key_framing(key_size: int, value_size: int, mod: bytes) -> tuple[bytes, 
 
 def tombstone_field(key: bytes, mod: bytes) -> bytes:
     """Encode the KeyValue of a delete event as field 2, with key and mod revision only."""
-    return field(2, b"\x0a" + varint(len(key)) + key + b"\x18" + mod)
+    return b"%b%b\x18%b" % (_before_deleted_key(len(key), len(mod)), key, mod)
+
+
+@lru_cache(maxsize=256)
+def _before_deleted_key(key_size: int, mod_size: int) -> bytes:
+    before_key = b"\x0a" + varint(key_size)
+    return b"\x12" + varint(len(before_key) + key_size + 1 + mod_size) + before_key
 
 
 def as_field_3(key_value: bytes) -> bytes:

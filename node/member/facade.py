@@ -209,7 +209,7 @@ class MemberFacade(Member):
     def status(self) -> MemberStatus:
         parts, figures = self._parts, self._loop.figures
         core = parts.core.status()
-        size = parts.disk.state_size()
+        size = parts.database_size()
         in_use = parts.state_checker.bytes_in_use()
         syncs = parts.disk.sync_figures()
         return MemberStatus(

@@ -16,7 +16,7 @@ from conclave.node.machine.envelope import RequestKind
 from conclave.node.member.parts import HOUSEKEEPING_MS, Parts
 from conclave.node.proto import rpc_pb2
 from conclave.node.raft.ready import Proposed
-from conclave.node.storage.log_retention import last_droppable
+from conclave.node.storage.log_retention import NO_EXCESS, excess_of, last_droppable
 
 CHECKPOINTS_MAX = 1_000
 """Leases per checkpoint entry, as in etcd."""
@@ -24,6 +24,7 @@ EFFECTS_IDLE_SECONDS = 0.05
 """Applied records are written after this time, unless a write of the log has included them."""
 EXTRA_WAIT_SECONDS = 30.0
 """Added to the timeout of requests while this member applies a long one."""
+LOG_MEASURE_SECONDS = 1.0
 LONG_PAUSE_SECONDS = 3.0
 """The longer timeout lasts this time after the last step, to answer the requests behind it."""
 
@@ -34,7 +35,7 @@ class Housekeeping:
     def __init__(self, parts: Parts, limits: Limits, now: float) -> None:
         self._parts = parts
         self._limits = limits
-        self._effects_since = now
+        self._effects_since = self._log_measured_at = now
         self._long_steps = 0
         self._long_step_at = -inf
 
@@ -50,7 +51,6 @@ class Housekeeping:
         parts.connections.tick(now, parts.core.leader, up_to_date)
         parts.transfers.expire(now)
         parts.applier.free_spent()
-        parts.defragmentation.tick()
         parts.purge.tick()
         parts.quota.tick(now)
         parts.auto_compaction.tick(now, parts.core.leads)
@@ -62,7 +62,7 @@ class Housekeeping:
             self._expire_leases(now, being_revoked)
             self._checkpoint_leases(now, being_revoked)
         self._flush_effects(now)
-        self._compact_log()
+        self._compact_log(now)
         for member, delivered in parts.snapshots.tick(now):
             parts.core.report_snapshot(member, delivered)
 
@@ -111,12 +111,15 @@ class Housekeeping:
         elif now - self._effects_since >= EFFECTS_IDLE_SECONDS:
             parts.disk.flush_effects()
 
-    def _compact_log(self) -> None:
+    def _compact_log(self, now: float) -> None:
         disk, core = self._parts.disk, self._parts.core
-        excess = disk.durable_applied.index - disk.first_index() + 1 - self._limits.snapshot_count
-        if excess > 0 and disk.has_room():
+        applied, excess = disk.durable_applied.index, NO_EXCESS
+        if now - self._log_measured_at >= LOG_MEASURE_SECONDS:
+            self._log_measured_at, excess = now, excess_of(disk)
+        is_long = applied - disk.first_index() >= self._limits.snapshot_count
+        if (is_long or excess.kept) and disk.has_room():
             peers = core.status().progress.values()
-            cut = last_droppable(disk.durable_applied.index, peers, self._limits)
+            cut = last_droppable(applied, peers, self._limits, excess)
             if cut >= disk.first_index():
                 if armed:
                     failpoint("raft.before-log-cut")

@@ -27,6 +27,7 @@ from dataclasses import dataclass
 
 from conclave.failpoint import armed, failpoint
 from conclave.node.config import Limits, Ticks
+from conclave.node.member.background import BackgroundWork
 from conclave.node.member.housekeeping import Housekeeping
 from conclave.node.member.parts import Parts
 from conclave.node.member.timers import Timers
@@ -83,7 +84,8 @@ class Loop:
         self._ticks = ticks
         self._clock = clock
         self._schedule = schedule
-        self.timers = Timers(parts, ticks, clock, self.wake)
+        self._background = BackgroundWork(parts, clock)
+        self.timers = Timers(parts, self._background, ticks, clock, self.wake)
         self.on_change: Callable[[], object] = lambda: None
         """Called after housekeeping, a change of the leader, and a promotion; set by the owner."""
         self._awake = False
@@ -252,8 +254,9 @@ class Loop:
         if ticks_left:
             core.tick(ticks_left)
         turns, self._turns_at_tick = self.figures.turns - self._turns_at_tick, self.figures.turns
-        if parts.state_checker.computing:
-            parts.state_checker.continue_check(idle=turns <= IDLE_TURNS_MAX * ticks)
+        if self._background.pending:
+            idle = turns <= IDLE_TURNS_MAX * ticks
+            self._background.tick(idle=idle, unchanged=not timers.was_active(now))
 
     def _run_housekeeping(self, now: float) -> None:
         if rounds := self.timers.take_rounds(now):

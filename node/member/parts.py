@@ -47,6 +47,7 @@ from conclave.node.storage.defragmentation import Defragmentation
 from conclave.node.storage.disk import Disk
 from conclave.node.storage.purge import Purge
 from conclave.node.storage.quota import Quota
+from conclave.node.storage.size import DatabaseSize
 from conclave.node.storage.snapshots import Snapshots
 from conclave.node.storage.spool import Spool
 from conclave.node.watch import WatchHub
@@ -222,8 +223,9 @@ class Parts:
         self.defragmentation = Defragmentation(
             disk, store.view, store.rewriter, lambda: self.machine, limits.quota_bytes
         )
+        self.database_size = DatabaseSize(disk, lambda: self.machine)
         self.quota = Quota(
-            member_id, limits.quota_bytes, disk.state_size, lambda: self.machine, self._propose
+            member_id, limits.quota_bytes, self.database_size, lambda: self.machine, self._propose
         )
         self.auto_compaction = AutoCompaction(
             schedule_of(limits.auto_compaction_mode, limits.retention()),

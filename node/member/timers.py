@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping
 from math import inf
 
 from conclave.node.config import Ticks
+from conclave.node.member.background import BackgroundWork
 from conclave.node.member.parts import HOUSEKEEPING_MS, Parts
 
 ROUND_SECONDS = HOUSEKEEPING_MS / 1000
@@ -34,7 +35,12 @@ class Timers:
     """The alarm of one loop. It turns the time that has passed into ticks and rounds."""
 
     def __init__(
-        self, parts: Parts, ticks: Ticks, clock: Callable[[], float], wake: Callable[[], None]
+        self,
+        parts: Parts,
+        background: BackgroundWork,
+        ticks: Ticks,
+        clock: Callable[[], float],
+        wake: Callable[[], None],
     ) -> None:
         """`clock` returns monotonic seconds. `wake` is called when a turn is due."""
         self.set_alarm: Callable[[float], object] = lambda seconds: None
@@ -44,6 +50,7 @@ class Timers:
         self.lateness_seconds = 0.0
         """Delay of the last alarm."""
         self._parts = parts
+        self._background = background
         self._election_ticks = ticks.election
         self._clock = clock
         self._wake = wake
@@ -83,7 +90,7 @@ class Timers:
     def _due_at(self) -> float:
         parts = self._parts
         ticks = min(parts.core.ticks_left, self._election_ticks // 2)  # see `take_ticks`
-        if parts.state_checker.computing:
+        if self._background.pending:
             ticks = 1
         return min(
             self._ticked_at + ticks * self.tick_seconds,
@@ -131,6 +138,10 @@ class Timers:
         """The state or the leader has changed, so the next rounds have work to do."""
         self._active_until = now + ROUND_SECONDS
 
+    def was_active(self, now: float) -> bool:
+        """Whether the state or the leader has changed within the last round."""
+        return now < self._active_until
+
     def _rounds_left(self) -> int:
         """Return the rounds from the last housekeeping to the next."""
         parts = self._parts
@@ -141,7 +152,6 @@ class Timers:
             or parts.lease_requests.pending
             or parts.leases.running
             or parts.purge.busy
-            or parts.defragmentation.pending
         ):
             return 1
         return parts.hub.ticks_left(IDLE_ROUNDS)

@@ -42,7 +42,7 @@ class TotalsMeter:
         is_idle = syncs.count == self._sized_syncs
         interval = IDLE_SIZE_INTERVAL_SECONDS if is_idle else SIZE_INTERVAL_SECONDS
         if now - self._sized_at >= interval:
-            self._size = parts.disk.state_size()
+            self._size = parts.database_size()
             self._sized_at, self._sized_syncs = now, syncs.count
         in_use = self._size if in_use is None else max(0, min(self._size, in_use))
         return Totals(

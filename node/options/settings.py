@@ -96,7 +96,7 @@ class EtcdSettings:
         600_000, "Interval between watch progress notifications.", bounds=(100, DAYS_MS)
     )
     snapshot_count: int = _setting(
-        10_000, "Entries to keep in the Raft log.", bounds=(10, 10_000_000)
+        10_000, "Most entries to keep in the Raft log.", bounds=(10, 10_000_000)
     )
     """Log entries kept behind the applied index. When there are more, half of them are removed."""
     auth_token: str = _setting(

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from conclave.node.machine.errors import DiskTooLow, Refusal, TooManyRequests
+from conclave.node.machine.errors import CannotDefragment, Refusal, TooManyRequests
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.record import REVISION, position
 from conclave.node.storage.disk import Disk
@@ -64,7 +64,7 @@ class Defragmentation:
 
     @property
     def pending(self) -> bool:
-        """Whether a request waits for `tick`."""
+        """Whether a request waits for `advance`."""
         return bool(self._waiting or self._served)
 
     def ask(self, done: OnDone) -> None:
@@ -74,13 +74,13 @@ class Defragmentation:
         else:
             self._waiting.append(done)
 
-    def tick(self) -> None:
-        """Continue with the next step if possible. Called ten times a second."""
+    def advance(self) -> None:
+        """Continue with the next step if possible."""
         if self._rewriter.busy:
             return
         served, self._served = self._served, []
         for done in served:
-            done(DiskTooLow(str(self._shortage[0])) if self._shortage else None)
+            done(CannotDefragment(str(self._shortage[0])) if self._shortage else None)
         if self._waiting and self._deletions_durable():
             self._served, self._waiting = self._waiting, []
             self._write = None

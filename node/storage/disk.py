@@ -262,6 +262,16 @@ class Disk:
         settled = self._engine.size_of(prefix, record.after_prefix(prefix))
         return settled + int(self._engine.unsettled_bytes() * self._writer.state_share)
 
+    def size_of(self, lo: bytes, hi: bytes) -> int:
+        """Approximate size of a range of state records, without recent writes."""
+        prefix = record.state_prefix(self._state.generation)
+        return self._engine.size_of(prefix + lo, prefix + hi)
+
+    def log_size(self, first: int) -> int:
+        """Approximate size of the applied entries from an index on, without recent writes."""
+        end = max(first, self._durable.applied.index + 1)
+        return self._engine.size_of(record.entry_key(first), record.entry_key(end))
+
     def state_bytes_written(self) -> int:
         """The bytes of state that this process has written. The number only increases."""
         return self._writer.state_bytes

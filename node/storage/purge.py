@@ -5,9 +5,9 @@ passes over adjacent markers inside one call, which the loop cannot interrupt: a
 for a million. So their ranges are compacted on another thread, a *purge*, as soon as enough have
 gathered. What waits for the purge depends on the source of the deletions:
 
-    one large request     its client, later entries and scans, for a limited time
-    many small requests   nothing
-    an etcd compaction    its next step
+    a large request, if markers would make scans too long   its client, later entries and scans
+    other requests                                          nothing
+    an etcd compaction                                      its next step
 
 A purge is skipped if the disk has too little space for it.
 """
@@ -24,7 +24,9 @@ from conclave.store.overlay import StateView
 from conclave.store.rewrite import Rewriter
 
 PURGE_RECORDS = 60_000
-"""A scan passes over this many markers in less than a tenth of a second."""
+"""Fewer deleted records are left to LevelDB."""
+BLOCKING_RECORDS = 200_000
+"""A scan passes over this many markers, and the records below them, in a tenth of a second."""
 RECORDS_PER_TICK = 1_000
 """Clients and entries wait at most a tenth of a second per this many deleted records. With ten
 programs for each processor, LevelDB needed half of that, and a scan before the end of the purge
@@ -70,6 +72,8 @@ class Purge:
         """Deletions that are too few for a purge so far."""
         self._waiting: list[tuple[bytes, bytes]] = []
         """Ranges of database keys for the next purge."""
+        self._requested = 0
+        """The records of the purges that wait or run."""
         self._write = 0
         """Number of the write after which the deletions of `_waiting` are on disk."""
         self._done: Callable[[], None] | None = None
@@ -94,35 +98,46 @@ class Purge:
         self._request_gathered()
 
     def after_long_change(self, deletions: Deletions, done: Callable[[], None]) -> None:
-        """Call `done` when scans are short again."""
-        if deletions.count < PURGE_RECORDS:
-            self._gathered.add(deletions)
+        """Call `done` when scans are short again, or after a limited time."""
+        self._gathered.add(deletions)
+        if self._requested + self._gathered.count < BLOCKING_RECORDS:
             done()
         else:
             self._done = done
-            self._ticks_left = deletions.count // RECORDS_PER_TICK + 2
-            self._request(deletions)
+            self._ticks_left = (self._requested + self._gathered.count) // RECORDS_PER_TICK + 2
+            self._request()
 
     def tick(self) -> None:
-        """Continue if possible. Called ten times a second."""
+        """Request a purge if one is due, and limit the wait for it. Called ten times a second."""
         if not self.busy:
             self._request_gathered()
-        if not self._rewriter.busy and not self._waiting:
-            self.busy = False
-        elif not self._rewriter.busy and self._disk.durable_write >= self._write:
+        self._ticks_left -= 1
+        if self._ticks_left <= 0:
+            self._answer()
+
+    def advance(self) -> None:
+        """Continue with the next step if possible."""
+        if self._rewriter.busy:
+            return
+        if not self._waiting:
+            self.busy, self._requested = False, 0
+            self._answer()
+        elif self._disk.durable_write >= self._write:
             ranges, self._waiting = self._waiting, []
             self._rewriter.begin(ranges)
-        self._ticks_left -= 1
-        if self._done is not None and (not self.busy or self._ticks_left <= 0):
-            done, self._done = self._done, None
+
+    def _answer(self) -> None:
+        done, self._done = self._done, None
+        if done is not None:
             done()
 
     def _request_gathered(self) -> None:
         if self._gathered.count >= PURGE_RECORDS:
-            self._request(self._gathered)
-            self._gathered = Deletions()
+            self._request()
 
-    def _request(self, deletions: Deletions) -> None:
+    def _request(self) -> None:
+        deletions, self._gathered = self._gathered, Deletions()
+        self._requested += deletions.count
         prefix = record.state_prefix(self._view.generation)
         self._waiting += [(prefix + lo, prefix + hi) for lo, hi in deletions.ranges.values()]
         self._write = self._disk.newest_write()

@@ -46,7 +46,9 @@ def measure(side, keys, benchmark):
         load(side, keys, benchmark)
         time.sleep(REST_S)
         client.status()  # connects
-        counted = timed("first count", client.range, rpc.RangeRequest(**EVERYTHING, count_only=True))
+        counted = timed(
+            "first count", client.range, rpc.RangeRequest(**EVERYTHING, count_only=True)
+        )
         timed("sort with a limit", client.range, rpc.RangeRequest(**EVERYTHING, **NEWEST_TEN))
         timed("HashKV", client.hash_kv, 0)
         for number in range(FURTHER_WRITES):

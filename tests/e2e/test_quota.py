@@ -166,3 +166,22 @@ def test_commands_name_the_alarm_and_their_hint_leads_out(
     assert "alarm" not in [each["code"] for each in cluster.client.health()["reasons"]]
     home.done("kv", "put", "a", "1", *chosen)
     assert home.document("kv", "get", "k", *chosen)["count"] == 1
+
+
+def test_hint_ends_nospace_after_all_small_keys_are_deleted(fresh) -> None:
+    """Their tombstones are about as large as they were, and no later revision lets them go."""
+    cluster = fresh(1, "--quota-backend-bytes", "1MiB")
+    ctl = Etcdctl(cluster.endpoints)
+    with EtcdClient(cluster.endpoints) as client, suppress(CallFailed):
+        for _ in range(PUTS_MAX):
+            puts = [rpc.PutRequest(key=os.urandom(70), value=b"1") for _ in range(128)]
+            client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
+    assert "NOSPACE" in ctl.done("alarm", "list")
+
+    ctl.done("del", "", "--from-key")
+    ctl.done("compact", str(status_of(ctl)[0]["header"]["revision"]), "--physical")
+    ctl.done("defrag")
+    ctl.done("alarm", "disarm")
+
+    assert status_of(ctl)[0]["dbSize"] < 100_000
+    assert not ctl.run(["put", "big"], VALUE).code

@@ -22,7 +22,7 @@ from conclave.node.config import Limits, Ticks
 from conclave.node.lease import expiry
 from conclave.node.machine import history, kv, long_effects, record
 from conclave.node.member import applier, loop
-from conclave.node.storage import disk, purge, snapshots
+from conclave.node.storage import disk, log_retention, purge, snapshots
 from conclave.node.watch import batch, hub
 from conclave.store.config import StoreConfig
 from conclave.transport.mesh.frame import Channel
@@ -49,6 +49,8 @@ CONSTANTS: dict[str, tuple[Any, float]] = {
     "LOADED_LEASES": (expiry, expiry.LOADED_LEASES),
     "STAGED_RECORDS_MAX": (disk, disk.STAGED_RECORDS_MAX),
     "PURGE_RECORDS": (purge, purge.PURGE_RECORDS),
+    "BLOCKING_RECORDS": (purge, purge.BLOCKING_RECORDS),
+    "KEPT_BYTES_MIN": (log_retention, log_retention.KEPT_BYTES_MIN),
     "SHARED_EVENTS_MAX": (batch, batch.SHARED_EVENTS_MAX),
     "TURN_COST": (hub, hub.TURN_COST),
     "WINDOW": (snapshots, snapshots.WINDOW),
@@ -276,6 +278,8 @@ def _long_requests(seed: int) -> dict[str, float]:
         "PURGE_RECORDS": rng.choice([3, 1_000]),
         "STAGED_RECORDS_MAX": rng.choice([4, 1_000]),
         "TURN_COST": rng.choice([20, 200]),
+        "BLOCKING_RECORDS": rng.choice([3, 1_000]),
+        "KEPT_BYTES_MIN": rng.choice([500, 1 << 20]),
     }
 
 

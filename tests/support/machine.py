@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
+from conclave.chunks import chunks
 from conclave.node.machine.answer import Answer, Applied
 from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import Refusal
@@ -16,8 +17,9 @@ from conclave.node.proto import rpc
 class Replica:
     """Applies at once; a restart loads a new machine from the same records."""
 
-    def __init__(self) -> None:
-        self.view = MemoryView()
+    def __init__(self, chunk_records: int = 5) -> None:
+        self.view = view = MemoryView()
+        view.chunks = lambda lo, hi: chunks(view.scan(lo, hi), chunk_records)
         self.machine = Machine(self.view)
 
     def apply(self, kind: RequestKind, request: Message, by: Credential | None = None) -> Applied:

@@ -36,7 +36,7 @@ def test_every_refusal_has_a_row() -> None:
     named = {value for value in vars(refusals).values() if isinstance(value, type)}
     refusable = {kind for kind in named if issubclass(kind, Refusal) and kind is not Refusal}
 
-    assert set(REFUSALS) | {Malformed, refusals.DiskTooLow} == refusable
+    assert set(REFUSALS) | {Malformed, refusals.CannotDefragment} == refusable
 
 
 def test_malformed_message_tells_its_reason() -> None:

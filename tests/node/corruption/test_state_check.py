@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import pytest
 
+from conclave.chunks import chunks
 from conclave.node.config import Limits, Ticks
 from conclave.node.corruption import running_digest, state_check
-from conclave.node.machine import state_hash
 from conclave.node.machine.answer import Answer, Applied
 from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import Corrupt, Refusal
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.record import CURRENT, REVISION
+from conclave.node.member import background
 from conclave.node.metrics.status import Alarm
 from conclave.node.proto import rpc
 from conclave.node.raft.ready import Role
-from conclave.store import record
+from conclave.store import memory, record
 from conclave.store.engine import Operation
 from conclave.store.installer import Installer
 from conclave.transport.mesh.frame import Channel
@@ -207,10 +209,10 @@ def test_restart_with_a_large_state_takes_one_check(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A member that has not applied the check's entry yet must not request another check."""
-    monkeypatch.setattr(state_hash, "SLICE_RECORDS", 1)
+    monkeypatch.setattr(memory, "chunks", partial(chunks, records_max=1))
     monkeypatch.setattr(state_check, "WAIT_BYTES_MAX", 0)
-    monkeypatch.setattr(state_check, "HASH_STEPS_MAX", 1)
-    monkeypatch.setattr(state_check, "HASH_URGENT_STEPS_MAX", 1)
+    monkeypatch.setattr(background, "STEPS_MAX", 1)
+    monkeypatch.setattr(background, "URGENT_STEPS_MAX", 1)
     cluster = MemberCluster(3, limits=RARELY)
     leader = cluster.elect()
     cluster.put(200)  # two records each: four seconds
@@ -511,7 +513,7 @@ def test_member_without_a_quorum_serves_in_the_end(others_up: int, timeout: floa
 def test_check_for_a_waiting_member_is_hurried_by_an_idle_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(state_check, "HASH_STEPS_MAX", 0)  # no other would ever end
+    monkeypatch.setattr(background, "STEPS_MAX", 0)  # no other would ever end
     cluster = MemberCluster(3, limits=RARELY)
     cluster.put(20)
     cluster.converge()
@@ -523,7 +525,7 @@ def test_check_for_a_waiting_member_is_hurried_by_an_idle_one(
 
 
 def test_big_state_is_read_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(state_check, "HASH_URGENT_STEPS_MAX", 8)
+    monkeypatch.setattr(background, "URGENT_STEPS_MAX", 2)
     cluster = MemberCluster(3, limits=RARELY)
     leader = cluster.elect()
     puts = [leader.put(b"k%05d" % number, b"v") for number in range(3_000)]

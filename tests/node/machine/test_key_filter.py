@@ -31,7 +31,7 @@ def test_machine_that_knows_all_names_writes_what_one_writes_that_knows_none(
             case "walk":
                 walk = wise.machine.state_hash()
             case "read" if walk is not None:
-                walk.step(records_max=2)
+                walk.step()
 
     assert list(wise.view.scan(b"", b"\xff")) == list(simple.view.scan(b"", b"\xff"))
 
@@ -45,7 +45,7 @@ def test_absence_is_proved_once_a_walk_has_come_by_all_keys() -> None:
     walk = replica.machine.state_hash()
     assert walk is not None
     replica.put(b"late")
-    while not walk.step(records_max=1):
+    while not walk.step():
         assert not known.definitely_absent(b"cnew")
 
     assert [before, known.definitely_absent(b"cnew")] == [False, True]

@@ -23,9 +23,9 @@ def state_hash(machine: Machine) -> int:
     return found.crc
 
 
-def busy(seed: int, entries: int = 120) -> Replica:
+def busy(seed: int, entries: int = 120, chunk_records: int = 5) -> Replica:
     """A store with users, leases, tombstones, recreated keys and large values."""
-    rng, replica = Random(seed), Replica()
+    rng, replica = Random(seed), Replica(chunk_records)
     replica.apply(RequestKind.LEASE_GRANT, rpc.LeaseGrantRequest(ID=7, TTL=60))
     replica.apply(
         RequestKind.MEMBER_PUBLISH, rpc.Member(ID=3, name="n3", clientURLs=["http://127.0.0.1:1"])
@@ -110,7 +110,7 @@ def test_walk_shows_the_state_at_its_beginning_whatever_is_applied_meanwhile() -
     before = state_hash(replica.machine)
     walk = replica.machine.state_hash()
     assert walk is not None
-    while not walk.step(records_max=3):
+    while not walk.step():
         replica.put(b"k1", b"meanwhile")
         replica.delete(b"k2")
 
@@ -119,18 +119,19 @@ def test_walk_shows_the_state_at_its_beginning_whatever_is_applied_meanwhile() -
     assert state_hash(replica.machine) != before
 
 
-@pytest.mark.parametrize(("records_max", "bytes_max"), [(1, 1 << 20), (7, 1 << 20), (512, 1)])
-def test_slices_are_bounded_and_make_no_difference(records_max: int, bytes_max: int) -> None:
-    replica = busy(3)
-    walk = replica.machine.state_hash()
-    assert walk is not None
-    slices, last = 0, 0
-    while not walk.step(records_max, bytes_max):
-        assert walk.records - last <= (records_max if bytes_max > 1 else 1)
-        slices, last = slices + 1, walk.records
+@pytest.mark.parametrize("chunk_records", [1, 7, 512])
+def test_checksums_equal_those_of_earlier_releases(chunk_records: int) -> None:
+    """Members of different releases compare them. The numbers are from 0.10.0."""
+    replica = busy(0, 1_500, chunk_records)
+    machine = replica.machine
+    found = [machine.hash_kv(0)]
+    replica.compact(machine.revision - 300)
+    found.append(machine.hash_kv(0))
+    while replica.compact_some(100):
+        pass
+    found += machine.hash_kv(machine.revision - 100), state_hash(machine)
 
-    assert slices > 10
-    assert walk.crc == state_hash(replica.machine)
+    assert found == [380644091, 200447049, 543855525, 3239493984]
 
 
 def test_empty_state_has_a_checksum() -> None:

@@ -276,6 +276,7 @@ def test_mass_of_deleted_records_is_purged_before_the_next_scan(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(purge, "PURGE_RECORDS", 1_000)
+    monkeypatch.setattr(purge, "BLOCKING_RECORDS", 1_000)
     cluster = filled(keys=1_500)
     node = cluster.elect()
     wire, order = Wire(node, Random(1)), []
@@ -322,7 +323,7 @@ def test_records_of_many_small_deletions_are_purged_too(
 def test_purge_that_does_not_end_holds_up_clients_for_a_limited_time(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(purge, "PURGE_RECORDS", 100)
+    monkeypatch.setattr(purge, "BLOCKING_RECORDS", 100)
     cluster = filled(keys=100)
     node = cluster.elect()
     node.process.store.rewriter.busy = True

@@ -86,7 +86,7 @@ def cut_too_far(patch: pytest.MonkeyPatch) -> None:
         sequence = self._writer.submit(Batch(compact_to=boundary))
         self._writes.append(Write(sequence, None, [], newest.applied, newest.conf))
 
-    def compact_log(self: Housekeeping) -> None:
+    def compact_log(self: Housekeeping, now: float) -> None:
         disk, core = self._parts.disk, self._parts.core
         excess = disk.applied.index - disk.first_index() + 1 - self._limits.snapshot_count
         if excess > 0 and disk.has_room() and not disk.installing:
