@@ -156,7 +156,7 @@ class StateChecker:
         self._agreed = (0, 0)
         """(index, checksum) of the newest state check on which a majority agrees."""
         self._abstained: set[int] = set()
-        """Members without a checksum in the newest check, because they were still compacting."""
+        """Members without a checksum in the newest check, because they were freeing space."""
         self._unfinished: set[int] = set()
         """Members that still compute their checksum."""
         self._alarms_proposed: dict[tuple[int, bool], float] = {}
@@ -246,6 +246,10 @@ class StateChecker:
             self._compacted_at_measurement = self._compacted_at_check
             self._finish(state_hash.crc)
         return not self.hashing
+
+    def abstain(self) -> None:
+        """Drop the unfinished checksum. The leader begins another check later."""
+        self._finish(None)
 
     def state_replaced(self) -> None:
         """A snapshot has replaced the state: drop all results of the old one."""

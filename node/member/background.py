@@ -4,7 +4,8 @@
     the count of all keys, while no entries are applied
 
 The checksums read snapshots, for which LevelDB keeps deleted records. So a rewrite of the database
-begins after them, and they get more time while it waits.
+begins after them, and they get more time while it waits. A defragmentation ends the state check
+instead: both follow a compaction, and the leader repeats the check.
 """
 
 from __future__ import annotations
@@ -51,6 +52,8 @@ class BackgroundWork:
         parts, count, self._count = self._parts, self._count, None
         checker, hashes = parts.state_checker, parts.machine.compaction_hashes
         checker.hasten()
+        if checker.hashing and parts.defragmentation.pending:
+            checker.abstain()
         if checker.hashing:
             self._run(checker.step, urgent=checker.is_awaited(idle=idle) or self._wants_rewrite())
         elif hashes.computing:

@@ -11,7 +11,7 @@ from tests.support.member_cluster import Call, MemberCluster
 
 
 @pytest.mark.parametrize("check", [False, True], ids=["compaction's checksum", "state check"])
-def test_rewrite_begins_after_a_checksum_and_hurries_it(monkeypatch, check) -> None:
+def test_defragmentation_begins_when_no_checksum_reads_old_records(monkeypatch, check) -> None:
     monkeypatch.setattr(background, "STEPS_MAX", 0)
     monkeypatch.setattr(background, "URGENT_STEPS_MAX", 1)
     monkeypatch.setattr("conclave.node.machine.digest.FIRST_STEPS", 0)
@@ -34,6 +34,8 @@ def test_rewrite_begins_after_a_checksum_and_hurries_it(monkeypatch, check) -> N
     cluster.until(lambda: done.done)
 
     assert reading == [False]
+    monkeypatch.undo()
+    cluster.until(lambda: node.parts.state_checker.figures.checks)
 
 
 def test_idle_member_counts_its_keys_before_a_client_asks(monkeypatch) -> None:
