@@ -76,17 +76,17 @@ class Theirs(EtcdSide):
     def __init__(self, binary):
         # The check refuses a membership change in the first five seconds of a connection.
         super().__init__(["--strict-reconfig-check=false"], binary=binary)
-        self._etcdctl = Path(binary).with_name("etcdctl")
+        self.tool = Path(binary).with_name
 
     def etcdctl(self, member, *words):
         options = f"--endpoints={self.endpoints[member]}", f"--command-timeout={COMMAND_S}s"
-        run(self._etcdctl, *options, *words)
+        run(self.tool("etcdctl"), *options, *words)
 
     def save_to(self, file):
         self.etcdctl(0, "snapshot", "save", file)
 
     def inspect(self, file):
-        run(self._etcdctl.with_name("etcdutl"), "snapshot", "status", file)
+        run(self.tool("etcdutl"), "snapshot", "status", file)
 
     def restore_from(self, file):
         self._cluster.restore(file)
