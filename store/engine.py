@@ -37,6 +37,9 @@ class Reader(Protocol):
 class ChunkReader(Reader, Protocol):
     """Read access for work on many records."""
 
+    def get_all(self, keys: list[bytes]) -> list[bytes | None]:
+        """`get` of each key. Better for the database, if nearly all of them exist."""
+
     def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
         """The records of `scan`, in chunks. Faster than cutting a scan."""
 

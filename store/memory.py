@@ -166,6 +166,9 @@ class _Prefixed:
         records = self._records.scan(self._prefix + lo, stop, reverse=reverse)
         return ((key[skip:], value) for key, value in records)
 
+    def get_all(self, keys: list[bytes]) -> list[bytes | None]:
+        return list(map(self.get, keys))
+
     def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
         return chunks(self.scan(lo, hi))
 

@@ -98,16 +98,20 @@ class StateView:
         Neighbours come from one scan, which costs a fraction of their lookups. Both ends must
         exist, because a scan passes over any number of deleted records.
         """
+        if len(keys) < SCAN_KEYS:
+            yield from map(self.get, keys)
+            return
         records, latest, done = self._records, self._latest, 0
-        is_run = len(keys) >= SCAN_KEYS and keys == sorted(keys)
-        if is_run and records.get(keys[0]) and records.get(keys[-1]):
+        if keys == sorted(keys) and records.get(keys[0]) and records.get(keys[-1]):
             scanned = records.scan(keys[0], keys[-1] + b"\0")
             for key, (found, value) in zip(keys, scanned, strict=False):
                 if found != key:
                     break
                 yield latest.get(key, value)
                 done += 1
-        yield from map(self.get, keys[done:])
+        stored = iter(records.get_all([key for key in keys[done:] if key not in latest]))
+        for key in keys[done:]:
+            yield latest[key] if key in latest else next(stored)
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
         """Records in `[lo, hi)` as of this call. Effects staged later are not included."""
@@ -268,6 +272,9 @@ class KeptState:
         found = self._snapshot.scan(prefix + lo, stop, reverse=reverse)
         records = ((key[skip:], value) for key, value in found)
         return _patched(records, _between(self._order, self._latest, lo, hi), reverse)
+
+    def get_all(self, keys: list[bytes]) -> list[bytes | None]:
+        return list(map(self.get, keys))
 
     def chunks(self, lo: bytes, hi: bytes) -> Iterator[Chunk]:
         return chunks(self.scan(lo, hi))

@@ -22,6 +22,7 @@ from conclave.chunks import CHUNK_RECORDS, Chunk, is_full, take_chunk
 _FIRST_RECORDS: Final = 16
 _GROWTH: Final = 4
 """Chunks begin small, because many readers need only a few records."""
+_CALLS_WITHOUT_SEEKS: Final = 64
 
 
 class _Period:
@@ -57,6 +58,28 @@ class LiveRecords:
         self.get: Callable[[bytes], bytes | None] = partial(
             self._records.get, verify_checksums=True
         )
+        self._calls_without_seeks = 0
+
+    def get_all(self, keys: list[bytes]) -> list[bytes | None]:
+        """Find existing keys with one iterator.
+
+        LevelDB compacts a table after a few hundred gets have passed it. Under bulk updates, it
+        would merge each new table with the whole database. A seek does not count, but one for a
+        missing key passes over all deleted records behind it. So after that, gets are used.
+        """
+        values: list[bytes | None] = []
+        if self._calls_without_seeks:
+            self._calls_without_seeks -= 1
+        else:
+            found = self._records.iterator(verify_checksums=True)
+            for key in keys:
+                found.seek(key)
+                record = next(found, None)
+                if record is None or record[0] != key:
+                    self._calls_without_seeks = _CALLS_WITHOUT_SEEKS
+                    break
+                values.append(record[1])
+        return values + list(map(self.get, keys[len(values) :]))
 
     def snapshot(self) -> Snapshot:
         period = (

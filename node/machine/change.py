@@ -211,9 +211,10 @@ class Change:
         self.event_count += 1
 
     def put_all(self, puts: dict[bytes, bytes]) -> None:
-        """Put keys and values without a lease, in order."""
+        """Put keys and values without a lease, in order. The change must have no effects yet."""
         names = [CURRENT + key for key in puts]
-        found = {name: self._of_key(name, name) for name in self._key_filter.add_all(names)}
+        known = self._key_filter.add_all(names)
+        found = dict(zip(known, self._keyspace.view.get_all(known), strict=True))
         if any(found.values()) or self._has_tombstones():
             for name, (key, value) in zip(names, puts.items(), strict=True):
                 self.put(key, value, 0, found.get(name))
@@ -244,8 +245,11 @@ class Change:
         """
         if self.event_count or not self._has_tombstones():
             return None
+        names, view = [DEAD + key for key in keys], self._keyspace.view
+        if view.get(names[0]) is None:
+            return None
         oldest, tombstones = position(max(0, self._compact_revision), 0), []
-        for tombstone in self._keyspace.view.get_all([DEAD + key for key in keys]):
+        for tombstone in view.get_all(names):
             if tombstone is None or position_of(tombstone) < oldest:
                 return None
             tombstones.append(tombstone)

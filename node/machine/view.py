@@ -31,7 +31,7 @@ class LiveView(View, Protocol):
     """Records that change."""
 
     def get_all(self, keys: list[bytes]) -> Iterator[bytes | None]:
-        """Yield `get` of each key. It may be faster for neighbours in key order."""
+        """Yield `get` of each key. It may be faster if nearly all of them exist."""
 
     def kept(self) -> View:
         """The records of this moment, which later changes do not affect. They use memory and disk

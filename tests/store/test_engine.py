@@ -335,3 +335,29 @@ def test_compaction_begins_after_a_full_write_buffer_has_become_a_table(
     engine.close()
 
     assert set(logs) == {1}
+
+
+@pytest.mark.parametrize("missing", [None, 0, 20, 39])
+def test_get_all_equals_single_gets(engine: Engine, missing: int | None) -> None:
+    keys = [b"%02d" % (number * 7 % 40) for number in range(40)]
+    engine.write((b"p" + key, key) for key in keys)
+    if missing is not None:
+        engine.write([(b"p" + keys[missing], None)])
+    records = engine.prefixed(b"p")
+
+    assert [records.get_all(keys) for _ in range(2)] == [list(map(records.get, keys))] * 2
+
+
+@pytest.mark.parametrize("value_bytes", [0, 100_000])
+@pytest.mark.parametrize("count", [16, 17, 80, 90])
+def test_scan_continues_across_chunks(engine: Engine, count: int, value_bytes: int) -> None:
+    records = [(b"k" + bytes(number), bytes(value_bytes)) for number in range(count)]
+    engine.write((b"p" + key, value) for key, value in records)
+    reader = engine.prefixed(b"p")
+    forward, backward = reader.scan(b"", b""), reader.scan(b"k", b"l", reverse=True)
+    chunks = reader.chunks(b"k", b"l")
+
+    engine.write((b"p" + key, None) for key, _ in records)
+
+    assert list(forward) == list(backward)[::-1] == records
+    assert [record for chunk in chunks for record in chunk] == records
