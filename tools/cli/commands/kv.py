@@ -19,7 +19,16 @@ from conclave.tools.cli.framework.command import Command, CommandGroup, option_g
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session, write_bytes
 from conclave.tools.cli.options.connection import connected, connected_for_write, connection_options
-from conclave.tools.cli.quick.kv import TARGETS, form_of, get, one_range, put, write
+from conclave.tools.cli.quick.kv import (
+    TARGETS,
+    form_of,
+    get,
+    one_range,
+    put,
+    shown_form,
+    write,
+    write_lines,
+)
 from conclave.tools.settings.click_types import PathType
 from conclave.tools.terminal.view import kv_view
 
@@ -303,13 +312,10 @@ def show_changes(session: Session, answer: WatchResponse, form: str, *, in_hex: 
     if form not in ("", "simple"):
         write_bytes(kv_output.watch_bytes(answer, form, in_hex))
         return
-    for event in answer.events:
-        if session.json:
-            session.line(encode(kv_view.event_record(event)))
-        else:
-            kind, *pairs = kv_view.event_chunks(event)
-            session.line(kind.decode())
-            write(pairs, in_hex)
+    if not session.json:
+        write_lines(kv_view.event_lines(answer.events, shown_form(in_hex)))
+    elif answer.events:
+        session.line("\n".join(encode(kv_view.event_record(event)) for event in answer.events))
 
 
 def watch_failure(reason: str, compact_revision: int) -> Failure:

@@ -12,7 +12,7 @@ import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import Concatenate, ParamSpec, TextIO
+from typing import IO, Any, Concatenate, ParamSpec, TextIO
 
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.settings import load_settings, settings_paths, working_directory
@@ -218,19 +218,22 @@ def write(text: str) -> None:
     Raises:
         BrokenPipeError: the reader has ended, or the terminal was closed.
     """
+    _write_and_flush(sys.stdout, text + "\n")
+
+
+def write_bytes(content: bytes) -> None:
+    """Write bytes to stdout, and flush. Raises like `write`."""
+    _write_and_flush(sys.stdout.buffer, content)
+
+
+def _write_and_flush(stream: IO[Any], content: str | bytes) -> None:
     try:
-        sys.stdout.write(text + "\n")
-        sys.stdout.flush()
+        stream.write(content)
+        stream.flush()
     except OSError as error:
         if error.errno == errno.EIO:
             raise BrokenPipeError(error.errno, error.strerror) from error
         raise
-
-
-def write_bytes(content: bytes) -> None:
-    """Write bytes to stdout, and flush."""
-    sys.stdout.buffer.write(content)
-    sys.stdout.buffer.flush()
 
 
 def pass_session(command: Callable[Concatenate[Session, Options], None]) -> Callable[Options, None]:

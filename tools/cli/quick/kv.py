@@ -8,7 +8,7 @@ take.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from typing import Any
 
@@ -197,9 +197,16 @@ def form_of(session: Session, options: Mapping[str, Any]) -> str:
 
 def write(chunks: Iterable[bytes], in_hex: bool = False) -> None:
     """Print bytes unchanged, each chunk on a line; on a terminal only printable characters."""
-    shown = chunks
+    write_lines(map(shown_form(in_hex), chunks))
+
+
+def shown_form(in_hex: bool) -> Callable[[bytes], bytes]:
+    """The function that converts a key or a value for stdout."""
     if in_hex:
-        shown = map(kv_output.hex_text, chunks)
-    elif sys.stdout.isatty():
-        shown = map(kv_view.for_terminal, chunks)
-    write_bytes(b"".join(chunk + b"\n" for chunk in shown))
+        return kv_output.hex_text
+    return kv_view.for_terminal if sys.stdout.isatty() else bytes
+
+
+def write_lines(lines: Iterable[bytes]) -> None:
+    """Print lines with one system call."""
+    write_bytes(b"\n".join([*lines, b""]))

@@ -7,7 +7,7 @@ Keys and values are bytes. In JSON, UTF-8 is text, and other bytes are base64 un
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from conclave.node.machine.interval import prefix_range
@@ -120,13 +120,15 @@ def pair_chunks(
             yield pair.value
 
 
-def event_chunks(event: Event) -> Iterable[bytes]:
-    """`PUT` or `DELETE`, the previous key and value if requested, then key and value."""
-    deleted = event.type == 1
-    yield b"DELETE" if deleted else b"PUT"
-    if event.HasField("prev_kv"):
-        yield from (event.prev_kv.key, event.prev_kv.value)
-    yield from (event.kv.key, event.kv.value)
+def event_lines(events: Iterable[Event], shown: Callable[[bytes], bytes]) -> list[bytes]:
+    """For each event: `PUT` or `DELETE`, the previous key and value if requested, then key and
+    value. `shown` converts keys and values."""
+    lines: list[bytes] = []
+    for event in events:
+        lines.append(b"DELETE" if event.type == 1 else b"PUT")
+        for pair in (event.prev_kv, event.kv) if event.HasField("prev_kv") else (event.kv,):
+            lines += shown(pair.key), shown(pair.value)
+    return lines
 
 
 def for_terminal(chunk: bytes) -> bytes:
