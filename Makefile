@@ -176,7 +176,7 @@ fuzz: .venv/installed
 	$(MODULE) tests.fuzz --target "$(TARGET)" --seconds $(or $(SECONDS),60)
 
 ##@ Measure
-.PHONY: bench bench-size bench-commands bench-proxy bench-transparency bench-explore
+.PHONY: bench bench-size bench-commands bench-proxy bench-transparency bench-explore soak
 
 MEASURE = $(MODULE) conclave.tools.bench.interpreter
 BENCH_HEAVY = $(MEASURE) tests.bench.heavy_requests $(ETCD:%=--etcd %)
@@ -221,6 +221,11 @@ bench-explore: compile
 	$(MAKE) -C tests/languages controller-runtime
 	$(MODULE) tests.bench.first_pass $(BASELINE:%=--baseline %)
 	$(MODULE) tests.bench.fields $(BASELINE:%=--baseline %)
+
+## soak: Check that memory levels off in an hour of light load [MINUTES RATE]
+soak: compile
+	$(MODULE) conclave.tools.bench.endure --soak $(RATE) \
+		--seconds $$((60 * $(or $(MINUTES),60)))
 
 ##@ Generate
 .PHONY: reference proto screenshots differential-record base-image compile
