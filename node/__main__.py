@@ -51,7 +51,6 @@ from conclave.node.metrics.status import Identity, MemberRecord
 from conclave.node.metrics.status_page import NodeStatus, StatusPage
 from conclave.node.peers.addresses import AddressBook
 from conclave.node.peers.host_names import HostNames
-from conclave.node.peers.messages import PARCEL_BYTES_MAX
 from conclave.node.peers.ports import PeerPorts
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
@@ -76,7 +75,7 @@ from conclave.transport import errors as transport_errors
 from conclave.transport.claim import Claimed
 from conclave.transport.errors import TransportError
 from conclave.transport.mesh.link_check import MEASURE_NS, LinkChecks
-from conclave.transport.mesh.mesh import FRAME_BYTES_MAX, Mesh, MeshConfig, MeshPort
+from conclave.transport.mesh.mesh import Mesh, MeshConfig, MeshPort
 from conclave.transport.mesh.route import Routes, TcpRoutes, UnixRoutes
 from conclave.transport.tcp_socket import ANY_ADDRESS, bind_shared
 
@@ -324,9 +323,6 @@ def open_mesh(
         incarnation=incarnation,
         directory=config.run_directory,
         shared_memory=config.shared_memory,
-        frame_bytes_max=max(
-            FRAME_BYTES_MAX, config.limits.max_request_bytes + 2 * PARCEL_BYTES_MAX
-        ),
     )
 
     def ring_failed(error: OSError) -> None:

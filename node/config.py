@@ -20,6 +20,8 @@ IN_POD_VARIABLE = "CONCLAVE_IN_POD"
 """Set for a program that stands in for an image. Its peers are in other pods of this machine."""
 QUOTA_BYTES = 2 << 30
 """etcd's default for --quota-backend-bytes."""
+REQUEST_BYTES_MAX = (16 << 20) - 1
+"""The highest `max_request_bytes` of any member, and so the largest request in any log."""
 
 
 def require(condition: bool, relation: str) -> None:
@@ -89,7 +91,7 @@ class Limits(EtcdSettings):
             self.inflight_bytes_max >= self.append_bytes_max,
             f"inflight bytes must be at least {self.append_bytes_max}, the maximum append size",
         )
-        queue_bytes = min(self.uncommitted_bytes_max, self.pending_bytes_max)
+        queue_bytes = min(self.uncommitted_bytes_max, self.pending_bytes_max, REQUEST_BYTES_MAX + 1)
         require(
             self.max_request_bytes < queue_bytes,
             f"the maximum request size must be less than {queue_bytes} bytes",

@@ -34,8 +34,6 @@ class Refused(NamedTuple):
 OTHER_CLUSTER: Final = "use another name (-c)"
 OF_CREATION: Final = Refused("it applies only when a cluster is created", OTHER_CLUSTER)
 OF_ADDRESSES: Final = Refused("the supervisor sets up the clients' addresses when it starts")
-REQUEST_BYTES_IN_FRAME: Final = 2 << 20
-"""Up to this `max_request_bytes`, conclave's nodes accept messages of the same size."""
 
 WAYS: Final[Mapping[str, Way | Refused]] = {
     "engine": Refused("the engines have different protocols and files", OTHER_CLUSTER),
@@ -67,6 +65,7 @@ WAYS: Final[Mapping[str, Way | Refused]] = {
     "auto_compaction_mode": Way.RESTART,
     "auto_compaction_retention": Way.RESTART,
     "lease_checkpoint_interval_ms": Way.RESTART,
+    "max_request_bytes": Way.RESTART,
     "max_txn_ops": Way.RESTART,
     "max_concurrent_streams": Way.RESTART,
     "grpc_keepalive_min_time_ms": Way.RESTART,
@@ -83,7 +82,6 @@ WAYS: Final[Mapping[str, Way | Refused]] = {
     "leader_loss": Way.RESTART,
     "etcd_path": Way.RESTART,  # the engine compares the releases
     # `_refusal_of_values` limits these:
-    "max_request_bytes": Way.RESTART,
     "tick_ms": Way.RESTART,
     "heartbeat_ticks": Way.RESTART,
     "election_ticks": Way.RESTART,
@@ -131,10 +129,7 @@ def refusal(old: ClusterConfig, new: ClusterConfig) -> Conflict | None:
 
 
 def _refusal_of_values(name: str, *both: ClusterConfig) -> Refused | None:
-    if name == "max_request_bytes" and both[0].engine == "conclave":
-        if max(each.max_request_bytes for each in both) > REQUEST_BYTES_IN_FRAME:
-            return Refused("above 2 MiB, members would drop each other's largest messages")
-    elif name in ("tick_ms", "heartbeat_ticks", "election_ticks"):
+    if name in ("tick_ms", "heartbeat_ticks", "election_ticks"):
         # An idle leader waits for up to 2/5 of its own election timeout between two heartbeats.
         short_ms, long_ms = sorted(each.tick_ms * each.election_ticks for each in both)
         heartbeat_ms = max(each.tick_ms * each.heartbeat_ticks for each in both)

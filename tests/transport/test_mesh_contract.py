@@ -17,7 +17,15 @@ from conclave.transport.claim import Claimed
 from conclave.transport.errors import InvariantViolated
 from conclave.transport.mesh.fault_mesh import FaultMesh
 from conclave.transport.mesh.memory import MemoryNetwork
-from conclave.transport.mesh.mesh import Channel, Mesh, MeshConfig, MeshPort, Received, Unsent
+from conclave.transport.mesh.mesh import (
+    FRAME_BYTES_MAX,
+    Channel,
+    Mesh,
+    MeshConfig,
+    MeshPort,
+    Received,
+    Unsent,
+)
 from conclave.transport.mesh.route import TcpRoutes, socket_target
 from conclave.transport.mesh.zeromq import Bound
 from tests.support.impairment import impaired
@@ -206,7 +214,7 @@ def test_payload_over_the_bound_breaks_an_invariant(network: Network) -> None:
     one, _ = pair(network)
 
     with pytest.raises(InvariantViolated):
-        one.send(2, Channel.BULK, bytes((4 << 20) - 79))
+        one.send(2, Channel.BULK, bytes(FRAME_BYTES_MAX - 79))
 
 
 @pytest.mark.parametrize("channel", Channel)

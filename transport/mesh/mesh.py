@@ -61,7 +61,9 @@ __all__ = [
 
 MEMBER_LIST_QUERY: Final = b"cncl who is there?"
 """The request of a future member for the member list. Shorter than any frame."""
-FRAME_BYTES_MAX: Final = 4 << 20
+FRAME_BYTES_MAX: Final = 18 << 20
+"""The same for all members, whatever their settings: the log may have entries that were accepted
+earlier or elsewhere, under a higher request limit. A frame takes the largest possible entry."""
 DROPS_MAX: Final = 1_024
 """Number of dropped messages per `receive`; takes some milliseconds."""
 STRANGERS_MAX: Final = 64

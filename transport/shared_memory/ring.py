@@ -28,8 +28,9 @@ from typing import Final, NamedTuple
 
 from conclave import syscalls
 
-RING_BYTES: Final = 16 << 20
-"""Twice the entries that Raft has in flight to one peer. Pages are allocated when first used."""
+RING_BYTES: Final = 18 << 20
+"""The largest frame, and over twice the entries that Raft has in flight to one peer. Pages are
+allocated when first used."""
 SLOTS: Final = 1_024
 FRONT_BYTES: Final = 64 << 10
 """Messages stay within these first bytes while the reader keeps up."""

@@ -8,9 +8,8 @@ from typing import Any
 import pytest
 
 from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig
-from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
+from conclave.cluster.settings.engine_defaults import leader_loss_settings
 from conclave.cluster.settings.live_change import (
-    REQUEST_BYTES_IN_FRAME,
     WAYS,
     Way,
     needs_restart,
@@ -18,9 +17,7 @@ from conclave.cluster.settings.live_change import (
     refusal,
 )
 from conclave.cluster.settings.tls import ClusterTls
-from conclave.node.peers.messages import PARCEL_BYTES_MAX
 from conclave.tools.settings.cluster_options.config import up_options
-from conclave.transport.mesh.mesh import FRAME_BYTES_MAX
 
 OLD = ClusterConfig()
 
@@ -36,15 +33,11 @@ def test_changeable_settings_are_named_like_their_options() -> None:
     assert named - options == {"--tick"}  # only Python sets it
 
 
-def test_request_limit_follows_from_the_size_of_a_frame() -> None:
-    assert REQUEST_BYTES_IN_FRAME + 2 * PARCEL_BYTES_MAX == FRAME_BYTES_MAX
-
-
 @pytest.mark.parametrize(
     "settings",
     [
         {"quota_backend_bytes": 8 << 30},
-        {"max_request_bytes": 2 << 20},
+        {"max_request_bytes": 10 << 20},
         {"election_ticks": 100},
         {"election_ticks": 25},
         leader_loss_settings("conclave", "etcd"),
@@ -71,7 +64,6 @@ def test_settings_of_the_supervisor_need_no_restart() -> None:
         ({"port_base": 14_000}, "ports cannot change"),
         ({"engine": "etcd", "port_base": 14_000}, "engine cannot change"),
         ({"nodes": 5}, "membership change"),
-        ({"max_request_bytes": (2 << 20) + 1}, "above 2 MiB"),
         ({"election_ticks": 101}, "timeout of 500 ms could miss"),
         ({"tick_ms": 4}, "timeout of 200 ms could miss"),
         ({"election_ticks": 100, "heartbeat_ticks": 20}, "timeout of 500 ms could miss"),
@@ -82,9 +74,3 @@ def test_refusal_has_its_reason(settings: dict[str, Any], words: str) -> None:
 
     assert words in str(refusal(OLD, new))
     assert refusal(new, OLD) is not None
-
-
-def test_real_etcd_may_get_any_request_limit() -> None:
-    old = default_config("default", "etcd")
-
-    assert refusal(old, replace(old, max_request_bytes=10 << 20)) is None

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from conclave.node.config import REQUEST_BYTES_MAX
 from conclave.node.metrics.status_page import StatusPage, StatusPageReader, create_page
 from conclave.node.peers.messages import (
     PARCEL_BYTES_MAX,
@@ -37,7 +38,7 @@ from conclave.node.raft.message import (
     Vote,
 )
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.mesh import Received
+from conclave.transport.mesh.mesh import FRAME_BYTES_MAX, Received
 from tests.support.member_cluster import MemberCluster, RoundTripRecord
 
 MS = 1_000_000
@@ -329,3 +330,7 @@ def test_heartbeats_that_are_handled_together_all_count_as_answered(tmp_path: Pa
         (200 * MS, 109 * MS),
         (300 * MS, 9 * MS),
     ]
+
+
+def test_frame_takes_the_largest_request_behind_other_entries() -> None:
+    assert REQUEST_BYTES_MAX + 2 * PARCEL_BYTES_MAX <= FRAME_BYTES_MAX

@@ -389,8 +389,8 @@ def test_stopped_peer_fills_its_ring_and_control_still_gets_through(
         received = receive_until(mesh, lambda batch: len(batch) > taken)
         echo(mesh, bytes(1 << 20), Channel.APPEND)
 
-    assert taken == 15, "16 MiB, with headers"
-    assert [int(r.payload) for r in received if r.channel is Channel.APPEND] == list(range(15))
+    assert taken == 17, "18 MiB, with headers"
+    assert [int(r.payload) for r in received if r.channel is Channel.APPEND] == list(range(17))
 
 
 def test_ring_is_made_large_enough_for_the_largest_frame(tmp_path: Path) -> None:
