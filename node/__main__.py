@@ -253,8 +253,8 @@ def serve(config: NodeConfig, context: ProcessContext) -> int:
     plain_mesh.on_link_check = checks.take
     # Only a supervisor reads the results. Other members just respond.
     check_links = checks.request if config.page_path else lambda _: None
-    methods, quota_bytes = port.services.methods(), config.limits.quota_bytes
-    meter = TotalsMeter(parts, methods, quota_bytes, incarnation) if config.page_path else None
+    quota_bytes = config.limits.quota_bytes
+    meter = TotalsMeter(parts, port, quota_bytes, incarnation) if config.page_path else None
     status_writer = StatusWriter(
         member, loop, parts, page, spec, fixed_status, reporter.report, check_links, meter
     )

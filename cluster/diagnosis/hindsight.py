@@ -139,7 +139,11 @@ def _specific(causes: Iterable[Cause]) -> list[Cause]:
 
 def _with_tense(causes: Iterable[Cause]) -> dict[tuple[str, str | None], Cause]:
     """The causes whose text and next step depend on whether they last."""
-    return {identity(each): each for each in causes if each["cause"] in ("down", "space")}
+    return {
+        identity(each): each
+        for each in causes
+        if each["cause"] in ("down", "space") or each["details"].get("kind") == "connections"
+    }
 
 
 def distinct(causes: Iterable[Cause]) -> list[Cause]:

@@ -41,6 +41,13 @@ class Process(Struct, kw_only=True, omit_defaults=True):
     disk_free_bytes: int | None = None
 
 
+class FullPort(Struct, frozen=True, kw_only=True):
+    """The client port of a node that refuses further connections."""
+
+    number: int
+    connections: int
+
+
 class MemberSample(Struct, kw_only=True, omit_defaults=True):
     """One member. The supervisor's records have no probes, but `lateness` and `round_trips`."""
 
@@ -96,6 +103,7 @@ class MemberSample(Struct, kw_only=True, omit_defaults=True):
     received_bytes: int = 0
     """To and from its clients."""
     is_defragmenting: bool = False
+    full_port: FullPort | None = None
 
     database_bytes: int = 0
     in_use_bytes: int = 0

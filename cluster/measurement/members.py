@@ -37,6 +37,7 @@ def basic_sample(
             has_contact="out-of-touch" not in codes,
             has_leader=page is None or bool(page.leader),
             alarms=[str(flag.name) for flag in AlarmFlag if page and page.alarms & flag],
+            full_port=node.full_port,
         )
         if member.presence == "down" and node.exit is not None:
             member.exit = exit_text(node.exit)

@@ -45,6 +45,7 @@ ReasonCode: TypeAlias = Literal[
     "behind",
     "stalled",
     "cut",
+    "connection-limit",
     "no-leader",
     "no-quorum",
     "no-commit",

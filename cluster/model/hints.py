@@ -54,6 +54,11 @@ def for_repetition(cluster: str, hint: str) -> str:
     return re.sub(AGAIN, f"\\g<advice> with -c {cluster}", hint)
 
 
+def free_connections_hint(node: str, port: int) -> str:
+    """The hint for a node at its limit of client connections."""
+    return f"conclave restart {node}  # closes them; `ss -tnp dport = :{port}` shows their programs"
+
+
 def free_space_hint(allows_maintenance: bool) -> str:
     """The hint for the NOSPACE alarm. A connected cluster may not allow maintenance."""
     if allows_maintenance:

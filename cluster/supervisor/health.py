@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from itertools import combinations
 
 from conclave.cluster.diagnosis.finding import duration, listed
+from conclave.cluster.diagnosis.sample import FullPort
 from conclave.cluster.model.document import (
     HEALTH_SCHEMA,
     BackupsDocument,
@@ -26,12 +27,12 @@ from conclave.cluster.model.document import (
     MemberHealth,
     ReasonCode,
 )
-from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
+from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster, free_connections_hint
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
 
 STILL_SERVING: frozenset[ReasonCode] = frozenset(
-    {"late", "behind", "cut", "alarm", "unseen", "unfinished", "backup-overdue"}
+    {"late", "behind", "cut", "connection-limit", "alarm", "unseen", "unfinished", "backup-overdue"}
 )
 """Reasons that degrade. All others make a member or the cluster unavailable."""
 
@@ -104,6 +105,7 @@ class MemberFacts:
     """For how long its oldest unfinished write has waited for the disk."""
     alarms: tuple[str, ...] = ()
     corrupt: bool = False
+    full_port: FullPort | None = None
     is_remote: bool = False
     """It belongs to a connected cluster. The ages of its reports depend on the supervisor's link,
     so `verdict` replaces them."""
@@ -171,6 +173,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
     general += [_cluster_reason("cut", f"{a} and {b} are not connected") for a, b in cut]
     general += [_cluster_reason("unfinished", text) for text in cluster.unfinished]
     general += _backup_reasons(cluster)
+    general += _connection_reasons(cluster)
     state = _state(general)
     if state == "healthy" and reasons:
         state = "degraded"
@@ -211,6 +214,15 @@ def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
     text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
     hint = backups["hint"] or for_cluster(cluster.name, "conclave logs supervisor")
     yield {**_cluster_reason("backup-overdue", text), "hint": hint}
+
+
+def _connection_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
+    """The member's own state is not affected: it votes, and serves the clients that it has."""
+    for member in cluster.members:
+        if (port := member.full_port) is not None:
+            text = f"refuses new clients at its limit of {port.connections} connections"
+            hint = for_cluster(cluster.name, free_connections_hint(member.name, port.number))
+            yield {**_member_reason(member, "connection-limit", text), "hint": hint}
 
 
 def _alarms(cluster: ClusterFacts) -> list[str]:

@@ -358,6 +358,7 @@ class HealthMonitor:
             disk_wait_ms=page.disk_wait_ns / 1e6,
             alarms=tuple(str(flag.name) for flag in AlarmFlag if page.alarms & flag),
             corrupt=bool(page.corrupt),
+            full_port=node.full_port,
         )
 
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from conclave.cluster.diagnosis.sample import FullPort
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import Process
@@ -72,6 +73,15 @@ class Node(Process):
     def direct_endpoint(self) -> str:
         """Where the supervisor connects: never through a relay."""
         return self.hidden_endpoint or self.endpoint
+
+    @property
+    def full_port(self) -> FullPort | None:
+        """Its client port, while it refuses connections at its limit."""
+        totals = self.page.totals() if self.state is State.RUNNING else None
+        if totals is None or not totals.full_at_connections:
+            return None
+        number = int(self.endpoint.rpartition(":")[2])
+        return FullPort(number=number, connections=totals.full_at_connections)
 
 
 class Table:

@@ -74,6 +74,10 @@ SNIFF_SECONDS = 10.0
 """Time for a client to send its first bytes, including the TLS handshake."""
 TLS_IN_PLAIN = "tls in plain text"
 HTTP_NOT_LOADED = "http not loaded"
+TOO_MANY = "too many connections"
+FULL_SECONDS = 1.0
+"""A port counts as full for at least this time after a refusal, because a client may take the room
+of each one that leaves."""
 UNREAD_SECONDS = 120.0
 """Time after which an HTTP/1.1 client that does not read its answer is disconnected, because the
 answer is kept in memory. A client without an unread answer may stay idle until its descriptor is
@@ -130,7 +134,8 @@ class ClientPort:
                 None = those of the setting `cors`.
         """
         self.member = member
-        self.refusals = RefusedClients(log or no_log, member.now)
+        self._log = log or no_log
+        self.refusals = RefusedClients(self._log, member.now)
         self.handshakes = HandshakeQueue(self.refusals, member.now, self._call_soon)
         self.page_origins = page_origins
         self._certificates = certificates
@@ -144,6 +149,9 @@ class ClientPort:
         """Writes to gRPC sockets, for metrics."""
         self.refused = 0
         """Clients disconnected because there were too many."""
+        self.full_at = 0
+        """The limit of connections, from a refusal until there is room again; otherwise 0."""
+        self._full_until = 0.0
         self._http: HttpEndpoints | None = None
         self._waiting_http: list[WaitingHttpClient] = []
         """Clients of plain HTTP that wait while its modules are loaded."""
@@ -262,11 +270,13 @@ class ClientPort:
         if objection and not (objection.ends_with_users and self.member.machine.auth.enabled):
             self._unwanted.refuse(transport, objection, self.refusals.note)
             return False
-        limit = min(self.member.limits.connections_max, client_descriptors())
+        limit = self._connections_max()
         if len(self._transports) >= limit:
             self._evict_idle_client()
         if self._closing or len(self._transports) >= limit:
             self.refused += 1
+            if not self._closing:
+                self._note_full(transport, limit)
             transport.abort()
             return False
         self._transports.add(transport)
@@ -281,6 +291,28 @@ class ClientPort:
             self._metrics_clients.add(transport)
         self._sniffing[transport] = self.member.now() + SNIFF_SECONDS
         return True
+
+    def _connections_max(self) -> int:
+        return min(self.member.limits.connections_max, client_descriptors())
+
+    def _note_full(self, refused: asyncio.Transport, limit: int) -> None:
+        text = f"limit of {limit} client connections reached; stop the client that holds them"
+        if limit < self.member.limits.connections_max:
+            text += f", or raise the hard limit of {open_files_max()} open files"
+        self.refusals.note(refused, TOO_MANY, text)
+        if not self.full_at:
+            self.later(SWEEP_SECONDS, self._check_room)
+        self.full_at, self._full_until = limit, self.member.now() + FULL_SECONDS
+
+    def _check_room(self) -> None:
+        has_room = self.connections < self._connections_max() or any(
+            not plain.busy for plain in self._http_connections
+        )
+        if has_room and self.member.now() >= self._full_until:
+            self.full_at = 0
+            self._log("client.accepted_again", connections=self.connections)
+        else:
+            self.later(SWEEP_SECONDS, self._check_room)
 
     def _disconnect_without_users(self) -> None:
         """Authentication was disabled, so the clients that it has admitted lose their access."""

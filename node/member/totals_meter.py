@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from math import inf
 
-from conclave.node.api.call import Method
+from conclave.node.api.server import ClientPort
 from conclave.node.member.parts import Parts
 from conclave.node.metrics.totals import METHODS, Totals
 
@@ -15,11 +14,10 @@ IDLE_SIZE_INTERVAL_SECONDS = 5.0
 
 
 class TotalsMeter:
-    def __init__(
-        self, parts: Parts, methods: Sequence[Method], quota_bytes: int, incarnation: int
-    ) -> None:
+    def __init__(self, parts: Parts, port: ClientPort, quota_bytes: int, incarnation: int) -> None:
         self._parts = parts
-        self._methods = methods
+        self._port = port
+        self._methods = port.services.methods()
         self._quota_bytes = quota_bytes
         self._incarnation = incarnation
         self._wakeups = 0
@@ -58,5 +56,6 @@ class TotalsMeter:
             in_use_bytes=0 if parts.state_checker.is_size_outdated else in_use,
             quota_bytes=max(0, self._quota_bytes),
             is_defragmenting=int(parts.defragmentation.busy),
+            full_at_connections=self._port.full_at,
             requests=tuple(requests.values()),
         )

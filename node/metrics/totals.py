@@ -39,6 +39,8 @@ class Totals(Struct, frozen=True, kw_only=True, gc=False):
     in_use_bytes: int = 0
     quota_bytes: int = 0
     is_defragmenting: int = 0
+    full_at_connections: int = 0
+    """The limit of client connections, while the node refuses further ones."""
     requests: tuple[int, ...] = (0,) * len(METHODS)
     """In the order of `METHODS`. It is the last field."""
 

@@ -114,7 +114,7 @@ class Recorder:
     def _follow_slowness(self, health: HealthDocument) -> None:
         """A member that is down or out of touch shows in the health, with exact times."""
         now = time.time()
-        has_cause = any(each["cause"] != "down" for each in self.causes(health))
+        has_cause = not all(map(_shows_in_health, self.causes(health)))
         since = self._slow_since = (self._slow_since or now) if has_cause else None
         is_slow = since is not None and now - since >= SLOW_S
         self.timeline.take_slowness(since if is_slow else None, until=now - PRESENT_S)
@@ -151,4 +151,9 @@ class Recorder:
 
 def _still_valid(causes: list[Cause], health: HealthDocument) -> list[Cause]:
     unwell = {each["member"] for each in health["reasons"] if "link" not in each}
-    return [each for each in causes if each["cause"] != "down" or each["node"] in unwell]
+    return [each for each in causes if not _shows_in_health(each) or each["node"] in unwell]
+
+
+def _shows_in_health(cause: Cause) -> bool:
+    """Whether the health has a reason for as long as the cause lasts."""
+    return cause["cause"] == "down" or cause["details"].get("kind") == "connections"
