@@ -54,6 +54,12 @@ class CallFailed(ClientError):
         self.text = text
         """etcd's error message, such as "etcdserver: …"."""
 
+    @property
+    def refused_bytes(self) -> int:
+        """The size of a message that either side has refused as too large; otherwise 0."""
+        size = self.text.partition("message larger than max (")[2].partition(" ")[0]
+        return int(size) if self.status == Status.RESOURCE_EXHAUSTED and size.isdecimal() else 0
+
 
 @dataclass(frozen=True, slots=True)
 class Address:
@@ -153,19 +159,21 @@ class Connection:
         request: bytes,
         deadline: float,
         time_left: Callable[[], float] | None = None,
+        bytes_max: int = 0,
     ) -> bytes:
         """Make a unary call and return the encoded response.
 
         Args:
             time_left: replaces the deadline, for a small request that causes long work. It is
                 called a few times a second, and returns the seconds that the call may still take.
+            bytes_max: as in `GrpcClient.unary`.
 
         Raises:
             ConnectionLost: the outcome is unknown.
             CallFailed: the server refused the call, or the deadline has passed.
         """
         left = max(deadline - time.monotonic(), 1e-3)
-        call_id = self._grpc.unary(path, request, timeout=None if time_left else left)
+        call_id = self._grpc.unary(path, request, (), None if time_left else left, bytes_max)
         answer: bytes | None = None
         while True:
             for event in self._await_events(time_left) if time_left else self.exchange(deadline):
@@ -230,9 +238,11 @@ class Connection:
         self._grpc.send(call_id, message.SerializeToString())
         return call_id
 
-    def open_stream(self, method: str, request: bytes, metadata: Headers = ()) -> None:
+    def open_stream(
+        self, method: str, request: bytes, metadata: Headers = (), bytes_max: int = 0
+    ) -> None:
         """Start to read a stream of responses. The connection is used for nothing else."""
-        call_id = self._grpc.start(f"/etcdserverpb.{method}", metadata)
+        call_id = self._grpc.start(f"/etcdserverpb.{method}", metadata, bytes_max=bytes_max)
         self._grpc.send(call_id, request)
         self._grpc.half_close(call_id)
 

@@ -52,6 +52,10 @@ _STALE_TOKEN: Final = ("invalid auth token", "revision of auth store is old")
 _MEMBER_IS_STUCK: Final = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE)
 
 
+PAGE_BYTES_MAX: Final = 8 << 20
+"""etcd limits a response only by its number of keys, and large values may follow small ones."""
+
+
 class _CannotCheck(Unreachable):
     """A member has created a watch, but does not serve the reads that check its history."""
 
@@ -145,6 +149,15 @@ class EtcdClient:
         """Read keys."""
         return rpc.RangeResponse.FromString(self._read("KV/Range", request.SerializeToString()))
 
+    def page(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
+        """Read keys with a `limit`, in bounded memory.
+
+        Raises:
+            CallFailed: with `refused_bytes`, if several values exceed `PAGE_BYTES_MAX`.
+        """
+        answer = self._read("KV/Range", request.SerializeToString(), _page_bytes_max(request))
+        return rpc.RangeResponse.FromString(answer)
+
     def range_stream(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
         """Read keys that arrive in parts (since etcd 3.7). The timeout applies to each part."""
         answer = rpc.RangeResponse()
@@ -152,9 +165,12 @@ class EtcdClient:
             answer.MergeFrom(part)
         return answer
 
-    def range_parts(self, request: rpc.RangeRequest) -> Iterator[rpc.RangeResponse]:
-        """Yield the parts of `range_stream`. Uses a connection of its own."""
-        for part in self._stream("KV/RangeStream", request.SerializeToString()):
+    def range_parts(
+        self, request: rpc.RangeRequest, bytes_max: int = 0
+    ) -> Iterator[rpc.RangeResponse]:
+        """Yield the parts of `range_stream`, and fail at one above `bytes_max`, unless that is 0.
+        Uses a connection of its own."""
+        for part in self._stream("KV/RangeStream", request.SerializeToString(), (), bytes_max):
             yield rpc.RangeStreamResponse.FromString(part).range_response
 
     def put(self, request: rpc.PutRequest) -> rpc.PutResponse:
@@ -381,13 +397,13 @@ class EtcdClient:
     def _range_at(
         self, endpoint: int, request: rpc.RangeRequest, timeout_s: float
     ) -> rpc.RangeResponse:
-        """Read from one endpoint, on a new connection."""
+        """As `page`, from one endpoint and on a new connection."""
         address = self._addresses[endpoint % len(self._addresses)]
         deadline = time.monotonic() + timeout_s
         try:
             with closing(Connection(address, timeout_s, self._context, self.token)) as connection:
-                path = "/etcdserverpb.KV/Range"
-                answer = connection.call(path, request.SerializeToString(), deadline)
+                path, encoded = "/etcdserverpb.KV/Range", request.SerializeToString()
+                answer = connection.call(path, encoded, deadline, None, _page_bytes_max(request))
         except OSError as error:
             raise ConnectionLost from error
         return rpc.RangeResponse.FromString(answer)
@@ -438,11 +454,13 @@ class EtcdClient:
                     return number
         return None
 
-    def _stream(self, method: str, request: bytes, metadata: Headers = ()) -> Iterator[bytes]:
+    def _stream(
+        self, method: str, request: bytes, metadata: Headers = (), bytes_max: int = 0
+    ) -> Iterator[bytes]:
         """Yield the responses of a call. The timeout applies to each of them."""
         connection = self._connect(time.monotonic() + self._timeout)
         try:
-            connection.open_stream(method, request, metadata)
+            connection.open_stream(method, request, metadata, bytes_max)
             while True:
                 for event in connection.exchange(time.monotonic() + self._timeout):
                     match event:
@@ -470,13 +488,13 @@ class EtcdClient:
                     continue
             return
 
-    def _read(self, method: str, request: bytes) -> bytes:
+    def _read(self, method: str, request: bytes, bytes_max: int = 0) -> bytes:
         """Make a call that can be repeated."""
         deadline = time.monotonic() + self._timeout
         loss = ""
         while True:
             try:
-                return self._call(method, request, deadline)
+                return self._call(method, request, deadline, bytes_max)
             except ConnectionLost as lost:
                 loss = str(lost)
                 time.sleep(_PAUSE_S)
@@ -497,28 +515,28 @@ class EtcdClient:
             text = "the connection was lost before the response arrived"
             raise AnswerLost(f"{text}: {lost}" if str(lost) else text) from lost
 
-    def _call(self, method: str, request: bytes, deadline: float) -> bytes:
+    def _call(self, method: str, request: bytes, deadline: float, bytes_max: int = 0) -> bytes:
         """Make a call. With `login`, log in again if the token is refused: a member forgets simple
         tokens when it restarts."""
         if self._renews_token and self._login is not None and method != "Auth/Authenticate":
             try:
                 if self.token:
-                    return self._send(method, request, deadline)
+                    return self._send(method, request, deadline, bytes_max)
             except CallFailed as error:
                 if not error.text.endswith(_STALE_TOKEN):
                     raise
             self.log_in(*self._login)
             deadline = time.monotonic() + self._timeout
-        return self._send(method, request, deadline)
+        return self._send(method, request, deadline, bytes_max)
 
-    def _send(self, method: str, request: bytes, deadline: float) -> bytes:
+    def _send(self, method: str, request: bytes, deadline: float, bytes_max: int = 0) -> bytes:
         """Make a call. Raises ConnectionLost if the connection was closed."""
         if self._connection is None or not self._connection.usable():
             self.close()
             self._connection = self._connect(deadline)
         try:
             path = f"/etcdserverpb.{method}"
-            return self._connection.call(path, request, deadline, self.time_left)
+            return self._connection.call(path, request, deadline, self.time_left, bytes_max)
         except ConnectionLost as lost:
             self._preferred += 1
             self._loss = str(lost)
@@ -556,6 +574,13 @@ class EtcdClient:
                 if time.monotonic() >= deadline:
                     raise
                 time.sleep(_PAUSE_S)
+
+
+def _page_bytes_max(request: rpc.RangeRequest) -> int:
+    """0 if the caller could not ask for less."""
+    return (
+        PAGE_BYTES_MAX if request.range_end and request.limit > 1 and not request.keys_only else 0
+    )
 
 
 def _checked(

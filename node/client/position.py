@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from hashlib import blake2b
 from typing import Final
 
@@ -29,7 +30,9 @@ COMPARE_S: Final = 15.0
 COMPACTED: Final = "required revision has been compacted"
 
 Read = Callable[[rpc.RangeRequest, float], rpc.RangeResponse]
-"""Reads from the member of the watch, within a number of seconds."""
+"""Reads from the member of the watch, within a number of seconds. Raises as `EtcdClient.page`."""
+Newest = dict[bytes, tuple[int, int]]
+"""The mod_revision and the checksum of keys, oldest first."""
 
 
 class HistoryChanged(ClientError):
@@ -77,9 +80,8 @@ class Position:
         self._request = request
         self._on_skip = on_skip
         self._seen = seen or Fingerprint()
-        self._newest: dict[bytes, tuple[int, int]] | None = None
-        """The mod_revision and checksum of the keys from `since` on, oldest first; None = they have
-        not been read."""
+        self._newest: Newest | None = None
+        """The keys from `since` on; None = they have not been read."""
         self._included = self._seen.revision
         """Events up to this revision are in the fingerprint before they arrive."""
         self._awaited = self._seen.revision
@@ -156,16 +158,16 @@ class Position:
         if seen.count is None:
             request.key, request.range_end = seen.key, b""
         try:
-            found = read(request, COMPARE_S)
+            newest, count = _read_newest(request, read, COMPARE_S)
         except CallFailed as error:
             if error.text.endswith(COMPACTED):
                 return None
             raise
-        checksum = sum(_checksum(kv) for kv in found.kvs if kv.mod_revision >= seen.since)
-        if checksum != seen.checksum or seen.count not in (None, found.count):
+        checksum = sum(each for changed, each in newest.values() if changed >= seen.since)
+        if checksum != seen.checksum or seen.count not in (None, count):
             return False
         if seen.count is not None:
-            self._adopt(found, revision)
+            self._adopt(newest, count, revision)
         return True
 
     def _take_fingerprint(self, read: Read) -> None:
@@ -183,9 +185,9 @@ class Position:
 
     def _read_keys(self, revision: int, read: Read) -> None:
         if read(self._range(revision, count_only=True), READ_S).count <= SORTED_KEYS_MAX:
-            found = read(self._newest_request(revision), READ_S)
-            self._adopt(found, revision)
-            self._awaited = int(found.kvs[0].mod_revision) if found.kvs else 0
+            newest, count = _read_newest(self._newest_request(revision), read, READ_S)
+            self._awaited = max((changed for changed, _ in newest.values()), default=0)
+            self._adopt(newest, count, revision)
 
     def _range(self, revision: int, *, count_only: bool = False) -> rpc.RangeRequest:
         return rpc.RangeRequest(
@@ -203,12 +205,12 @@ class Position:
         request.limit = NEWEST_KEYS + 1
         return request
 
-    def _adopt(self, found: rpc.RangeResponse, revision: int) -> None:
-        """Take the fingerprint from the response to `_newest_request`."""
-        self._newest = {kv.key: (kv.mod_revision, _checksum(kv)) for kv in reversed(found.kvs)}
+    def _adopt(self, newest: Newest, count: int, revision: int) -> None:
+        """Take the fingerprint from the result of `_read_newest`."""
+        self._newest = newest
         self._included = revision
         self._seen = Fingerprint(self._seen.cluster, revision)
-        self._summarize(self._newest, int(found.count))
+        self._summarize(newest, count)
 
     def _apply(self, events: list[kv_pb2.Event]) -> None:
         seen, last = self._seen, events[-1]
@@ -219,7 +221,7 @@ class Position:
         else:
             self._summarize(self._newest, seen.count + _record(events, self._newest))
 
-    def _summarize(self, newest: dict[bytes, tuple[int, int]], count: int) -> None:
+    def _summarize(self, newest: Newest, count: int) -> None:
         """Forget the oldest revisions until few enough keys are left, and set the fingerprint."""
         since = self._seen.since
         for key in list(newest):
@@ -239,7 +241,24 @@ def describe_skip(first: int, last: int) -> str:
     )
 
 
-def _record(events: Iterable[kv_pb2.Event], newest: dict[bytes, tuple[int, int]]) -> int:
+def _read_newest(request: rpc.RangeRequest, read: Read, timeout_s: float) -> tuple[Newest, int]:
+    """Return the keys of `_newest_request`, and the number of all keys. Values that do not fit in
+    one page are read one by one."""
+    try:
+        found = read(request, timeout_s)
+    except CallFailed as error:
+        if not error.refused_bytes:
+            raise
+        request.keys_only = True
+        found = read(request, timeout_s)
+    pairs: Iterable[kv_pb2.KeyValue] = reversed(found.kvs)
+    if request.keys_only:
+        single = partial(rpc.RangeRequest, revision=request.revision, serializable=True)
+        pairs = (kv for each in pairs for kv in read(single(key=each.key), timeout_s).kvs)
+    return {kv.key: (kv.mod_revision, _checksum(kv)) for kv in pairs}, int(found.count)
+
+
+def _record(events: Iterable[kv_pb2.Event], newest: Newest) -> int:
     """Update the newest keys, and return the change in the number of all keys."""
     added = 0
     for event in events:

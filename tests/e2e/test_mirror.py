@@ -453,6 +453,28 @@ def test_revision_to_begin_with_counts_only_once(ground: Ground, ends: tuple[Sea
     assert [key.version for key in dest.range(rpc.RangeRequest(key=b"key")).kvs] == [2]
 
 
+@pytest.mark.long
+def test_large_values_are_copied_and_followed_in_parts(
+    ground: Ground, ends: tuple[Seat, Seat]
+) -> None:
+    source, dest = (ground.client(seat) for seat in ends)
+    addresses = ends[0].endpoint, ends[1].endpoint
+
+    def write(prefix: str) -> None:
+        for number in range(120):
+            put(source, f"{prefix}{number:03}", "v" * (1 if number < 100 else 1 << 20))
+
+    write("copied")
+    ground.mirror(*addresses).follows().started.kill()
+    write("followed")
+    mirror = ground.mirror(*addresses)
+
+    last = source.status().header.revision
+    until(lambda: any(step["revision"] == last for step in mirror.steps()))
+    assert state(dest) == state(source)
+    assert len(mirror.steps()) > 5
+
+
 def test_keys_that_go_with_a_lease_go_and_the_lease_stays_where_it_is(
     ground: Ground, ends: tuple[Seat, Seat]
 ) -> None:

@@ -22,7 +22,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Literal, TypeVar
 
-from conclave.cluster.operations.keys.ranges import PAGE_KEYS, is_transient, next_limit, paged
+from conclave.cluster.operations.keys.ranges import is_transient, paged, pages
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.node.client.position import COMPACTED, Fingerprint, HistoryChanged, Position
 from conclave.node.machine.interval import prefix_end
@@ -179,13 +179,11 @@ class Mirror:
     # Copy.
 
     def _copy(self) -> None:
-        limit = PAGE_KEYS
         latest = int(self._source_header().revision)
         self._checkpoint = replace(self._checkpoint, revision=self._checkpoint.revision or latest)
         self._check_source()
-        while self._checkpoint.phase == "copy":
+        for page in self._source_pages(self._checkpoint):
             at = self._checkpoint
-            page = self._page(at, limit)
             last = bytes(page.kvs[-1].key) if page.more else b""
             window = self._names.dest_window(at.key, last)
             changes, extras = difference(
@@ -200,18 +198,20 @@ class Mirror:
             if not last:
                 self._check_source()
             self._report_progress()
-            limit = next_limit(page)
 
     def _check_source(self) -> None:
         """Compare the source with the checkpoint's fingerprint, or take the first one."""
         with closing(self._watch()) as responses:
-            next(responses)
+            self._checkpoint = replace(self._checkpoint, seen=next(responses)[1])
 
-    def _page(self, at: Checkpoint, limit: int) -> rpc.RangeResponse:
+    def _source_pages(self, at: Checkpoint) -> Iterator[rpc.RangeResponse]:
+        def read(request: rpc.RangeRequest) -> rpc.RangeResponse:
+            return self._repeat_until_answered(lambda: self._source.page(request))
+
         key, range_end = self._names.source_range(at.key)
-        request = rpc.RangeRequest(key=key, range_end=range_end, limit=limit, revision=at.revision)
+        request = rpc.RangeRequest(key=key, range_end=range_end, revision=at.revision)
         try:
-            return self._repeat_until_answered(lambda: self._source.range(request))
+            yield from pages(read, request)
         except CallFailed as error:
             if COMPACTED in error.text:
                 raise Compacted(at.revision, 0) from error
@@ -225,14 +225,14 @@ class Mirror:
         pages may have different revisions."""
 
         def read(request: rpc.RangeRequest) -> rpc.RangeResponse:
-            return self._repeat_until_answered(lambda: self._dest.range(request))
+            return self._repeat_until_answered(lambda: self._dest.page(request))
 
         return paged(read, key, range_end)
 
     # Follow.
 
-    def _watch(self) -> Generator[rpc.WatchResponse, None, None]:
-        """Watch from the checkpoint on, and keep its fingerprint up to date."""
+    def _watch(self) -> Generator[tuple[rpc.WatchResponse, Fingerprint], None, None]:
+        """Watch from the checkpoint on. Yields each response, and the fingerprint after it."""
         key = self._names.prefix or b"\0"
         first = self._checkpoint.revision + 1
         request = rpc.WatchCreateRequest(
@@ -245,18 +245,26 @@ class Mirror:
         position = Position(request, self._checkpoint.seen or Fingerprint(self._checkpoint.source))
         responses = self._source.watch(request, on_check=self._on_source_checked, position=position)
         for response in responses:
-            self._checkpoint = replace(self._checkpoint, seen=position.fingerprint)
-            yield response
+            yield response, position.fingerprint
 
     def _follow(self) -> None:
         self._source_header()  # renews the token, which a new watch does not
         events: list[kv_pb2.Event] = []
-        for answer in self._watch():
+        for answer, seen in self._watch():
             if answer.canceled:
                 if answer.compact_revision:
                     raise Compacted(self._checkpoint.revision + 1, int(answer.compact_revision))
                 raise WatchEnded(answer.cancel_reason or "the source closed the watch")
             self._failing_since = 0.0
+            # A response may have a thousand revisions, so those that are complete do not wait.
+            if (
+                events
+                and answer.events
+                and answer.events[0].kv.mod_revision > events[-1].kv.mod_revision
+            ):
+                self._apply_events(events, int(answer.header.revision))
+                events = []
+            self._checkpoint = replace(self._checkpoint, seen=seen)
             if answer.created:
                 self._report_progress()
                 continue

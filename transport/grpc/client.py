@@ -105,9 +105,17 @@ class GrpcClient:
         """Pings that wait for their acknowledgement."""
 
     def unary(
-        self, path: str, message: bytes, metadata: Headers = (), timeout: float | None = None
+        self,
+        path: str,
+        message: bytes,
+        metadata: Headers = (),
+        timeout: float | None = None,
+        bytes_max: int = 0,
     ) -> int:
         """Send a complete request with one message, which may be `Compressed`. Returns the call ID.
+
+        A response above `bytes_max` is not collected, and the call ends with RESOURCE_EXHAUSTED.
+        0 = the limit of the connection.
 
         Raises:
             ConnectionLost: the connection is closed or closing.
@@ -118,13 +126,15 @@ class GrpcClient:
             head += ((b"grpc-encoding", b"gzip"),)
         data = PREFIX.pack(compressed, len(message)) + message
         call_id = self._connection.open_exchange(head, data)
-        self._answers[call_id] = AnswerState(self._message_bytes_max)
+        self._answers[call_id] = AnswerState(bytes_max or self._message_bytes_max)
         return call_id
 
-    def start(self, path: str, metadata: Headers = (), timeout: float | None = None) -> int:
-        """Open a call whose messages follow by `send`. Returns the call ID. Raises like `unary`."""
+    def start(
+        self, path: str, metadata: Headers = (), timeout: float | None = None, bytes_max: int = 0
+    ) -> int:
+        """Open a call whose messages follow by `send`. Otherwise like `unary`."""
         call_id = self._connection.open_stream(self._head(path, metadata, timeout))
-        self._answers[call_id] = AnswerState(self._message_bytes_max)
+        self._answers[call_id] = AnswerState(bytes_max or self._message_bytes_max)
         return call_id
 
     def send(self, call_id: int, message: bytes) -> None:

@@ -16,6 +16,7 @@ PAGE_BYTES: Final = 1 << 20
 PASSING: Final = (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED)
 """gRPC statuses after which a call is repeated, as it is after "too many requests"."""
 Read = Callable[[rpc.RangeRequest], rpc.RangeResponse]
+"""Calls `EtcdClient.page`."""
 
 
 class Keyed(Protocol):
@@ -57,19 +58,38 @@ def is_same(one: kv_pb2.KeyValue | None, other: kv_pb2.KeyValue | None) -> bool:
 
 def paged(read: Read, key: bytes, range_end: bytes, revision: int = 0) -> Iterator[kv_pb2.KeyValue]:
     """Yield the keys of a range. Without a revision, each page shows the newest one."""
-    limit = PAGE_KEYS
-    while True:
-        page = read(rpc.RangeRequest(key=key, range_end=range_end, limit=limit, revision=revision))
+    for page in pages(read, rpc.RangeRequest(key=key, range_end=range_end, revision=revision)):
         yield from page.kvs
+
+
+def pages(read: Read, request: rpc.RangeRequest) -> Iterator[rpc.RangeResponse]:
+    """Yield a range in pages. This changes the `key` and the `limit` of the request."""
+    limit, passed = PAGE_KEYS, 0
+    # For each refused page, the number of keys up to its end, and the limit until there. Its first
+    # values may be small, and the server would otherwise build such a page again and again.
+    ceilings: list[tuple[int, int]] = []
+    while True:
+        ceilings = [(end, ceiling) for end, ceiling in ceilings if end > passed]
+        request.limit = min([limit, *(ceiling for _, ceiling in ceilings)])
+        try:
+            page = read(request)
+        except CallFailed as error:
+            if error.refused_bytes <= PAGE_BYTES or request.limit == 1:
+                raise
+            ceilings.append(
+                (passed + request.limit, _limit_for(request.limit, error.refused_bytes))
+            )
+            continue
+        yield page
         if not page.more:
             return
-        key, limit = page.kvs[-1].key + b"\0", next_limit(page)
+        request.key, passed = page.kvs[-1].key + b"\0", passed + len(page.kvs)
+        limit = _limit_for(len(page.kvs), page.ByteSize())
 
 
-def next_limit(page: rpc.RangeResponse) -> int:
-    """Return how many keys to request next, from the size of the last page."""
-    size = page.ByteSize() // max(1, len(page.kvs))
-    return max(1, min(PAGE_KEYS_MAX, PAGE_BYTES // max(1, size)))
+def _limit_for(keys: int, size_bytes: int) -> int:
+    """Return how many keys fill a page, if `keys` of them have this size."""
+    return max(1, min(PAGE_KEYS_MAX, keys * PAGE_BYTES // size_bytes))
 
 
 def is_transient(error: ClientError) -> bool:

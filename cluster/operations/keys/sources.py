@@ -20,7 +20,7 @@ from conclave.cluster.operations.backups.read import check_checksum, open_snapsh
 from conclave.cluster.operations.keys.ranges import is_transient, paged
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.spool import RECORD_BYTES, Spool
-from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
+from conclave.node.client.etcd_client import PAGE_BYTES_MAX, CallFailed, ClientError, EtcdClient
 from conclave.node.client.position import COMPACTED
 from conclave.node.machine.interval import contains, interval, prefix_range
 from conclave.node.machine.restore import SnapshotUnusable, compact_revision
@@ -73,7 +73,7 @@ class History:
             # has it only since 3.7. The pages continue after any error, or report it.
             with suppress(ClientError):
                 request = rpc.RangeRequest(key=key, range_end=range_end, revision=revision)
-                for part in self.client.range_parts(request):
+                for part in self.client.range_parts(request, PAGE_BYTES_MAX):
                     yield from part.kvs
                     key = part.kvs[-1].key + b"\0" if part.kvs else key
                 return
@@ -93,7 +93,7 @@ class History:
         return False
 
     def _read(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
-        return self.patiently(lambda: self.client.range(request))
+        return self.patiently(lambda: self.client.page(request))
 
     def _granted_ttl(self, lease: int) -> int:
         answer = self.patiently(lambda: self.client.lease_time_to_live(lease))

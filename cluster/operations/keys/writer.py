@@ -206,9 +206,9 @@ class Writer:
 
     def _without_changed(self, batch: Batch) -> list[Write]:
         """Count the writes whose guards fail, and return the others."""
-        answers = [self._client.range(rpc.RangeRequest(key=write.key)) for write in batch]
         rest, done, revisions = [], [], []
-        for write, answer in zip(batch, answers, strict=True):
+        for write in batch:
+            answer = self._client.range(rpc.RangeRequest(key=write.key))
             present: kv_pb2.KeyValue | None = next(iter(answer.kvs), None)
             if (0 if present is None else present.mod_revision) == write.mod_revision:
                 rest.append(write)
@@ -222,7 +222,7 @@ class Writer:
         elif revisions:
             self._committed(done, min(revisions), max(revisions))
         else:  # a deletion does not show its revision
-            self._committed(done, self._group_after + 1, answers[-1].header.revision)
+            self._committed(done, self._group_after + 1, answer.header.revision)
         return rest
 
     def _expired(self, batch: Batch) -> set[int]:

@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.client.etcd_client import PAGE_BYTES_MAX, EtcdClient
 from conclave.node.client.position import NEWEST_KEYS, Fingerprint, HistoryChanged, Position
 from conclave.node.proto import rpc
 from tests.support.api_client import ApiClient
@@ -86,6 +86,14 @@ def resumed(
 def test_watch_notices_a_rollback(serve: Serve, saved: str, undone: str, new: str) -> None:
     with pytest.raises(HistoryChanged):
         resumed(serve(saved), undone, serve(f"{saved} {new} a/later=1"))
+
+
+def test_fingerprint_covers_values_that_exceed_a_page(serve: Serve) -> None:
+    large = " ".join(f"a/{number}={'v' * (PAGE_BYTES_MAX // 8)}" for number in range(9))
+
+    assert resumed(serve(large), "a/k=1", serve(f"{large} a/k=1 a/k=2")).events
+    with pytest.raises(HistoryChanged, match="differ"):
+        resumed(serve(large), "", serve(large.replace("a/0=v", "a/0=w")))
 
 
 def test_watch_without_events_notices_a_rollback(serve: Serve) -> None:

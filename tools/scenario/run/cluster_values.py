@@ -18,6 +18,7 @@ from conclave.cluster.host.digest_key import digest_key
 from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import CUT, Record
+from conclave.cluster.operations.keys.ranges import pages
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import kv, rpc
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
@@ -27,7 +28,6 @@ from conclave.tools.scenario.secret.traced import without_values
 
 KEYS_MAX: Final = 50_000
 BYTES_MAX: Final = 8 << 20
-PAGE_KEYS: Final = 250
 IDLE_S: Final = 1.0
 
 
@@ -103,13 +103,9 @@ def _limited(pairs: Generator[kv.KeyValue, None, None]) -> Iterator[Named]:
 
 
 def _current(etcd: EtcdClient) -> Generator[kv.KeyValue, None, None]:
-    request = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=PAGE_KEYS, serializable=True)
-    while True:
-        page = etcd.range(request)
+    request = rpc.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
+    for page in pages(etcd.page, request):
         yield from page.kvs
-        if not page.more:
-            return
-        request.key = page.kvs[-1].key + b"\0"
 
 
 def _replaced(etcd: EtcdClient) -> Generator[kv.KeyValue, None, None]:

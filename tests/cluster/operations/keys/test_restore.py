@@ -47,10 +47,10 @@ class Store(EtcdClient):
             self.group_faults.pop(0)(list(requests), send) if self.group_faults else send(requests)
         )
 
-    def range_parts(self, request):
+    def range_parts(self, request, bytes_max=0):
         if not self.has_streams:
             raise CallFailed(Status.UNIMPLEMENTED, "unknown method RangeStream")
-        return super().range_parts(request)
+        return super().range_parts(request, bytes_max)
 
     def write(self, lease=0, **values):
         for key, value in values.items():
