@@ -11,6 +11,7 @@ from tests.operations.checks.backups import Backups
 from tests.operations.checks.durability import Journal
 from tests.operations.checks.exits import Exits
 from tests.operations.checks.files import deleted_stores, public_stores, stores_in, user_files
+from tests.operations.checks.space import Leftovers, unreturned_space
 from tests.operations.model import BACKUP_KEYS, NEW, WIPED, State, outcomes, rebuilt
 from tests.operations.neighbours import Neighbours, is_running
 from tests.operations.observation import Observation, Unsettled, observe
@@ -24,6 +25,7 @@ ENABLE_AUTH = (
     "etcdctl user add root:secret && etcdctl user grant-role root root && etcdctl auth enable"
 )
 REBUILDS = ("conclave recover", "conclave snapshot restore")
+DEFRAGS = re.compile(r"^(with_writer )?conclave defrag ")
 NAMES_CLUSTER = re.compile(r" (-c|--cluster) ")
 
 
@@ -66,6 +68,7 @@ class Cluster:
         self._lives = count(1)
         self._neighbours, self._backups = Neighbours(shell), Backups(shell, etcd)
         self._journal, self._exits = Journal(), Exits(WORK / self.data)
+        self._leftovers = Leftovers()
 
     @property
     def keys(self) -> frozenset[str]:
@@ -141,10 +144,18 @@ class Cluster:
         )
         if is_guess and not (line.startswith("conclave ") and self._exists()):
             line, is_guess = self.named(line), False
-        result = self.shell.run(line, comment)
+        result = self._run_and_measure(line, comment)
         saved = {backup.owner for backup in self._backups.check()}
         if is_guess and self._neighbours.check_guess(result, saved):
             return self.run(self.named(line), "again, for the right cluster")
+        return result
+
+    def _run_and_measure(self, line: str, comment: str = "") -> Result:
+        self._leftovers.has_killed |= line.startswith(("interrupt kill", "conclave kill"))
+        result = self.shell.run(line, comment)
+        if result.code == 0 and DEFRAGS.search(line) and "--if-free" not in line:
+            for violation in unreturned_space(WORK / self.data):
+                self.shell.report(f"defrag has succeeded, but {violation}")
         return result
 
     def named(self, line: str) -> str:
@@ -193,7 +204,15 @@ class Cluster:
 
     def perform(self, command: str) -> None:
         """Run a command without a fault. It must succeed, at the latest after its hint."""
-        if not self.user.complete(command, self.run(command)):
+        self._complete(command, self.run(command))
+
+    def perform_back_to_back(self, commands: list[str]) -> None:
+        """As `perform` for each command, but no check delays the next one."""
+        for command in commands:
+            self._complete(command, self._run_and_measure(self.named(command)))
+
+    def _complete(self, command: str, result: Result) -> None:
+        if not self.user.complete(command, result):
             self.user.restore_health()
             self.require(command)
         self._journal.note_success()
@@ -286,10 +305,11 @@ class Cluster:
                 raise Violation(f"{name} was replaced, but no command names it")
 
     def _check_disk(self) -> None:
-        """Check the stores, the events and the journal."""
+        """Check the stores, the events, the temporary files and the journal."""
         before, self._stores = self._stores, stores_in(WORK / self.data)
         violations = [*deleted_stores(before, self._stores), *public_stores(self._stores)]
         if (failures := self._exits.new_failures()) and not self.has_fault:
             violations.append(f"nodes fail without a fault: {', '.join(failures)}")
+        violations += self._leftovers.violations()
         for violation in (*violations, *self._journal.violations()):
             self.shell.report(violation)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from tests.operations.cluster import Cluster, Setup
 from tests.operations.neighbours import SHOP, TEMPORARY
-from tests.operations.steps import care, commands, disks, settings
+from tests.operations.steps import care, commands, disks, settings, space
 from tests.operations.steps.commands import Interruption, Operation
 
 STEPS = 3
@@ -34,6 +34,10 @@ CARE = {
     care.defrag_if_free: 15,
 }
 """The weights of further steps. They take long, so only every third seed has them."""
+SPACE = {space.hurry: 50, space.reclaim_space: 40}
+"""The same for every sixth seed."""
+IN_A_HURRY = (*MAINTENANCE, "compact", "put", "add", "replace")
+"""These stay valid after each other."""
 SIGNALS = ("ctrl-c", "kill-command", "kill-supervisor", "kill-both")
 
 
@@ -71,7 +75,7 @@ class Dice(Random):
 def plan_of(seed: int) -> Plan:
     dice = Dice(seed)
     setup = draw_setup(dice)
-    weights = weights_for(setup) | (CARE if seed % 3 == 2 else {})
+    weights = weights_for(setup) | (CARE if seed % 3 == 2 else SPACE if seed % 6 == 4 else {})
     kinds = dice.choices([*weights], [*weights.values()], k=STEPS)
     steps = [Step(partial(kind, **draw_arguments(dice, kind)), dice.chance(40)) for kind in kinds]
     if kinds[-1] not in ENDING_WITH_START:
@@ -169,4 +173,9 @@ def draw_care_arguments(dice: Dice, kind: Callable[..., None]) -> dict[str, obje
             return {"is_stopped": dice.chance(50), "only_keys": dice.chance(30)}
         case care.defrag_if_free:
             return {"percent": dice.pick(0, 30, 100)}
+        case space.hurry:
+            return {"operations": [dice.operation(*IN_A_HURRY) for _ in range(dice.pick(2, 3, 5))]}
+        case space.reclaim_space:
+            before = [dice.operation("save", "defrag", "put") for _ in range(dice.pick(0, 0, 1))]
+            return {"before": before, "has_stalled_reader": dice.chance(30)}
     return {}

@@ -9,8 +9,8 @@ from tests.operations.sequence import ROOT, SANDBOX, run_sequence
 
 pytestmark = pytest.mark.e2e
 SEEDS = (105, 1503, 2011, 2952)
-LONG_SEEDS = (5, 26, 47, 110, 7002)
-"""The routine care, and a quiet restore of a guessed cluster."""
+LONG_SEEDS = (5, 26, 47, 110, 7002, 22, 88)
+"""The routine care, a quiet restore of a guessed cluster, and commands back to back."""
 TIMEOUT_S = 180
 """Only ends a hang."""
 

@@ -44,13 +44,17 @@ with_writer() {
   return $code
 }
 
-# Waits until the nodes have ended their background work.
-await_quiet_disk() {
-  local before now
-  while now=$(df --output=used "$WORK"/disk); [ "$now" != "$before" ]; do
-    before=$now
-    sleep 0.5
-  done
+# stall_snapshot ETCDCTL...: a client stops reading a snapshot after its first bytes.
+stall_snapshot() {
+  mkdir "$WORK"/tmp/stalled && cd "$WORK"/tmp/stalled || return
+  "$@" snapshot save file &> /dev/null &
+  until [ -s file.part ] || ! kill -0 $! 2> /dev/null; do :; done
+  kill -STOP $! && echo $! > pid
+  cd "$WORK"
+}
+end_stalled_snapshot() {
+  [ ! -e "$WORK"/tmp/stalled/pid ] || kill -KILL "$(< "$WORK"/tmp/stalled/pid)"
+  rm -rf "$WORK"/tmp/stalled
 }
 
 # Each of these three takes a directory. A second mount leaves open files of other clusters writable.

@@ -1,12 +1,18 @@
 """The steps with full, low, read-only, damaged and absent disks."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 
+from tests.operations.checks.space import MIB, free_space_samples, reserve_on_disk
 from tests.operations.cluster import Cluster
 from tests.operations.hints import hint_in
 from tests.operations.model import BACKUP_KEYS
 from tests.operations.shell import WORK, Result, Violation
 from tests.operations.steps.commands import Interruption, Operation, prepare
+
+WRITER_BYTES = {"conclave": MIB, "etcd": 3 * MIB}
+"""The most space that the client's writes take at one node."""
 
 
 def fill_disk(cluster: Cluster, operation: Operation, free_kib: int) -> None:
@@ -19,23 +25,36 @@ def maintain_on_low_disk(cluster: Cluster, operation: Operation, percent: int) -
     """Leave a percentage of the data's size free. This is not a fault: the writes still fit."""
     # The nodes now have no compaction of their own ahead of them.
     cluster.perform(f"conclave defrag all{cluster.setup.login}")
-    cluster.shell.require("await_quiet_disk")
     (command,) = prepare(cluster, operation)
     free_kib = cluster.setup.ballast_mib * 1024 * percent // 100
     if cluster.setup.engine == "etcd":  # a small put makes it copy the large values beside it
-        free_kib += 3 * 1024 * len(cluster.seen.state.voters)
-    result = run_with_free_space(cluster, f"with_writer {command}", free_kib)
+        free_kib += WRITER_BYTES["etcd"] // 1024 * len(cluster.seen.state.voters)
+    stores = [*(WORK / cluster.data).glob("n*/db")]
+    reserve = reserve_on_disk(stores)
+    with low_disk(cluster, free_kib), free_space_samples() as free:
+        result = cluster.run(f"with_writer {command}")
+    reserve = min(reserve, reserve_on_disk(stores)) // (8 if operation.name == "compact" else 1)
+    if min(free) < min(free[0], reserve) - WRITER_BYTES[cluster.setup.engine] * len(stores):
+        cluster.shell.report(
+            f"a command uses the reserve of {reserve / MIB:.1f} MiB: {min(free) / MIB:.1f} of "
+            f"{free[0] / MIB:.1f} MiB were left during {command}"
+        )
     if result.code and not hint_in(result.output).startswith("free "):
         cluster.shell.report(f"a command fails on a low disk, and asks for no space: {command}")
     cluster.conclude((command, result))
 
 
 def run_with_free_space(cluster: Cluster, line: str, free_kib: int) -> Result:
+    with low_disk(cluster, free_kib):
+        return cluster.run(line)
+
+
+@contextmanager
+def low_disk(cluster: Cluster, free_kib: int) -> Iterator[None]:
     # The resize fails if a log grows between the measurement and the resize.
     cluster.shell.require(f"until fill_disk {free_kib}; do :; done")
-    result = cluster.run(line)
+    yield
     cluster.shell.require("free_disk")
-    return result
 
 
 def boot_read_only(cluster: Cluster, node: int | None) -> None:
