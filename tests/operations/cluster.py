@@ -206,10 +206,17 @@ class Cluster:
         """Run a command without a fault. It must succeed, at the latest after its hint."""
         self._complete(command, self.run(command))
 
-    def perform_back_to_back(self, commands: list[str]) -> None:
-        """As `perform` for each command, but no check delays the next one."""
+    def perform_back_to_back(self, commands: list[str], relief: str = "") -> None:
+        """As `perform` for each command, but no check delays the next one.
+
+        Args:
+            relief: a line that removes an obstacle after a command has failed.
+        """
         for command in commands:
-            self._complete(command, self._run_and_measure(self.named(command)))
+            result = self._run_and_measure(self.named(command))
+            if result.code and relief:
+                self.shell.require(relief)
+            self._complete(command, result)
 
     def _complete(self, command: str, result: Result) -> None:
         if not self.user.complete(command, result):

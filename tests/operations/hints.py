@@ -7,7 +7,9 @@ from tests.operations.shell import Violation
 HINT = re.compile(r"(?:^\s*try|; try|; next): (.+)$", re.MULTILINE)
 EXPLANATION = re.compile(r"^(?!conclave )[^:;,]+: (?=conclave )")
 ALTERNATIVE = re.compile(r"[,;] or |; |, (?=conclave )|, and if |, which |, for ")
-AGAIN = re.compile(r"run the (?:same )?command again(?: with( -.+))?$|rerun the command$|try again")
+AGAIN = re.compile(
+    r"run the (?:same )?command again(?: with( -.+)| when .+)?$|rerun the command$|try again"
+)
 MANUAL = re.compile(r"free |mount ")
 """Each scenario frees its disk or mounts its volume before it follows a hint."""
 ASKS = re.compile(r"conclave (recover|snapshot restore|rm|down .*--wipe)\b(?!.*--yes)")

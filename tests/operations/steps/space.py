@@ -33,7 +33,7 @@ def reclaim_space(cluster: Cluster, before: list[Operation], has_stalled_reader:
     if has_stalled_reader and cluster.setup.engine == "conclave":
         cluster.shell.require(f"stall_snapshot {etcdctl}")
     commands += [f"conclave compact{login}", f"conclave defrag {' '.join(voters)}{login}"]
-    cluster.perform_back_to_back(commands)
+    cluster.perform_back_to_back(commands, relief="end_stalled_snapshot")
 
     for node, store in stores.items():
         kept = used_bytes(store) - clean[node] - log_bytes
