@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from conclave.chunks import chunks
 from conclave.node.errors import InvariantViolated
-from conclave.node.machine import record as records
 from conclave.node.machine.answer import Event
+from conclave.node.machine.interval import contains
 from conclave.node.machine.record import (
     CURRENT,
     DEAD,
@@ -32,9 +33,11 @@ from conclave.node.machine.record import (
     position_of,
     previous_of,
     step_down,
+    table_end,
     unpack_position,
     version_of,
 )
+from conclave.node.machine.steps import Steps
 from conclave.node.machine.view import View
 from conclave.node.machine.wire import key_value_field, varint
 from conclave.node.proto import kv
@@ -176,6 +179,24 @@ def events(view: View, lo: int, hi: int) -> Iterator[Event]:
         yield Event(main, sub, key, is_tombstone(record), key_value_field, record, b"")
 
 
+def growth_since(
+    view: View, lo: bytes, hi: bytes | None, revision: int, records_max: int
+) -> Steps[int | None]:
+    """The keys of an interval that were created after a revision, minus those that were deleted.
+    None = the history since then has more than `records_max` records."""
+    growth = 0
+    for chunk in chunks(view.scan(REVISION + position(revision + 1, 0), table_end(REVISION))):
+        records_max -= len(chunk)
+        if records_max < 0:
+            return None
+        for _, record in chunk:
+            change = -1 if is_tombstone(record) else int(version_of(record) == 1)
+            if change and contains(lo, hi, kv.Event.FromString(record[record[0] :]).kv.key):
+                growth += change
+        yield
+    return growth
+
+
 def previous_kv(view: View, event: Event) -> bytes | None:
     """Return the KeyValue (field 2) before the event's revision, or None if the key did not exist.
 
@@ -192,7 +213,7 @@ def previous_kv(view: View, event: Event) -> bytes | None:
 
 def newest_revision(view: View) -> int:
     """The last revision that changed anything, or UNCHANGED."""
-    first, last = REVISION, records.table_end(REVISION)
+    first, last = REVISION, table_end(REVISION)
     for _, record in view.scan(first, last, reverse=True):
         return main_of(record)
     return UNCHANGED

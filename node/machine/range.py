@@ -67,10 +67,10 @@ class Scan:
     def count_rest(self) -> Steps[int]:
         """Count the versions that were not read."""
         total = 0
-        while (count := len((yield from self.take(COUNT_KEYS)))) == COUNT_KEYS:
-            total += count
+        while page := (yield from self.take(COUNT_KEYS)):
+            total += len(page)
             yield
-        return total + count
+        return total
 
 
 def range_body(view: LiveView, request: rpc.RangeRequest, revision: int) -> bytes:
@@ -91,18 +91,22 @@ def read(
     latest = _is_latest(request, revision)
     backward = latest and request.sort_order == _DESCEND and request.sort_target == _BY_KEY
     lo, hi = interval(request.key, request.range_end)
+    limit = min(max(request.limit, 0), LIMIT_MAX)
+    total = None
     if latest:
         versions = Scan(history.current(view, lo, hi, reverse=backward), pauses=pauses)
     else:
         versions = Scan(history.visible(view, lo, hi, request.revision), pauses=True)
+        if view.key_counts is not None and request.range_end and (limit or request.count_only):
+            total = yield from _count_then(view, versions, request, revision)
         view.key_counts = None
     if request.count_only:
-        total = yield from _count(view, versions, lo, hi)
+        if total is None:
+            total = yield from _count(view, versions, lo, hi)
         return _end(Body(), more=False, total=total)
-    limit = min(max(request.limit, 0), LIMIT_MAX)
     if request.sort_target != _BY_KEY or (request.sort_order == _DESCEND and not backward):
         return (yield from _sorted(view, request, versions, limit))
-    return (yield from _scanned(view, request, versions, limit, backward=backward))
+    return (yield from _scanned(view, request, versions, limit, total, backward=backward))
 
 
 def _is_latest(request: rpc.RangeRequest, revision: int) -> bool:
@@ -114,10 +118,11 @@ def _scanned(
     request: rpc.RangeRequest,
     versions: Scan,
     limit: int,
+    counted: int | None,
     *,
     backward: bool,
 ) -> Steps[list[Part]]:
-    """Encode the keys in the order of the scan."""
+    """Encode the keys in the order of the scan. `counted` is the number of all, if it is known."""
     body, filtered = Body(), is_filtered(request)
     room, total, keys, more = limit or LIMIT_MAX, 0, FIRST_KEYS, False
     while True:
@@ -135,6 +140,8 @@ def _scanned(
             break
         keys = min(STEP_KEYS, max(1, STEP_BYTES * wanted // size)) if size else STEP_KEYS
         yield
+    if counted is not None:
+        return _end(body, more=counted > total, total=counted)
     lo, hi = interval(request.key, request.range_end)
     last = page[-1][0][1:]
     if backward:
@@ -153,6 +160,19 @@ def _count(view: Moment, versions: Scan, lo: bytes, hi: bytes | None) -> Steps[i
     while not count.count(COUNT_KEYS):
         yield
     return count.total
+
+
+def _count_then(
+    view: Moment, versions: Scan, request: rpc.RangeRequest, newest: int
+) -> Steps[int | None]:
+    """Count the keys at an old revision from the cached count and the changes since. Each further
+    page of Kubernetes' lists needs that. None = a scan of the interval is cheaper."""
+    lo, hi = interval(request.key, request.range_end)
+    now = yield from _count(view, versions, lo, hi)
+    if newest - request.revision > now:
+        return None
+    growth = yield from history.growth_since(view, lo, hi, request.revision, now)
+    return None if growth is None else now - growth
 
 
 def _sorted(view: View, request: rpc.RangeRequest, versions: Scan, limit: int) -> Steps[list[Part]]:

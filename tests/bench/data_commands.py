@@ -134,6 +134,8 @@ def measure(side, keys, _):
         timed("kv put", tools.run, "put", "other", "1")
         timed("kv.put", tools.method, lambda kv: kv.put("other", "2"), "put", "other", "2")
         timed("kv del, one key", tools.run, "del", "other")
+        page = "get", ALL, "--prefix", "--limit=500", f"--rev={loaded}"
+        timed("kv get --prefix --limit 500 --rev", tools.run, *page)
         lease, pairs = tools.client.lease_grant(COMMAND_S), objects(keys, 2)
         leased = {key: pairs.pop(key) for key in list(pairs) if key.startswith(LEASED)}
         timed("kv.update, old keys", tools.update, pairs)

@@ -67,6 +67,7 @@ def test_count_is_what_a_walk_finds(seed: int, monkeypatch: pytest.MonkeyPatch) 
                 readings = rest
             case _:
                 request = asked(lo, hi, rng.randrange(5), last=act == "last")
+                request.revision = rng.choice([0, replica.machine.revision - rng.randrange(9)])
                 expected = answered(replica.machine.range(request))
                 readings.append((begun(replica, request), expected))
         judge(replica.machine._keyspace.key_counts, replica)
@@ -130,3 +131,22 @@ def test_second_count_walks_only_the_ends() -> None:
         assert rpc.RangeResponse.FromString(answer.body).count == len(KEYS)
 
     assert len(walked) < key_count.SEGMENT_KEYS * key_count.SEGMENT_GROWTH_MAX
+
+
+def test_page_at_a_recent_revision_does_not_walk_the_other_keys() -> None:
+    replica = Replica()
+    fill(replica, KEYS)
+    read_whole(replica.machine.begin_range(EVERYTHING))
+    replica.delete(KEYS[30], KEYS[33])
+    fill(replica, [KEYS[0], KEYS[31], b"new"])
+    scan, walked = replica.view.scan, []
+    replica.view.scan = lambda *bounds, reverse=False: (
+        walked.append(each) or each for each in scan(*bounds, reverse=reverse)
+    )
+
+    request = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=2, revision=2)
+    body = answered(read_whole(replica.machine.begin_range(request))).body
+
+    found = rpc.RangeResponse.FromString(body)
+    assert (found.count, found.more, len(found.kvs)) == (len(KEYS), True, 2)
+    assert len(walked) < len(KEYS) // 2
