@@ -194,6 +194,13 @@ DEADLINE_EXCEEDED = GrpcError(Status.DEADLINE_EXCEEDED, "context deadline exceed
 LEADER_TRANSFER_TIMEOUT = GrpcError(
     Status.UNKNOWN, "etcdserver: request timed out, leader transfer took too long"
 )
+SNAPSHOT_STALLED = GrpcError(
+    Status.ABORTED, "the client has not read the snapshot for too long; request it again"
+)
+SNAPSHOT_LOST = GrpcError(
+    Status.RESOURCE_EXHAUSTED,
+    "the member's disk is low, so it has deleted the snapshot's temporary file; request it again",
+)
 UNKNOWN_ACTION = GrpcError(Status.UNKNOWN, "etcdserver: unknown method")
 MEMBER_BAD_URLS = ETCD_ERRORS["MemberBadURLs"]
 NO_LEADER = ETCD_ERRORS["NoLeader"]

@@ -16,6 +16,8 @@ from conclave.node.api.call import Call, Stream, StreamCall
 from conclave.node.api.errors import (
     LEADER_TRANSFER_TIMEOUT,
     NO_LEADER,
+    SNAPSHOT_LOST,
+    SNAPSHOT_STALLED,
     UNKNOWN_ACTION,
     UNKNOWN_ALARM,
     error_of,
@@ -34,7 +36,11 @@ from conclave.node.storage.backup import Backup
 BLOB_BYTES = 32 << 10
 BLOBS_PER_STEP = 8
 PROGRESS_SECONDS = 0.05
-ROOM_CHECK_SECONDS = 0.1
+CHECK_SECONDS = 0.1
+STALL_SECONDS_MAX = 30.0
+SPOOLED_STALL_SECONDS_MAX = 600.0
+"""How long a client may read nothing of a snapshot: while the stream keeps old versions in the
+database, and while it has only a temporary file."""
 
 
 class Maintenance:
@@ -216,6 +222,7 @@ class SnapshotStream(Stream):
         self._backup: Backup | None = None
         self._ready = False
         self._paused = False
+        self._stalled_s = 0.0
         self._progress_at = member.now()
 
     def received(self, message: bytes) -> None:
@@ -234,6 +241,7 @@ class SnapshotStream(Stream):
 
     def resume(self) -> None:
         self._paused = False
+        self._stalled_s = 0.0
         if self._ready:
             self._schedule(self._send)
 
@@ -265,13 +273,19 @@ class SnapshotStream(Stream):
             self._later(REST_SECONDS, self._open)
         else:
             self._backup = backup
-            self._check_room(backup)
+            self._check(backup)
             self._convert(backup)
 
-    def _check_room(self, backup: Backup) -> None:
-        """Runs on a timer, because a client may stop reading for any time."""
+    def _check(self, backup: Backup) -> None:
+        """Limit the disk space of a client that does not read. The checks are counted instead of
+        the time, so that a pause of this process is not taken for a stall."""
         backup.check_room()
-        self._later(ROOM_CHECK_SECONDS, lambda: self._check_room(backup))
+        self._stalled_s += CHECK_SECONDS if self._paused else 0.0
+        limit_s = STALL_SECONDS_MAX if backup.holds_state else SPOOLED_STALL_SECONDS_MAX
+        if self._stalled_s > limit_s:
+            self._call.fail(SNAPSHOT_STALLED)
+        else:
+            self._later(CHECK_SECONDS, lambda: self._check(backup))
 
     def _convert(self, backup: Backup) -> None:
         self._ready = False
@@ -305,6 +319,9 @@ class SnapshotStream(Stream):
                 self._call.finish()
                 return
             blob = backup.read(BLOB_BYTES)
+            if backup.is_lost:
+                self._call.fail(SNAPSHOT_LOST)
+                return
             if not blob:
                 self._convert(backup)
                 return

@@ -4,8 +4,9 @@ Converting a large state takes seconds. It runs in steps of a few hundred record
 snapshot that later writes do not change. The *head* of a bbolt file, its two meta pages, is known
 only after all other pages. So a first pass converts everything before a byte is sent.
 
-A `Spool` keeps the pages of that pass if the disk has room. Otherwise a second pass converts the
-state again, as fast as the client reads. So a backup needs no disk space.
+A `Spool` keeps the pages of that pass if the disk has room. The engine snapshot is then released,
+because it keeps old versions on the disk. Otherwise a second pass converts the state again, as fast
+as the client reads. So a backup needs no disk space.
 
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Snapshot).
 """
@@ -30,13 +31,11 @@ SLICE_BYTES = 1 << 20
 """Limits one call of `work`, because large values may follow small ones."""
 AHEAD_BYTES = 256 << 10
 """The second pass stops when it is this far ahead of the client."""
-SCAN_BYTES = 32 << 10
-"""The second pass reads this much with one iterator."""
 
 
 class Backup:
     """One snapshot file. Call `work` until it returns True, and then `read` until it returns b"".
-    Repeat both while bytes remain."""
+    Repeat both while bytes remain, unless the backup `is_lost`."""
 
     def __init__(
         self, state: View, origin: Origin, spool: Spool, release: Callable[[], None]
@@ -50,6 +49,7 @@ class Backup:
         self._second: _Pass | None = None
         self._sent = 0
         self._digest = sha256()
+        self.holds_state = True
         self.closed = False
 
     def work(self, records_max: int) -> bool:
@@ -60,9 +60,9 @@ class Backup:
         if not first.done:
             first.work(records_max)
             self._spool.append(first.take_before(first.size))
-            return first.done
+            return self._end_first_pass()
         if self._second is None:
-            self._second = _Pass(buckets(_ShortScans(self._state), self._origin))
+            self._second = _Pass(buckets(self._state, self._origin))
         second = self._second
         second.work(records_max)
         check(not second.done or second.head == first.head, "the state changed during a backup")
@@ -78,6 +78,11 @@ class Backup:
     def remaining(self) -> int:
         """Bytes that `read` has not returned yet; valid after the first pass."""
         return self._first.size - self._sent
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the spool was discarded after the state was released."""
+        return not self.holds_state and self._spool.is_discarded
 
     def read(self, bytes_max: int) -> bytes:
         """The next bytes of the file; b"" = call `work`. Some bytes must remain."""
@@ -104,12 +109,22 @@ class Backup:
 
     def close(self) -> None:
         """Release the state and the spool. Idempotent."""
-        if not self.closed:
-            self.closed = True
+        self.closed = True
+        self._release_state()
+        self._spool.discard()
+
+    def _end_first_pass(self) -> bool:
+        """Release the state if the spool has the whole file. Returns whether the pass is done."""
+        if self._first.done and not self._spool.is_discarded:
+            self._release_state()
+        return self._first.done
+
+    def _release_state(self) -> None:
+        if self.holds_state:
+            self.holds_state = False
             self._first.close()
             self._second = None
             self._release()
-            self._spool.discard()
 
 
 class _Pages:
@@ -169,32 +184,6 @@ class _Pass:
         else:
             self._writer.close()
             self.done = True
-
-
-class _ShortScans:
-    """A view that leaves no iterator open while the client does not read. An iterator keeps all
-    tables on the disk that LevelDB has replaced since its creation."""
-
-    def __init__(self, state: View) -> None:
-        self._state = state
-
-    def get(self, key: bytes) -> bytes | None:
-        return self._state.get(key)
-
-    def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        check(not reverse, "an export scans in key order")
-        while records := self._first_records(lo, hi):
-            yield from records
-            lo = records[-1][0] + b"\0"
-
-    def _first_records(self, lo: bytes, hi: bytes) -> list[tuple[bytes, bytes]]:
-        records, size = [], 0
-        for record in self._state.scan(lo, hi):
-            records.append(record)
-            size += len(record[0]) + len(record[1])
-            if size >= SCAN_BYTES:
-                break
-        return records
 
 
 def backup_of(state: StateSnapshot, spool: Spool, version: str) -> Backup:

@@ -16,8 +16,8 @@ LARGE_FILE_BYTES = 8 << 20
 
 
 class Spool:
-    """Caches bytes that its owner can compute again. It never raises an error of the disk, but
-    discards all bytes.
+    """Holds bytes while the disk has room. It never raises an error of the disk, but discards all
+    bytes.
 
     The file uses at most half of the space above the reserve, because the client may save its copy
     on the same disk.
@@ -33,6 +33,11 @@ class Spool:
             self._spare_bytes = lambda: room.free_bytes() - reserve
             with suppress(OSError):
                 self._file = TemporaryFile(buffering=0, dir=room.path.parent)  # noqa: SIM115
+
+    @property
+    def is_discarded(self) -> bool:
+        """Whether the bytes are gone."""
+        return self._file is None
 
     def append(self, data: bytes | bytearray) -> None:
         """Add bytes at the end."""

@@ -80,6 +80,8 @@ class ApiMember:
         self.voters = {self.identity.member_id}
         self.learners: set[int] = set()
         self.hold = False
+        self.open_spool: Callable[[], Spool] = Spool
+        self.backups: list[Backup] = []
         self.alarms: tuple[Alarm, ...] = ()
         self.peers: tuple[PeerFigures, ...] = ()
         self.leaderless_since = 0.0
@@ -246,7 +248,8 @@ class ApiMember:
         """Nothing is written meanwhile: tests do one thing at a time."""
         voters, learners = sorted(self.voters), sorted(self.learners)
         origin = Origin(self.index, 2, voters, learners, SNAPSHOT_VERSION)
-        return Backup(self._view, origin, Spool(), lambda: None)
+        self.backups.append(Backup(self._view, origin, self.open_spool(), lambda: None))
+        return self.backups[-1]
 
     def open_watch(self, sink: Sink) -> int:
         stream_id = self._hub.open_stream()

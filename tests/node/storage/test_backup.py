@@ -7,8 +7,6 @@ from hashlib import sha256
 from io import BytesIO
 from pathlib import Path
 
-import pytest
-
 from conclave.node.machine.export import Origin, buckets
 from conclave.node.storage.backup import Backup
 from conclave.node.storage.spool import Spool
@@ -67,19 +65,26 @@ def test_backup_uses_its_spool_if_the_disk_has_room(tmp_path: Path) -> None:
 
     read_until(backup, 0)
 
-    assert spool._file is not None
+    assert not spool.is_discarded
     assert_completes(backup)
 
 
-@pytest.mark.parametrize("remaining", [1 << 30, 5 * MIB, 30_000])
-def test_backup_continues_without_its_spool(tmp_path: Path, remaining: int) -> None:
+def test_backup_releases_the_state_when_its_spool_has_the_whole_file(tmp_path: Path) -> None:
+    releases = []
+    backup = Backup(state().view, ORIGIN, Spool(Room(tmp_path)), lambda: releases.append(1))
+
+    while not backup.work(16):
+        assert not releases
+
+    assert releases == [1]
+    assert_completes(backup)
+    assert releases == [1]
+
+
+def test_backup_continues_if_it_loses_its_spool_during_the_conversion(tmp_path: Path) -> None:
     spool = Spool(Room(tmp_path))
-    backup = converted(spool)
-    read_until(backup, remaining)
 
-    spool.discard()
-
-    assert_completes(backup)
+    assert_completes(converted(spool, meanwhile=spool.discard))
 
 
 def test_backup_needs_no_writable_directory() -> None:
@@ -118,10 +123,9 @@ def leave_the_reserve(disk: Path) -> None:
         assert min(seen) >= min(free, reserve)
 
     leave_free(disk, 100 * MIB)
-    backup = converted(spool := Spool(room))
+    backup = converted(Spool(room))
     backup.check_room()
-    assert spool._file is not None
+    assert not backup.is_lost
     leave_free(disk, reserve - MIB)
     backup.check_room()
-    assert spool._file is None
-    assert_completes(backup)
+    assert backup.is_lost
