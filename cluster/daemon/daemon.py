@@ -859,16 +859,19 @@ def _seed_digest(config: ClusterConfig) -> str:
 
     Raises:
         BadRequest: the file is not a valid snapshot.
+        DiskLow: it is compressed, and $TMPDIR has no room to unpack it.
     """
-    from conclave.cluster.operations.backups.read import check_checksum
-    from conclave.node.storage.snapshot_file import Compressed, SnapshotFile
+    from conclave.cluster.operations.backups.read import check_checksum, open_regular
+    from conclave.node.storage.snapshot_copy import Compressed, NoCopy
 
     path = config.seed_path
     try:
-        snapshot = SnapshotFile.at(Path(path))
+        snapshot = open_regular(Path(path))
     except Compressed as error:
         hint = f"{error.program} -dk {quote(path)}, then use the file without its extension"
         raise BadRequest(str(error), hint=hint) from error
+    except NoCopy as error:
+        raise BadRequest(str(error), hint="export TMPDIR=DIR") from error
     except ConfigError as error:
         raise BadRequest(str(error), hint="use another backup") from error
     check_checksum(snapshot, skip=config.skip_hash_check)

@@ -6,7 +6,7 @@ running nodes (`store.space`). The nodes of all this user's clusters count.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from functools import cache, partial
 from math import ceil
@@ -57,24 +57,29 @@ def check_room(
 
 
 @contextmanager
-def keeping_reserve(
-    what: str, directory: Path, needed_bytes: int, later_bytes: int = 0
-) -> Iterator[None]:
+def keeping_reserve(what: str, directory: Path, needed_bytes: int) -> Iterator[None]:
     """Check the room before a block, and again at each progress that it reports. An estimate may be
     too low, and other programs write too. Raises like `check_room`."""
     reserve = running_reserve(directory)
-    check_room(what, directory, needed_bytes, reserve, later_bytes)
+    check_room(what, directory, needed_bytes, reserve)
     with also_listening(lambda _: check_room(what, directory, 0, reserve)):
         yield
 
 
-def stopping_at_reserve(what: str, directory: Path, activity: str) -> AbstractContextManager[None]:
-    """Check the room while a block reports an activity that counts the bytes which it writes."""
+def stopping_at_reserve(
+    what: str, directory: Path, activity: str, later_bytes: Callable[[int], int] = lambda _: 0
+) -> AbstractContextManager[None]:
+    """Check the room while a block reports an activity that counts the bytes which it writes.
+
+    Args:
+        later_bytes: as for `check_room`, from the activity's total.
+    """
     reserve = cache(partial(running_reserve, directory))
 
     def check(step: Step) -> None:
         if step.activity == activity:
-            check_room(what, directory, max(0, step.total - step.done), reserve())
+            needed = max(0, step.total - step.done)
+            check_room(what, directory, needed, reserve(), later_bytes(step.total))
 
     return also_listening(check)
 

@@ -17,15 +17,6 @@ from conclave.node.storage.snapshot_file import SnapshotFile
 from conclave.store.engine import Reader
 
 
-def digest_of(path: Path) -> str:
-    """Check a snapshot file and return its SHA-256 as hex.
-
-    Raises:
-        ConfigError: the file cannot be read, is damaged, or is not a snapshot.
-    """
-    return SnapshotFile.at(path).digest
-
-
 def seed(path: Path, digest: str, state: Reader) -> Iterable[list[Operation]]:
     """The `first_state` of a founding member.
 

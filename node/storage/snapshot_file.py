@@ -9,16 +9,13 @@ Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, modifyLatestRevision)
 
 from __future__ import annotations
 
-import gzip
 import mmap
-import zlib
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from stat import S_ISREG
-from tempfile import TemporaryFile
 from typing import IO, Final
 
 from conclave import progress
@@ -27,39 +24,17 @@ from conclave.node.machine.auth import ON
 from conclave.node.machine.export import ending_at
 from conclave.node.machine.record import INLINE_BYTES_MAX
 from conclave.node.machine.restore import SnapshotUnusable, compact_revision, count_keys
+from conclave.node.storage.snapshot_copy import MAGIC_BYTES, PIECE_BYTES, is_gzip, plain_copy
 from conclave.store.bolt import BoltReader, BoltWriter
 from conclave.store.bolt.page import PAGE_BYTES_MIN
 from conclave.store.errors import Damaged
 
 DIGEST_BYTES: Final = 32
-GZIP: Final = b"\x1f\x8b"
-OTHER_COMPRESSIONS: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"BZh": "bzip2"}
-PIECE_BYTES: Final = 1 << 20
-STREAM_BYTES_MAX: Final = 128 << 30
-"""Sixteen times the largest database that etcd recommends."""
-COPYING: Final = "reading the snapshot"
-"""The activity that writes a temporary copy."""
 VERSION_OVERHEAD_BYTES: Final = 33
 """The revision of a version, and its element in a page."""
 RECORD_OVERHEAD_BYTES: Final = 24
 """About what a record of a store needs besides that."""
 Buckets = Iterable[tuple[bytes, Iterable[tuple[bytes, bytes]]]]
-
-
-class Compressed(ConfigError):
-    """The file is compressed by another program than gzip."""
-
-    def __init__(self, name: str, program: str) -> None:
-        super().__init__(f"{name} is compressed with {program}, but only gzip is supported")
-        self.program = program
-
-
-class NoCopy(ConfigError):
-    """A temporary copy cannot be written. The snapshot itself may be intact."""
-
-    def __init__(self, name: str, directory: Path | None, error: OSError) -> None:
-        super().__init__(f"cannot copy {name} to {directory or '$TMPDIR'}: {error.strerror}")
-        self.error = error
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,8 +140,8 @@ class SnapshotFile:
         cls, stream: IO[bytes], name: str, directory: Path | None = None
     ) -> SnapshotFile:
         """Read a stream to its end, into a temporary file without a name."""
-        with _reading(name), _spooled(stream, name, directory) as file:
-            return cls(file, name, directory=directory)
+        with _reading(name), plain_copy(stream, name, directory) as file:
+            return cls(file, name)
 
     @classmethod
     def receive(cls, pieces: Iterable[bytes], file: IO[bytes], name: str) -> SnapshotFile:
@@ -295,17 +270,10 @@ def _padded_checksum_at(content: memoryview) -> int:
 def _map(file: IO[bytes], name: str, directory: Path | None) -> memoryview:
     """Map the content of a file into memory, without compression."""
     file.seek(0)
-    start = file.read(8)
-    for magic, program in OTHER_COMPRESSIONS.items():
-        if start.startswith(magic):
-            raise Compressed(name, program)
-    if not start.startswith(GZIP):
+    if not is_gzip(file.read(MAGIC_BYTES), name):
         return _map_plain(file, name)
     file.seek(0)
-    with (
-        gzip.GzipFile(fileobj=file, mode="rb") as stream,
-        _spooled(stream, name, directory) as plain,
-    ):
+    with plain_copy(file, name, directory) as plain:
         return _map_plain(plain, name)
 
 
@@ -317,35 +285,8 @@ def _map_plain(file: IO[bytes], name: str) -> memoryview:
 
 
 @contextmanager
-def _spooled(
-    stream: IO[bytes] | gzip.GzipFile, name: str, directory: Path | None
-) -> Iterator[IO[bytes]]:
-    with ExitStack() as stack:
-        with _copying(name, directory):
-            file = stack.enter_context(TemporaryFile(dir=directory, buffering=0))
-        while piece := stream.read(PIECE_BYTES):
-            if file.tell() >= STREAM_BYTES_MAX:
-                raise ConfigError(f"{name} is larger than {STREAM_BYTES_MAX >> 30} GiB")
-            with _copying(name, directory):
-                while piece:
-                    piece = piece[file.write(piece) :]
-            progress.report(COPYING, file.tell())
-        yield file
-
-
-@contextmanager
-def _copying(name: str, directory: Path | None) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        raise NoCopy(name, directory, error) from error
-
-
-@contextmanager
 def _reading(name: str) -> Iterator[None]:
     try:
         yield
-    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
-        raise ConfigError(f"{name} is corrupt: gzip: {error}") from error
     except OSError as error:
         raise ConfigError(f"cannot read {name}: {error}") from error

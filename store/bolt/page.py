@@ -51,8 +51,13 @@ class Meta(Record, frozen=True, gc=False):
     """Page of the root bucket."""
     freelist: int
     pages: int
-    """The first page ID that is not in use. The file has at least `pages * page_bytes` bytes."""
+    """The first page ID that is not in use."""
     transaction: int
+
+    @property
+    def used_bytes(self) -> int:
+        """The end of the last page in use."""
+        return self.pages * self.page_bytes
 
 
 def encode_meta(meta: Meta, page: int) -> bytes:

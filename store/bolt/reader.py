@@ -41,17 +41,10 @@ class BoltReader:
             Damaged: there is none, or the file is shorter than its meta page says.
         """
         self._content = memoryview(content)
-        meta = _newest_meta(self._content)
-        if meta is None:
-            raise Damaged("not a bbolt file, or its meta pages are corrupt")
-        if meta.pages * meta.page_bytes > len(self._content):
-            raise Damaged(
-                f"the file is truncated: it has {len(self._content)} of "
-                f"{meta.pages * meta.page_bytes} bytes"
-            )
-        self._meta = meta
-        self.used_bytes = meta.pages * meta.page_bytes
-        """The end of the last page in use."""
+        self._meta = newest_meta(content)
+        self.used_bytes = used = self._meta.used_bytes
+        if used > len(content):
+            raise Damaged(f"the file is truncated: it has {len(content)} of {used} bytes")
 
     def buckets(self) -> list[bytes]:
         """The names of all buckets, in order.
@@ -147,8 +140,13 @@ class BoltReader:
         return self._content[start : start + (1 + overflow) * size].tobytes(), flags, count
 
 
-def _newest_meta(content: memoryview) -> Meta | None:
-    """The page size is in the meta pages, so the second one is searched at every possible size."""
+def newest_meta(content: bytes | memoryview) -> Meta:
+    """The newer intact meta page, from the beginning of a file. The page size is in the meta pages,
+    so the second one is searched at every possible size.
+
+    Raises:
+        Damaged: there is none.
+    """
     found = []
     first = decode_meta(bytes(content[:META_BYTES]))
     sizes = [1 << bits for bits in range(9, 17)]
@@ -160,7 +158,9 @@ def _newest_meta(content: memoryview) -> Meta | None:
         if meta is not None and meta.page_bytes == size:
             found.append(meta)
     found = [meta for meta in found if PAGE_BYTES_MIN <= meta.page_bytes <= PAGE_BYTES_MAX]
-    return max(found, key=lambda meta: meta.transaction, default=None)
+    if not found:
+        raise Damaged("not a bbolt file, or its meta pages are corrupt")
+    return max(found, key=lambda meta: meta.transaction)
 
 
 def _header(page: bytes, wanted: int, what: str) -> int:

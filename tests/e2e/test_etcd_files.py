@@ -12,7 +12,8 @@ import pytest
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
-from conclave.node.storage.restore import digest_of, seed
+from conclave.node.storage.restore import seed
+from conclave.node.storage.snapshot_file import SnapshotFile
 from conclave.store.bolt import BoltReader, BoltWriter
 from tests.support.etcd_process import EtcdProcess, running_etcd
 from tests.support.etcdctl import Etcdctl
@@ -118,7 +119,7 @@ def test_database_of_a_killed_etcd_is_taken(tmp_path: Path) -> None:
 def check_like_etcd(file: Path, directory: Path) -> None:
     """Compare a machine that is restored from a file with an etcd that is restored from it."""
     view = MemoryView()
-    for batch in seed(file, digest_of(file), view):
+    for batch in seed(file, SnapshotFile.at(file).digest, view):
         view.stage(batch)
     machine = Machine(view)
 

@@ -24,12 +24,14 @@ with Cluster.up(2, ready_timeout=120, **settings) as cluster:
     for number in range(12):
         cluster.kv.put(f"k{number}", os.urandom(1 << 20))
     cluster.save_snapshot("elsewhere.db")
+    cluster.save_snapshot("elsewhere.gz", compress=True)
     used = shutil.disk_usage("disk").used
     subprocess.check_call(f"mount -o remount,size={used + (10 << 20)} disk", shell=True)
     tasks = {
         "save elsewhere": lambda: cluster.save_snapshot("elsewhere.db"),
         "save": lambda: cluster.save_snapshot("disk/backup.db"),
         "restore": lambda: cluster.restore_snapshot("elsewhere.db"),
+        "restore gzip": lambda: cluster.restore_snapshot("elsewhere.gz"),
         "add": cluster.add,
         "replace": lambda: cluster.replace("n2"),
     }
@@ -62,7 +64,7 @@ def test_work_that_does_not_fit_is_refused(tmp_path, engine):
 
     errors, starts, health, files = json.loads(output)
     own = "defrag" if engine == "etcd" else "save a state"
-    assert errors.keys() == {"save", "restore", "add", "replace", own}
+    assert errors.keys() == {"save", "restore", "restore gzip", "add", "replace", own}
     for message, hint in errors.values():
         assert "not enough space" in message
         assert hint.startswith("free ")

@@ -128,10 +128,13 @@ def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> 
 
 
 def _digest_of(snapshot: Path) -> str:
+    from conclave.node.storage.snapshot_copy import NoCopy
     from conclave.node.storage.snapshot_file import SnapshotFile
 
     try:
         file = SnapshotFile.at(snapshot)
+    except NoCopy as error:
+        raise Refused(str(error), "export TMPDIR=DIR") from error
     except ConfigError as error:
         raise Refused(str(error), "use another backup") from error
     if not file.has_checksum:

@@ -14,12 +14,11 @@ from typing import Final
 
 from conclave import progress
 from conclave.cluster.operations.backups.label import PLAIN_HEADER
-from conclave.node.storage.snapshot_file import PIECE_BYTES
+from conclave.node.storage.snapshot_copy import GZIP_ERRORS, PIECE_BYTES
 
 LEVEL: Final = 1
 """The fastest, because the nodes share the CPUs."""
 COMPRESSING: Final = "compressing the snapshot"
-GZIP_ERRORS: Final = (gzip.BadGzipFile, EOFError, zlib.error)
 
 
 def compressed(pieces: Iterable[bytes], header: bytes = PLAIN_HEADER) -> Iterator[bytes]:

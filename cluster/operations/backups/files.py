@@ -24,7 +24,8 @@ from conclave.cluster.operations.backups.lineage import reason_to_keep
 from conclave.cluster.operations.backups.newest import Newest
 from conclave.cluster.operations.backups.read import facts, open_snapshot
 from conclave.node.errors import ConfigError
-from conclave.node.storage.snapshot_file import Compressed, NoCopy, SnapshotFile, Summary
+from conclave.node.storage.snapshot_copy import Compressed, NoCopy
+from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.progress import RECEIVING
 from conclave.store.directory import sync_path
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from shlex import quote
 from typing import IO, Final
@@ -14,7 +14,8 @@ from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.model.backup import SnapshotFacts, SnapshotStatus
 from conclave.cluster.model.errors import BadRequest
 from conclave.node.errors import ConfigError
-from conclave.node.storage.snapshot_file import COPYING, Compressed, NoCopy, SnapshotFile, Summary
+from conclave.node.storage.snapshot_copy import COPYING, Compressed, NoCopy
+from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.transport.readable import readable
 
 WRITER_S: Final = 3.0
@@ -66,10 +67,20 @@ def open_snapshot(file: Input) -> SnapshotFile:
         ConfigError: as `SnapshotFile`.
         DiskLow: nodes need the space there.
     """
-    with stopping_at_reserve("a copy of the snapshot", Path(tempfile.gettempdir()), COPYING):
-        if isinstance(file, Path) and os.path.isfile(file):
-            return SnapshotFile.at(file)
+    if isinstance(file, Path) and os.path.isfile(file):
+        return open_regular(file)
+    with _keeping_reserve():
         return private_copy(file, None)
+
+
+def open_regular(path: Path) -> SnapshotFile:
+    """As `open_snapshot`, for a file that is read again later, and so must not be a pipe."""
+    with _keeping_reserve():
+        return SnapshotFile.at(path)
+
+
+def _keeping_reserve() -> AbstractContextManager[None]:
+    return stopping_at_reserve("a copy of the snapshot", Path(tempfile.gettempdir()), COPYING)
 
 
 def facts(path: str, summary: Summary, warnings: list[str]) -> SnapshotFacts:

@@ -13,8 +13,7 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.client.etcd_access import connect
-from conclave.cluster.directories.space import check_room, keeping_reserve
-from conclave.cluster.host.log_file import size_of
+from conclave.cluster.directories.space import check_room, stopping_at_reserve
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Conflict
 from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, for_cluster
 from conclave.cluster.operations.backups.read import Input, check_checksum, private_copy, reading
@@ -25,7 +24,8 @@ from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survivor import Survey, choose
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.config import QUOTA_BYTES
-from conclave.node.storage.snapshot_file import NoCopy, SnapshotFile
+from conclave.node.storage.snapshot_copy import COPYING, NoCopy
+from conclave.node.storage.snapshot_file import SnapshotFile
 
 AUTH_S: Final = 2.0
 ENABLE_AGAIN: Final = "add the users, and run etcdctl auth enable"
@@ -81,10 +81,13 @@ def copy_for(site: Site, file: Input) -> SnapshotFile:
         ConfigError: it is not a whole snapshot.
         ClusterError: the disk has no room for it.
     """
-    data, size = site.paths.data, size_of(file) if isinstance(file, Path) else 0
+    data = site.paths.data
+
+    def later_bytes(size: int) -> int:
+        return bytes_for(site, 2 * size)  # a store may have each value twice
+
     try:
-        later = bytes_for(site, 2 * size)  # a store may have each value twice
-        with keeping_reserve("a copy of the snapshot", data, size, later_bytes=later):
+        with stopping_at_reserve("a copy of the snapshot", data, COPYING, later_bytes):
             return private_copy(file, data)
     except NoCopy as error:
         raise disk_refusal(error.error, site.paths) from error

@@ -27,7 +27,7 @@ from conclave.cluster.model.backup import ListedSnapshot
 from conclave.cluster.model.errors import ClusterError, Degraded
 from conclave.cluster.operations.backups import files, lineage
 from conclave.cluster.operations.backups.catalogue import backups_in, listed
-from conclave.cluster.operations.backups.compression import GZIP_ERRORS, has_content
+from conclave.cluster.operations.backups.compression import has_content
 from conclave.cluster.operations.backups.label import SUFFIX, Backup, Label
 from conclave.cluster.operations.backups.newest import Newest
 from conclave.cluster.operations.backups.record import (
@@ -40,7 +40,8 @@ from conclave.cluster.operations.backups.record import (
 from conclave.cluster.operations.backups.retention import expendable
 from conclave.cluster.settings.config import check_backup_directory
 from conclave.node.errors import ConfigError
-from conclave.node.storage.snapshot_file import COPYING, NoCopy, SnapshotFile, Summary
+from conclave.node.storage.snapshot_copy import COPYING, NoCopy
+from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 
 NICENESS: Final = 5
 """The nodes come first, but a busy machine must not starve the backups."""
@@ -191,7 +192,7 @@ class _Series:
                 return snapshot
         except NoCopy as error:
             raise error.error from error
-        except (ConfigError, OSError, *GZIP_ERRORS):
+        except (ConfigError, OSError):
             pass
         self._mark_damaged(backup)
         return None

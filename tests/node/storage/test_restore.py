@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from conclave.node.errors import ConfigError
-from conclave.node.storage.restore import digest_of
+from conclave.node.storage.snapshot_file import SnapshotFile
 
 
 @pytest.mark.parametrize(
@@ -28,4 +28,4 @@ def test_digest_of_another_file_is_refused(
     make(path)
 
     with pytest.raises(ConfigError, match=reason):
-        digest_of(path)
+        SnapshotFile.at(path)

@@ -2,14 +2,19 @@
 
 import gzip
 import lzma
+from io import BytesIO
 from tempfile import TemporaryFile
 
 import pytest
 
+from conclave import progress
 from conclave.node.errors import ConfigError
 from conclave.node.machine.restore import count_keys
 from conclave.node.proto import kv
 from conclave.node.storage.snapshot_file import SnapshotFile, write_snapshot
+from conclave.store.bolt.page import Meta, encode_meta
+from conclave.store.space import RESERVE_BYTES_MIN, free_bytes
+from tests.support.small_disk import leave_free, run_on_small_disk
 
 
 def version(revision, key, mark=b""):
@@ -74,3 +79,47 @@ def test_bump_moves_the_revision_and_adds_no_key(file):
     snapshot = SnapshotFile.at(file)
 
     assert count_keys(lambda bucket: snapshot.items(bucket, bump_to=900)) == (900, 1)
+
+
+def claiming(size_bytes):
+    """The meta pages of a database of this size."""
+    meta = Meta(4096, root=2, freelist=3, pages=size_bytes // 4096, transaction=1)
+    return b"".join(encode_meta(meta, page).ljust(4096, b"\0") for page in range(2))
+
+
+@pytest.mark.parametrize(
+    ("head", "reason", "copied_max"),
+    [
+        (b"an archive", "not an etcd snapshot", 0),
+        (claiming(1 << 50), "larger than 128 GiB", 0),
+        (claiming(1 << 20), "continues far beyond the end of its database", 67 << 20),
+    ],
+    ids=["other content", "huge database", "endless padding"],
+)
+def test_compressed_file_is_refused_before_it_is_unpacked(file, head, reason, copied_max):
+    file.write_bytes(gzip.compress(head) + gzip.compress(bytes(1 << 20)) * 200)
+    steps = []
+
+    with progress.listening(steps.append):
+        with pytest.raises(ConfigError, match=reason):
+            SnapshotFile.at(file)
+        with pytest.raises(ConfigError, match=reason), open(file, "rb") as stream:
+            SnapshotFile.from_stream(stream, "stdin")
+
+    assert all(step.done <= copied_max for step in steps)
+
+
+def test_copy_does_not_fill_its_disk(tmp_path):
+    run_on_small_disk(refuse_copies, tmp_path)
+
+
+def refuse_copies(disk):
+    leave_free(disk, 20 << 20)
+    for claimed in (30 << 20, 1 << 20):
+        content, seen = gzip.compress(claiming(claimed) + bytes(30 << 20), 1), []
+        with (
+            progress.listening(lambda _, seen=seen: seen.append(free_bytes(disk))),
+            pytest.raises(ConfigError, match="MiB are free"),
+        ):
+            SnapshotFile.from_stream(BytesIO(content), "stdin", disk)
+        assert min(seen) >= (20 << 20 if claimed > 20 << 20 else RESERVE_BYTES_MIN)

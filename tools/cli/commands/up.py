@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -185,13 +184,19 @@ def ignored_snapshot(config: ClusterConfig) -> list[str]:
     """A warning if the file of `--from-snapshot` has changed since it created the cluster."""
     if not config.seed_digest:  # the cluster is new
         return []
+    from conclave.cluster.directories.space import DiskLow
+    from conclave.cluster.operations.backups.read import open_regular
     from conclave.node.errors import ConfigError
-    from conclave.node.storage.restore import digest_of
+    from conclave.node.storage.snapshot_copy import NoCopy
 
     path = config.seed_path
-    with suppress(ConfigError):
-        if digest_of(Path(path)) == config.seed_digest:
+    try:
+        if open_regular(Path(path)).digest == config.seed_digest:
             return []
+    except (DiskLow, NoCopy) as error:
+        return [f"{path} was not compared with the file that created the cluster: {error}"]
+    except ConfigError:
+        pass
     return [
         f"{path} has changed since the cluster was created from it, and was not loaded; to "
         f"replace the data: conclave snapshot restore {quote(path)} -c {config.name}"

@@ -10,7 +10,8 @@ import pytest
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.operations.backups.files import save, write
 from conclave.cluster.operations.backups.newest import Newest
-from conclave.node.storage.snapshot_file import COPYING, write_snapshot
+from conclave.node.storage.snapshot_copy import COPYING
+from conclave.node.storage.snapshot_file import write_snapshot
 from conclave.progress import listening
 from tests.support.snapshots import snapshot_bytes
 

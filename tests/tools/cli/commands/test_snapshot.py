@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.node.storage.restore import digest_of
-from conclave.node.storage.snapshot_file import write_snapshot
+from conclave.node.storage.snapshot_file import SnapshotFile, write_snapshot
 from tests.support.command import RunConclave, document_of, error_of
 from tests.support.etcd_process import running_etcd
 from tests.support.etcdctl import Etcdctl
@@ -25,7 +24,7 @@ def test_file_is_whole_and_private(run: RunConclave, tmp_path: Path) -> None:
             run("snapshot", "save", str(file), "--endpoints", etcd.address, "--json")
         )
 
-    assert found["sha256"] == digest_of(file) == sha256(file.read_bytes()).hexdigest()
+    assert found["sha256"] == sha256(file.read_bytes()).hexdigest()
     assert found["bytes"] == file.stat().st_size
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert [each.name for each in tmp_path.glob("saved*")] == ["saved.db"]
@@ -46,7 +45,7 @@ def test_dash_is_a_file_if_stdout_has_json(run: RunConclave, home: Path) -> None
     with running_etcd(home) as etcd:
         found = document_of(run("snapshot", "save", "-", "--endpoints", etcd.address, "--json"))
 
-    assert (found["path"], found["sha256"]) == ("-", digest_of(home / "-"))
+    assert (found["path"], found["sha256"]) == ("-", SnapshotFile.at(home / "-").digest)
 
 
 def test_missing_directory_is_named(run: RunConclave, tmp_path: Path) -> None:

@@ -1,0 +1,141 @@
+"""Copies a snapshot from a stream or a gzip file to a temporary file, without compression.
+
+A small gzip file can unpack to any size. A database begins with its size, so other content, and a
+database that does not fit on the disk, are refused before the first byte is written.
+"""
+
+from __future__ import annotations
+
+import errno
+import gzip
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import TemporaryFile, gettempdir
+from typing import IO, Final
+
+from conclave import progress
+from conclave.node.errors import ConfigError
+from conclave.store.bolt.reader import newest_meta
+from conclave.store.errors import Damaged
+from conclave.store.space import free_bytes, reserve_for
+
+GZIP: Final = b"\x1f\x8b"
+GZIP_ERRORS: Final = (gzip.BadGzipFile, EOFError, zlib.error)
+OTHER_COMPRESSIONS: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"BZh": "bzip2"}
+MAGIC_BYTES: Final = 8
+PIECE_BYTES: Final = 1 << 20
+DATABASE_BYTES_MAX: Final = 128 << 30
+"""Sixteen times the largest database that etcd recommends."""
+UNUSED_BYTES_MAX: Final = 64 << 20
+"""bbolt grows its file ahead of its pages. A copy may have twice their size, and this much more."""
+COPYING: Final = "reading the snapshot"
+"""The activity that writes a temporary copy. Its total tells how much space that needs."""
+
+
+class Compressed(ConfigError):
+    """The file is compressed by another program than gzip."""
+
+    def __init__(self, name: str, program: str) -> None:
+        super().__init__(f"{name} is compressed with {program}, but only gzip is supported")
+        self.program = program
+
+
+class NoCopy(ConfigError):
+    """A temporary copy cannot be written. The snapshot itself may be intact."""
+
+    def __init__(self, name: str, directory: Path | None, error: OSError) -> None:
+        super().__init__(f"cannot copy {name} to {directory or '$TMPDIR'}: {error.strerror}")
+        self.error = error
+
+
+def is_gzip(start: bytes, name: str) -> bool:
+    """Whether a file with these first `MAGIC_BYTES` is compressed. Raises `Compressed`."""
+    for magic, program in OTHER_COMPRESSIONS.items():
+        if start.startswith(magic):
+            raise Compressed(name, program)
+    return start.startswith(GZIP)
+
+
+@contextmanager
+def plain_copy(stream: IO[bytes], name: str, directory: Path | None) -> Iterator[IO[bytes]]:
+    """Read a stream to its end, into a file without a name. `directory`: None = $TMPDIR.
+
+    The copy leaves the reserve of one member with this data. A caller that knows the running
+    members listens to `COPYING`.
+
+    Raises:
+        ConfigError: the stream is not a database, or it cannot be copied.
+        OSError: it cannot be read.
+    """
+    pieces = _unpacked(stream, name)
+    piece = next(pieces, b"")
+    size, done = _database_bytes(piece, name), 0
+    with ExitStack() as stack:
+        with _copying(name, directory):
+            file = stack.enter_context(TemporaryFile(dir=directory, buffering=0))
+        while piece:
+            total = max(size, done + len(piece))
+            if total > 2 * size + UNUSED_BYTES_MAX:
+                raise ConfigError(f"{name} continues far beyond the end of its database")
+            progress.report(COPYING, done, total)
+            with _copying(name, directory):
+                _check_room(directory, total - done + reserve_for(size))
+                done += len(piece)
+                while piece:
+                    piece = piece[file.write(piece) :]
+            piece = next(pieces, b"")
+        yield file
+
+
+class _Rewound:
+    """A stream whose first bytes were read already. A pipe cannot seek."""
+
+    def __init__(self, start: bytes, rest: IO[bytes]) -> None:
+        self._start = start
+        self._rest = rest
+
+    def read(self, size: int, /) -> bytes:
+        taken, self._start = self._start[:size], self._start[size:]
+        return taken + self._rest.read(size - len(taken))
+
+    def seek(self, offset: int, /) -> int:
+        raise OSError(errno.ESPIPE, "a stream cannot seek")
+
+
+def _unpacked(stream: IO[bytes], name: str) -> Iterator[bytes]:
+    start = stream.read(MAGIC_BYTES)
+    whole = _Rewound(start, stream)
+    plain = gzip.GzipFile(fileobj=whole, mode="rb") if is_gzip(start, name) else whole
+    try:
+        while piece := plain.read(PIECE_BYTES):
+            yield piece
+    except GZIP_ERRORS as error:
+        raise ConfigError(f"{name} is corrupt: gzip: {error}") from error
+
+
+def _database_bytes(first_piece: bytes, name: str) -> int:
+    if not first_piece:
+        raise ConfigError(f"{name} is empty")
+    try:
+        size = newest_meta(first_piece).used_bytes
+    except Damaged as damage:
+        raise ConfigError(f"{name} is not an etcd snapshot: {damage.what}") from damage
+    if size > DATABASE_BYTES_MAX:
+        raise ConfigError(f"{name} is larger than {DATABASE_BYTES_MAX >> 30} GiB")
+    return size
+
+
+def _check_room(directory: Path | None, needed_bytes: int) -> None:
+    if (free := free_bytes(directory or Path(gettempdir()))) < needed_bytes:
+        text = f"{free >> 20} MiB are free, but {-(-needed_bytes >> 20)} MiB are needed"
+        raise OSError(errno.ENOSPC, text)
+
+
+@contextmanager
+def _copying(name: str, directory: Path | None) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise NoCopy(name, directory, error) from error
