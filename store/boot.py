@@ -281,8 +281,7 @@ def _write_initial_state(engine: Engine, first_state: FirstState) -> None:
     begins again."""
     prefix = record.state_prefix(_FIRST_GENERATION)
     try:
-        batches = first_state(engine.prefixed(prefix))
-        engine.load([(prefix + key, value) for key, value in batch] for batch in batches)
+        engine.load(first_state(engine.prefixed(prefix)), prefix)
     except BaseException:
         engine.close()
         raise

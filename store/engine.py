@@ -77,8 +77,12 @@ class Engine(Reader, Protocol):
         the process, without a retry or a read.
         """
 
-    def load(self, batches: Iterable[Iterable[Operation]]) -> None:
-        """`write` each batch. When a batch is requested, all but the last one are readable."""
+    def load(self, batches: Iterable[Sequence[Operation]], prefix: bytes = b"") -> None:
+        """Write batches below a prefix. They are durable only after the call. When a batch is
+        requested, all but the last one are readable.
+
+        Records in key order are fastest. An empty batch separates two such *runs*.
+        """
 
     def snapshot(self) -> EngineSnapshot:
         """A reader that does not see later writes."""

@@ -8,7 +8,7 @@ Options, and the reason for each:
 - `paranoid_checks`: without it, LevelDB skips a damaged block of the write-ahead log, and its
   records are missing from the middle of the log.
 - `verify_checksums` on every read: without it, a flipped bit in a table is returned as good data.
-- `sync=True` on every write. A batch is only written when it is complete.
+- `sync=True` on every write but those of `load`. A batch is only written when it is complete.
 - No compression: files are mapped into memory, and each read verifies the block that it uses.
 
 Beyond LevelDB's own behaviour:
@@ -32,7 +32,7 @@ import errno
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from itertools import chain
@@ -162,19 +162,26 @@ class LevelDBEngine:
     def write(self, operations: Iterable[Operation]) -> None:
         self._commit(*self._batch_of(operations))
 
-    def load(self, batches: Iterable[Iterable[Operation]]) -> None:
-        """LevelDB writes a batch without the GIL, while Python computes the next one."""
-        with ThreadPoolExecutor(1, "store-loader") as thread:
-            written = thread.submit(lambda: None)
-            for operations in batches:
-                batch, size = self._batch_of(operations)
-                written.result()
-                written = thread.submit(self._commit, batch, size)
-            written.result()
+    def load(self, batches: Iterable[Sequence[Operation]], prefix: bytes = b"") -> None:
+        """LevelDB writes a batch without the GIL, while Python computes the next one.
 
-    def _batch_of(self, operations: Iterable[Operation]) -> tuple[Any, int]:
-        """A batch of LevelDB, and the bytes of its values."""
-        batch, size = self._db.write_batch(sync=True), 0
+        Each run gets tables of its own, because LevelDB compacts only tables that overlap. Tables
+        are synced, so the write-ahead logs need not be.
+        """
+        target, flush = self._db.prefixed_db(prefix), partial(self._compact_range, b"\xff", b"\xff")
+        with ThreadPoolExecutor(1, "store-loader") as thread:
+            written = thread.submit(flush)
+            for operations in batches:
+                batch, size = self._batch_of(operations, target.write_batch())
+                written.result()
+                written = thread.submit(partial(self._commit, batch, size) if operations else flush)
+            written.result()
+        flush()
+        self.write(())  # only a write reports a failed flush
+
+    def _batch_of(self, operations: Iterable[Operation], batch: Any = None) -> tuple[Any, int]:
+        """A batch of LevelDB, by default a new and synced one, and the bytes of its values."""
+        batch, size = batch or self._db.write_batch(sync=True), 0
         put, delete = batch.put, batch.delete
         for key, value in operations:
             if value is None:

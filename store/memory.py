@@ -126,9 +126,9 @@ class MemoryEngine(_Records):
         if self.after_write is not None:
             self.after_write(batch)
 
-    def load(self, batches: Iterable[Iterable[Operation]]) -> None:
+    def load(self, batches: Iterable[Sequence[Operation]], prefix: bytes = b"") -> None:
         for batch in batches:
-            self.write(batch)
+            self.write([(prefix + key, value) for key, value in batch])
 
     def snapshot(self) -> MemorySnapshot:
         with self._lock:

@@ -175,6 +175,13 @@ def test_load_shows_all_batches_but_the_last(engine: Engine) -> None:
     assert len(list(engine.scan(b"", b""))) == 20
 
 
+def test_load_puts_its_runs_below_a_prefix(engine: Engine) -> None:
+    engine.load([[(b"b", b"1"), (b"c", b"2")], [], [(b"a", b"3"), (b"c", None)]], b"p")
+
+    assert list(engine.scan(b"", b"")) == [(b"pa", b"3"), (b"pb", b"1")]
+    assert engine.unsettled_bytes() < 100
+
+
 @pytest.mark.parametrize("count", [1, 3])
 def test_load_ends_at_a_failed_write(engine: Engine, count: int) -> None:
     def fail_once(*_):
