@@ -6,7 +6,7 @@
     authUsers        name                               → User, with the hash of its password
     cluster          clusterVersion                     → "3.6.0"
                      downgrade                          → JSON
-    key              main u64be _ sub u64be [t]         → KeyValue; see also `ending_at`
+    key              main u64be _ sub u64be [t]         → KeyValue; see `versions`
     lease            id u64be                           → Lease {ID, TTL, RemainingTTL}
     members          id as hex                          → JSON
     members_removed  id as hex                          → "removed"
@@ -22,11 +22,10 @@ server/storage/mvcc (revision.go, store.go: the two revisions of a compaction).
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from conclave.node.machine.auth import FIRST_REVISION
-from conclave.node.machine.history import UNCHANGED
 from conclave.node.machine.lease import ttl_of
 from conclave.node.machine.record import (
     ALARM,
@@ -45,6 +44,7 @@ from conclave.node.machine.record import (
     table_end,
     unpack_number,
 )
+from conclave.node.machine.versions import ending_at
 from conclave.node.machine.view import View
 from conclave.node.machine.wire import field, varint
 from conclave.node.proto import kv, rpc
@@ -80,24 +80,6 @@ def buckets(view: View, origin: Origin) -> Iterator[Bucket]:
     yield b"members", _members(view, origin)
     yield b"members_removed", _removed(view)
     yield b"meta", _meta(view, origin)
-
-
-def ending_at(
-    versions: Iterable[tuple[bytes, bytes]], compacted: int
-) -> Iterator[tuple[bytes, bytes]]:
-    """The items of the bucket `key`, such that the last one has the store's revision.
-
-    etcdutl and early releases of etcd 3.5 take the revision from that item. After a bump, only the
-    compact revision has it. Then an empty version is added, as by `etcdutl snapshot restore
-    --bump-revision`. No request can name its key. A store that was never written gets a tombstone
-    instead, which etcdutl does not count as a key.
-    """
-    last = (b"", b"")
-    for last in versions:
-        yield last
-    revision = max(compacted, UNCHANGED)
-    if int.from_bytes(last[0][:8], "big") < revision:
-        yield number(revision) + b"_" + bytes(8) + (b"t" if revision == UNCHANGED else b""), b""
 
 
 def _alarms(view: View) -> Iterator[tuple[bytes, bytes]]:

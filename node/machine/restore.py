@@ -4,20 +4,20 @@ All versions of all keys are rebuilt in the order of their revisions, which also
 version of each key and the keys of each lease. Users and roles are copied. Members, alarms and the
 position in the log are not restored, because the new cluster has its own.
 
-LevelDB is fastest if records arrive in key order. The history does. The newest versions are held
-back, and follow in long sorted runs (`_NewestVersions`).
+LevelDB is fastest if records arrive in key order. The history does. The other records of keys are
+held back, and follow in long sorted runs (`_HeldRecords`).
 
 Source: etcd server/storage/mvcc/kvstore.go (restore), server/storage/schema.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from struct import Struct
 
 from google.protobuf.message import DecodeError
 
+from conclave.chunks import Chunk, chunks, key_of
 from conclave.node.machine.answer import Operation
 from conclave.node.machine.auth import FIRST_REVISION, OFF, ON
 from conclave.node.machine.lease import TTL_SECONDS_MIN, Lease, encoded
@@ -27,7 +27,9 @@ from conclave.node.machine.record import (
     COMPACT_REVISION,
     CURRENT,
     DEAD,
+    INLINE_BYTES_MAX,
     LEASE,
+    LEASE_KEY,
     REVISION,
     ROLE,
     TOMBSTONE,
@@ -36,185 +38,156 @@ from conclave.node.machine.record import (
     build,
     for_key,
     is_tombstone,
-    lease_moved,
     lease_of,
     main_of,
     number,
-    position,
 )
+from conclave.node.machine.versions import Items, decoding, deletions, misplaced
+from conclave.node.machine.versions import SnapshotUnusable as SnapshotUnusable
+from conclave.node.machine.versions import compact_revision as compact_revision
 from conclave.node.machine.wire import field, tombstone_field, varint
 from conclave.node.proto import auth, kv, rpc
 
-BATCH_BYTES = 2 << 20
+BATCH_RECORDS = 1024
+BATCH_BYTES = 1 << 20
 RUN_BYTES = 80 << 20
-"""Memory for one batch, and for the newest versions that are held back."""
+"""Memory for one batch, and for the records that are held back."""
 _OVERHEAD_BYTES = 160
 """Memory that Python needs for a record, besides its key and value."""
 _HASH_SLOTS = 1 << 24
 """With a million keys, 6 % of the slots are taken."""
 
-Items = Callable[[bytes], Iterable[tuple[bytes, bytes]]]
-"""Returns the keys and values of a bucket, in order."""
 Get = Callable[[bytes], bytes | None]
 
-_SORT_KEY = Struct(">q5sI")
-"""etcd's revision: main, "_" and sub. A position has only the lower four bytes of sub."""
-_SORT_KEY_BYTES = _SORT_KEY.size
-_SEPARATOR = b"_\0\0\0\0"
+_MAIN = Struct(">q")
 _ID_BYTES = 8
 
 
-class SnapshotUnusable(Exception):
-    """The content of the snapshot is not a valid state."""
-
-
 def records(items: Items, get: Get) -> Iterator[list[Operation]]:
-    """The state's records in batches. When a batch is requested, `get` must return the records of
-    all batches but the last one.
+    """The state's records in batches, as for `Engine.load`. When a batch is requested, `get` must
+    return the records of all batches but the last one.
 
     Raises: SnapshotUnusable, if the buckets contain data that etcd does not write.
     """
     compacted = compact_revision(items)
-    yield from _versions(items(b"key"), get, compacted or 0)
-    yield from _leases_and_auth(items)
+    held = _HeldRecords(get)
+    history = _History(held, compacted or 0)
+    for chunk in chunks(items(b"key"), BATCH_RECORDS, BATCH_BYTES):
+        with decoding():
+            batch = history.convert(chunk)
+        yield batch
+        if held.size >= RUN_BYTES:
+            held.note_as_stored()
+            yield from held.release()
+            yield []  # `get` may lag by one batch
+    yield from held.release()
+    yield from filter(None, leases_and_auth(items))
+    if history.deleted_at:
+        yield [(TOMBSTONE_REVISION, number(history.deleted_at))]
     if compacted is not None:
         yield [(COMPACT_REVISION, number(compacted))]
 
 
-def count_keys(items: Items, *, strict: bool = False) -> tuple[int, int]:
-    """Return the newest revision, and the number of keys that exist there.
-
-    Raises: SnapshotUnusable, if a version cannot be decoded. With `strict`, whenever `records`
-    does.
-    """
-    if strict:
-        deque(_leases_and_auth(items), 0)
-    main, live = 1, set[int]()  # hashes need less memory than the keys
-    for main, _, dead, key_value, _ in _decoded(items(b"key")):
-        key = key_value.key
-        if dead:
-            live.discard(hash(key))
-        elif key:
-            if strict and key_value.mod_revision != main:
-                raise _misplaced(key_value, main)
-            live.add(hash(key))
-    return max(main, compact_revision(items) or 0), len(live)
-
-
-def compact_revision(items: Items) -> int | None:
-    """The revision of the last compaction, finished or not, or None."""
-    meta = dict(items(b"meta"))
-    names = (b"scheduledCompactRev", b"finishedCompactRev")
-    revisions = [int.from_bytes(meta[name][:8], "big") for name in names if name in meta]
-    return max(revisions, default=None)
-
-
-class _NewestVersions:
-    """The newest version or tombstone of each key, which is held back or already stored."""
+class _HeldRecords:
+    """The records that are sorted by the users' keys. Each is held back or already stored."""
 
     def __init__(self, get: Get) -> None:
         self._get = get
-        self.held: dict[bytes, bytes] = {}
-        self._stored_hashes = bytearray()
-        """A slot is 1 if a stored key has its hash. So most new keys need no read."""
-        self._replaced: dict[bytes, bytes] = {}
-        """The table of the stored record, for the held keys that have one."""
+        self.records: dict[bytes, bytes | None] = {}
+        """None = the stored record is deleted."""
+        self.size = 0
+        """An upper bound of their memory."""
+        self.stored_hashes = bytearray()
+        """A slot is 1 if a stored record's key has its hash. So most new keys need no read."""
 
-    def parent_of(self, key: bytes) -> bytes | None:
-        """The newest record of a key, which the caller then replaces in `held`."""
-        record = self.held.get(key)
-        if record is None and self._stored_hashes and self._stored_hashes[hash(key) % _HASH_SLOTS]:
-            for table in (CURRENT, DEAD):
-                if (record := self._get(table + key)) is not None:
-                    self._replaced[key] = table
-                    break
-        return record
+    def stored(self, key: bytes) -> bytes | None:
+        """The record that an earlier run has stored."""
+        return self._get(key) if self._may_be_stored(key) else None
+
+    def delete(self, key: bytes) -> None:
+        if self._may_be_stored(key):
+            self.records[key] = None
+        else:
+            self.records.pop(key, None)
+
+    def note_as_stored(self) -> None:
+        """Call it before a `release`, unless that is the last one."""
+        hashes = self.stored_hashes = self.stored_hashes or bytearray(_HASH_SLOTS)
+        for hashed in map(hash, self.records):
+            hashes[hashed % _HASH_SLOTS] = 1
 
     def release(self) -> Iterator[list[Operation]]:
-        """Yield the held records in key order."""
-        hashes = self._stored_hashes = self._stored_hashes or bytearray(_HASH_SLOTS)
+        """Yield the held records as a new run, in key order."""
+        yield []
+        keys = sorted(self.records)
+        count, self.size = 1 + len(keys) * BATCH_BYTES // (self.size + 1), 0
+        for start in range(0, len(keys), count):
+            some = keys[start : start + count]
+            yield list(zip(some, map(self.records.pop, some), strict=True))
+
+    def _may_be_stored(self, key: bytes) -> bool:
+        return bool(self.stored_hashes and self.stored_hashes[hash(key) % _HASH_SLOTS])
+
+
+class _History:
+    """Converts the versions in the order of their revisions."""
+
+    def __init__(self, held: _HeldRecords, compacted: int) -> None:
+        self._held = held
+        self._compacted = compacted
+        self.deleted_at = 0
+        """The revision of the last deletion."""
+
+    def convert(self, chunk: Chunk) -> list[Operation]:
+        """Return the records of the table of revisions, and hold back the others."""
+        held, newest, size = self._held, self._held.records, 0
+        decode, main_at = kv.KeyValue.FromString, _MAIN.unpack_from
         batch: list[Operation] = []
-        size = 0
-        for key in sorted(self.held):
-            record = self.held.pop(key)
-            hashes[hash(key) % _HASH_SLOTS] = 1
-            table = DEAD if is_tombstone(record) else CURRENT
-            if (former := self._replaced.pop(key, table)) != table:
-                batch.append((former + key, None))
-            batch.append((table + key, record))
-            size += len(key) + len(record) + _OVERHEAD_BYTES
-            if size >= BATCH_BYTES:
-                yield batch
-                batch, size = [], 0
-        yield batch
-        yield []  # `get` may lag by one batch
+        for (place, stored), dead in zip(chunk, deletions(list(map(key_of, chunk))), strict=True):
+            version = decode(stored)
+            if not (key := version.key):
+                continue  # see `versions.ending_at`; the compact revision keeps the revision
+            position, (main,), name = place[:8] + place[13:17], main_at(place), CURRENT + key
+            parent = newest.get(name) or (newest.get(DEAD + key) if self.deleted_at else None)
+            if held.stored_hashes and not parent:
+                parent = held.stored(name) or held.stored(DEAD + key)
+            if parent:
+                parent = self._supersede(key, parent, dead=dead)
+            if dead:
+                name, self.deleted_at = DEAD + key, main
+                body = tombstone_field(key, varint(main))
+                record = second = build(TOMBSTONE, position, parent, 0, 0, 0, body)
+            elif version.mod_revision == main:
+                create, count, lease = version.create_revision, version.version, version.lease
+                record = second = build(0, position, parent, create, count, lease, field(2, stored))
+                if len(stored) > INLINE_BYTES_MAX:
+                    second = for_key(record, len(version.value))
+                if lease:
+                    newest[LEASE_KEY + number(lease) + key] = b""
+                    size += len(key) + _OVERHEAD_BYTES
+            else:
+                raise misplaced(version, place)
+            batch.append((REVISION + position, record))
+            newest[name] = second
+            size += len(key) + len(second)
+        held.size += size + _OVERHEAD_BYTES * len(batch)
+        return batch
 
-
-def _versions(
-    items: Iterable[tuple[bytes, bytes]], get: Get, compacted: int
-) -> Iterator[list[Operation]]:
-    newest = _NewestVersions(get)
-    batch: list[Operation] = []
-    batch_bytes = run_bytes = deleted_at = 0
-    for main, sub, dead, key_value, stored in _decoded(items):
-        key = key_value.key
-        if not key:
-            continue  # see `export.ending_at`; the compact revision keeps the revision
-        place, parent = position(main, sub), newest.parent_of(key)
-        if parent and is_tombstone(parent) and (dead or main_of(parent) < compacted):
-            parent = None
+    def _supersede(self, key: bytes, former: bytes, *, dead: int) -> bytes | None:
+        """Delete the other records of a key's former version. Returns it, unless the chain of
+        versions begins anew."""
+        if is_tombstone(former):
+            self._held.delete(DEAD + key)
+            return None if dead or main_of(former) < self._compacted else former
         if dead:
-            lease, deleted_at = 0, main
-            record = build(TOMBSTONE, place, parent, 0, 0, 0, tombstone_field(key, varint(main)))
-        elif key_value.mod_revision == main:
-            create, version, lease = key_value.create_revision, key_value.version, key_value.lease
-            record = build(0, place, parent, create, version, lease, field(2, stored))
-        else:
-            raise _misplaced(key_value, main)
-        batch.append((REVISION + place, record))
-        if (former := lease_of(parent) if parent else 0) != lease:
-            batch += lease_moved(key, former, lease)
-        newest.held[key] = record if dead else for_key(record, len(key_value.value))
-        batch_bytes += len(key) + len(record) + _OVERHEAD_BYTES
-        if batch_bytes >= BATCH_BYTES:
-            yield batch
-            batch, batch_bytes, run_bytes = [], 0, run_bytes + batch_bytes
-            if run_bytes >= RUN_BYTES:
-                yield from newest.release()
-                run_bytes = 0
-    yield batch
-    yield from newest.release()
-    if deleted_at:
-        yield [(TOMBSTONE_REVISION, number(deleted_at))]
+            self._held.delete(CURRENT + key)
+        if lease := lease_of(former):
+            self._held.delete(LEASE_KEY + number(lease) + key)
+        return former
 
 
-def _decoded(
-    items: Iterable[tuple[bytes, bytes]],
-) -> Iterator[tuple[int, int, bool, kv.KeyValue, bytes]]:
-    """For each version: main and sub revision, whether it is a deletion, its KeyValue, and the
-    encoding of that."""
-    unpack, decode = _SORT_KEY.unpack_from, kv.KeyValue.FromString
-    for sort_key, stored in items:
-        dead = len(sort_key) != _SORT_KEY_BYTES
-        if dead and sort_key[_SORT_KEY_BYTES:] != b"t":
-            raise SnapshotUnusable(f"invalid revision key {sort_key.hex()}")
-        main, separator, sub = unpack(sort_key)
-        if main <= 0 or separator != _SEPARATOR:
-            raise SnapshotUnusable(f"invalid revision key {sort_key.hex()}")
-        try:
-            key_value = decode(stored)
-        except DecodeError as error:
-            raise SnapshotUnusable(f"failed to decode a key version: {error}") from error
-        yield main, sub, dead, key_value, stored
-
-
-def _misplaced(key_value: kv.KeyValue, main: int) -> SnapshotUnusable:
-    return SnapshotUnusable(
-        f"revision {main} contains a key with mod_revision {key_value.mod_revision}"
-    )
-
-
-def _leases_and_auth(items: Items) -> Iterator[list[Operation]]:
+def leases_and_auth(items: Items) -> Iterator[list[Operation]]:
+    """The records besides the keys. Raises like `records`."""
     yield [_lease(key, stored) for key, stored in items(b"lease")]
     yield [_user(key, stored) for key, stored in items(b"authUsers")]
     yield [_role(key, stored) for key, stored in items(b"authRoles")]

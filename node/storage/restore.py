@@ -6,14 +6,15 @@ member that first starts later cannot use another file.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
 from conclave.node.errors import ConfigError
 from conclave.node.machine.answer import Operation
-from conclave.node.machine.restore import records
-from conclave.node.storage.snapshot_file import SnapshotFile
+from conclave.node.machine.restore import leases_and_auth, records
+from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.engine import Reader
 
 
@@ -32,6 +33,13 @@ def open_seed(path: Path, digest: str) -> SnapshotFile:
     if snapshot.digest != digest:
         raise ConfigError(f"{path} is not the snapshot file that this cluster was created from")
     return snapshot
+
+
+def summary_if_restorable(snapshot: SnapshotFile) -> Summary:
+    """The summary, after all checks of `first_state`. Raises like that."""
+    with snapshot.decoding():
+        deque(leases_and_auth(snapshot.items), 0)
+    return snapshot.summary(strict=True)
 
 
 def first_state(

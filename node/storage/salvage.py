@@ -42,12 +42,13 @@ from conclave.node.machine.record import (
     table_end,
 )
 from conclave.node.machine.roster import Roster
+from conclave.node.machine.versions import RECORD_OVERHEAD_BYTES
 from conclave.node.raft.membership import with_change
 from conclave.node.raft.message import ConfChange, EntryKind
 from conclave.node.release import SNAPSHOT_VERSION
 from conclave.node.storage.cross_check import CrossCheck
 from conclave.node.storage.disk import STAGED_RECORDS_MAX, decode_conf, encode_conf
-from conclave.node.storage.snapshot_file import RECORD_OVERHEAD_BYTES, write_snapshot
+from conclave.node.storage.snapshot_file import write_snapshot
 from conclave.store import record
 from conclave.store.engine import Engine
 from conclave.store.log import DurableLog

@@ -10,6 +10,7 @@ Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, modifyLatestRevision)
 from __future__ import annotations
 
 import mmap
+from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -19,21 +20,21 @@ from stat import S_ISREG
 from typing import IO, Final
 
 from conclave import progress
+from conclave.chunks import chunks
 from conclave.node.errors import ConfigError
-from conclave.node.machine.auth import ON
-from conclave.node.machine.export import ending_at
-from conclave.node.machine.record import INLINE_BYTES_MAX
-from conclave.node.machine.restore import SnapshotUnusable, compact_revision, count_keys
+from conclave.node.machine.versions import (
+    Census,
+    SnapshotUnusable,
+    compact_revision,
+    ending_at,
+    main_at,
+)
 from conclave.node.storage.snapshot_copy import MAGIC_BYTES, PIECE_BYTES, is_gzip, plain_copy
 from conclave.store.bolt import BoltReader, BoltWriter
 from conclave.store.bolt.page import PAGE_BYTES_MIN
 from conclave.store.errors import Damaged
 
 DIGEST_BYTES: Final = 32
-VERSION_OVERHEAD_BYTES: Final = 33
-"""The revision of a version, and its element in a page."""
-RECORD_OVERHEAD_BYTES: Final = 24
-"""About what a record of a store needs besides that."""
 Buckets = Iterable[tuple[bytes, Iterable[tuple[bytes, bytes]]]]
 
 
@@ -51,26 +52,6 @@ class Summary:
     """The size of all versions in a database of etcd that has no unused pages."""
     state_bytes: int
     """Their estimated size in a node's store."""
-
-
-class _Sizes:
-    """Measures the versions that pass through it."""
-
-    def __init__(self) -> None:
-        self.versions = self.data_bytes = self.inline_bytes = 0
-
-    def measured(self, items: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-        for item in items:
-            size = len(item[1])
-            self.versions += 1
-            self.data_bytes += size + VERSION_OVERHEAD_BYTES
-            self.inline_bytes += size if size <= INLINE_BYTES_MAX else 0
-            yield item
-
-    def state_bytes(self, keys: int) -> int:
-        """A store has a second record for each key, with its value if that is small."""
-        second_copies = self.inline_bytes * keys // max(1, self.versions)
-        return self.data_bytes + second_copies + RECORD_OVERHEAD_BYTES * (self.versions + 2 * keys)
 
 
 class _Hashed:
@@ -155,35 +136,31 @@ class SnapshotFile:
         return cls(file, name, hashed)
 
     def summary(self, *, strict: bool = False) -> Summary:
-        """Read and check all pages. `strict` adds the checks of a conversion into records."""
-        sizes = _Sizes()
-
-        def items(bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-            stored = self._read("checking the snapshot", bucket)
-            return sizes.measured(stored) if bucket == b"key" else stored
-
+        """Read and check all pages. `strict` adds the checks of a conversion of the keys."""
+        census = Census(strict=strict)
         with self.decoding():
             for bucket in set(self.database.buckets()) - {b"key"}:
-                for _ in self.database.items(bucket):
-                    pass
-            revision, keys = count_keys(items, strict=strict)
+                deque(self.database.items(bucket), 0)
+            for chunk in chunks(self._read("checking the snapshot", b"key")):
+                census.add(chunk)
+            revision = max(census.revision, compact_revision(self.database.items) or 0)
         return Summary(
-            *(revision, keys, len(self._content), self.digest, self.has_checksum),
-            data_bytes=sizes.data_bytes,
-            state_bytes=sizes.state_bytes(keys),
+            *(revision, census.keys, len(self._content), self.digest, self.has_checksum),
+            data_bytes=census.data_bytes,
+            state_bytes=census.state_bytes,
         )
 
     def revision(self) -> int:
         """The revision, from a few pages."""
         with self.decoding():
             last = self.database.last_up_to(b"key", b"\xff")
-            newest = int.from_bytes(last[0][:8], "big") if last else 1
+            newest = main_at(last[0]) if last else 1
             return max(newest, compact_revision(self.database.items) or 1)
 
     def has_auth(self) -> bool:
         """Whether authentication is enabled."""
         with self.decoding():
-            return dict(self.database.items(b"auth")).get(b"authEnabled") == ON
+            return dict(self.database.items(b"auth")).get(b"authEnabled") == b"\1"
 
     def position(self) -> tuple[int, int]:
         """As `position_of`."""

@@ -14,9 +14,7 @@ A position counts from the first byte of its element. Content longer than one pa
 from __future__ import annotations
 
 from struct import Struct
-from typing import Final
-
-from msgspec import Struct as Record
+from typing import Final, NamedTuple
 
 BRANCH: Final = 0x01
 LEAF: Final = 0x02
@@ -43,7 +41,7 @@ _FNV_OFFSET: Final = 0xCBF29CE484222325
 _FNV_PRIME: Final = 0x100000001B3
 
 
-class Meta(Record, frozen=True, gc=False):
+class Meta(NamedTuple):
     """The content of a meta page."""
 
     page_bytes: int

@@ -19,7 +19,7 @@ from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
 from conclave.node.storage.cross_check import CrossCheck
 from conclave.node.storage.disk import encode_conf
-from conclave.node.storage.restore import first_state
+from conclave.node.storage.restore import first_state, summary_if_restorable
 from conclave.node.storage.salvage import Salvaged
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.boot import FirstState, check_against_mark, open_store
@@ -121,7 +121,7 @@ def create_from_store(
             _create_first(folder, identity, learners, lambda _: records)
             cloned = thread.submit(copy_context().run, _clone_first, folder, identity)
             salvaged.export(file)
-        summary = SnapshotFile.at(file).summary(strict=True)
+        summary = summary_if_restorable(SnapshotFile.at(file))
         cloned.result()
     if not check.agrees(summary.keys):
         raise Inconsistent

@@ -19,7 +19,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from conclave.node.machine.restore import compact_revision
+from conclave.node.machine.versions import compact_revision
 from conclave.node.proto import kv
 from conclave.node.storage.snapshot_file import SnapshotFile
 

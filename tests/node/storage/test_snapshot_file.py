@@ -9,7 +9,6 @@ import pytest
 
 from conclave import progress
 from conclave.node.errors import ConfigError
-from conclave.node.machine.restore import count_keys
 from conclave.node.proto import kv
 from conclave.node.storage.snapshot_file import SnapshotFile, write_snapshot
 from conclave.store.bolt.page import Meta, encode_meta
@@ -77,8 +76,12 @@ def test_received_snapshot_is_checked_however_it_is_cut(file, piece_bytes):
 
 def test_bump_moves_the_revision_and_adds_no_key(file):
     snapshot = SnapshotFile.at(file)
+    bumped = file.with_name("bumped.db")
+    write_snapshot(bumped, [(b"key", snapshot.items(b"key", bump_to=900))])
 
-    assert count_keys(lambda bucket: snapshot.items(bucket, bump_to=900)) == (900, 1)
+    summary = SnapshotFile.at(bumped).summary()
+
+    assert (summary.revision, summary.keys) == (900, 1)
 
 
 def claiming(size_bytes):

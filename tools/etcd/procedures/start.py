@@ -18,7 +18,7 @@ from pathlib import Path
 
 from conclave.cluster.engine.stores.own import salvaged_copy
 from conclave.node.errors import ConfigError
-from conclave.node.machine.restore import compact_revision
+from conclave.node.machine.versions import compact_revision
 from conclave.node.raft.message import EntryKind
 from conclave.node.storage.disk import decode_conf
 from conclave.node.storage.restore import first_state
