@@ -6,8 +6,7 @@ states, but a survivor has no other member left.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-
+from conclave.chunks import Chunk
 from conclave.node.machine.record import (
     CURRENT,
     INLINE_BYTES_MAX,
@@ -32,11 +31,10 @@ class CrossCheck:
         self._lease_balance = 0
         """The sum of the hashes of the leases' keys that are expected, minus those found."""
 
-    def passing(self, records: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-        """Yield all records of a state, which must be in key order."""
+    def passing(self, chunk: Chunk) -> Chunk:
+        """Check and return the next records of a state, which must be in key order."""
         awaited = self._awaited
-        for item in records:
-            key, record = item
+        for key, record in chunk:
             table = key[:1]
             if table == REVISION:
                 if (hashed := hash(record)) in awaited:
@@ -52,7 +50,7 @@ class CrossCheck:
                     self._is_contradicted = True
             elif table == LEASE_KEY:
                 self._lease_balance -= hash(key)
-            yield item
+        return chunk
 
     def agrees(self, keys: int) -> bool:
         """The result after all records. `keys` is the number of live keys in the history."""

@@ -9,16 +9,17 @@ The database is changed, and no member can start with it before `commit_all`. Us
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from hashlib import sha256
-from itertools import chain, islice
+from itertools import chain
 from pathlib import Path
 
 import msgspec
 
 from conclave import progress
+from conclave.chunks import Chunk, chunks
 from conclave.node.machine.alarm import Alarms
-from conclave.node.machine.answer import Applied, Operation
+from conclave.node.machine.answer import Applied
 from conclave.node.machine.envelope import Credential, unpack
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.export import Origin, buckets
@@ -55,9 +56,9 @@ from conclave.store.log import DurableLog
 from conclave.store.overlay import StateView
 from conclave.store.record import HardState, Head, LogEntry, Meta
 
-RECORDS_PER_REPORT = 500
-BATCH_BYTES = 8 << 20
-"""Each batch is synced. Larger ones are no faster."""
+CHUNK_RECORDS = 1024
+CHUNK_BYTES = 1 << 20
+COPYING = "copying the records"
 Request = tuple[int, bytes, Credential | None]
 """The kind of a request, its message and its user."""
 
@@ -108,7 +109,7 @@ class Salvaged:
         )
         return head
 
-    def records_alone(self) -> Iterator[list[Operation]]:
+    def records_alone(self) -> Iterator[Chunk]:
         """All records in batches, as they are after the removal of all other members."""
         own, conf = self.image.meta.member_id, self.conf
         roster, alarms = Roster(self._view), Alarms(self._view)
@@ -116,9 +117,9 @@ class Salvaged:
         for other in sorted(listed - {own}):
             self._view.stage([*roster.remove(other), *alarms.forget(other)])
         self._view.stage(roster.readmit(own))
-        yield from _in_batches(self._view.scan(b"\0", b"\xff"))
+        yield from _in_chunks(COPYING, self._view.scan(b"\0", b"\xff"))
 
-    def records_bumped(self, bump_to: int, check: CrossCheck) -> Iterator[list[Operation]]:
+    def records_bumped(self, bump_to: int, check: CrossCheck) -> Iterator[Chunk]:
         """The records of a new cluster in batches, with the history compacted at `bump_to`.
 
         As in a snapshot's restore, members, alarms and a downgrade are left out. The records are in
@@ -131,7 +132,7 @@ class Salvaged:
             scan(table_end(DOWNGRADE_TARGET), MEMBER),
             scan(table_end(REMOVED), b"\xff"),
         )
-        return _in_batches(check.passing(records))
+        return map(check.passing, _in_chunks(COPYING, records))
 
     def verify(self) -> tuple[bytes, int]:
         """Read every record, which checks its block's checksum. Returns a digest of the current
@@ -187,22 +188,15 @@ class Salvaged:
         return applied
 
 
-def _in_batches(records: Iterator[tuple[bytes, bytes]]) -> Iterator[list[Operation]]:
-    batch: list[Operation] = []
-    size = 0
-    for each in _reported("copying the records", records):
-        batch.append(each)
-        size += len(each[0]) + len(each[1]) + RECORD_OVERHEAD_BYTES
-        if size >= BATCH_BYTES:
-            yield batch
-            batch, size = [], 0
-    yield batch
+def _in_chunks(activity: str, records: Iterable[tuple[bytes, bytes]]) -> Iterator[Chunk]:
+    done = 0
+    for chunk in chunks(records, CHUNK_RECORDS, CHUNK_BYTES):
+        progress.report(activity, done)
+        done += len(chunk)
+        yield chunk
 
 
 def _reported(
-    activity: str, records: Iterator[tuple[bytes, bytes]]
+    activity: str, records: Iterable[tuple[bytes, bytes]]
 ) -> Iterator[tuple[bytes, bytes]]:
-    for done, first in enumerate(records):
-        progress.report(activity, done)
-        yield first
-        yield from islice(records, RECORDS_PER_REPORT - 1)
+    return chain.from_iterable(_in_chunks(activity, records))
