@@ -18,7 +18,6 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from conclave.chunks import Chunk, key_of, value_of
 from conclave.node.machine.record import INLINE_BYTES_MAX, number
 from conclave.node.proto import kv
 
@@ -60,9 +59,8 @@ class Census:
         self.data_bytes = 0
         """The size of all versions in a database of etcd that has no unused pages."""
 
-    def add(self, chunk: Chunk) -> None:
+    def add(self, places: Sequence[bytes], stored: Sequence[bytes]) -> None:
         """Count the next versions. Raises `SnapshotUnusable` if one cannot be decoded."""
-        places, stored = list(map(key_of, chunk)), list(map(value_of, chunk))
         dead = deletions(places)
         with decoding():
             versions: Iterable[kv.KeyValue] = map(kv.KeyValue.FromString, stored)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import mmap
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from hashlib import sha256
@@ -20,7 +20,6 @@ from stat import S_ISREG
 from typing import IO, Final
 
 from conclave import progress
-from conclave.chunks import chunks
 from conclave.node.errors import ConfigError
 from conclave.node.machine.versions import (
     Census,
@@ -141,8 +140,8 @@ class SnapshotFile:
         with self.decoding():
             for bucket in set(self.database.buckets()) - {b"key"}:
                 deque(self.database.items(bucket), 0)
-            for chunk in chunks(self._read("checking the snapshot", b"key")):
-                census.add(chunk)
+            for chunk in self.database.chunks(b"key", self._reporter("checking the snapshot")):
+                census.add(*chunk)
             revision = max(census.revision, compact_revision(self.database.items) or 0)
         return Summary(
             *(revision, census.keys, len(self._content), self.digest, self.has_checksum),
@@ -190,8 +189,10 @@ class SnapshotFile:
         return self._read("comparing the snapshots", b"key")
 
     def _read(self, activity: str, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-        total = self.database.used_bytes
-        return self.database.items(bucket, lambda done: progress.report(activity, done, total))
+        return self.database.items(bucket, self._reporter(activity))
+
+    def _reporter(self, activity: str) -> Callable[[int], None]:
+        return lambda done: progress.report(activity, done, self.database.used_bytes)
 
     def pieces(self) -> Iterator[bytes]:
         """The bytes of the file, without compression."""

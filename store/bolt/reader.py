@@ -7,9 +7,10 @@ endless loop or a read out of bounds.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from itertools import chain
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, starmap, tee
 
+from conclave.chunks import CHUNK_BYTES
 from conclave.store.bolt.page import (
     BRANCH,
     BRANCH_ELEMENT,
@@ -28,6 +29,8 @@ from conclave.store.errors import Damaged
 
 Item = tuple[bytes, bytes]
 """Key and value of a leaf element."""
+Columns = tuple[list[bytes], list[bytes]]
+"""The keys of some items, and their values."""
 REPORT_BYTES = 1 << 20
 
 
@@ -65,16 +68,25 @@ class BoltReader:
         Raises:
             Damaged: a page is invalid. The items before it are correct.
         """
+        return chain.from_iterable(starmap(zip, self.chunks(bucket, on_progress)))
+
+    def chunks(
+        self, bucket: bytes, on_progress: Callable[[int], None] = lambda _: None
+    ) -> Iterator[Columns]:
+        """As `items`, for about `CHUNK_BYTES` of pages at a time. No chunk is empty."""
         header = self._root().get(bucket)
         if header is None:
-            return iter(())
+            return
         if len(header) < BUCKET.size:
             raise Damaged("a bucket's header is too short")
         root, _ = BUCKET.unpack_from(header)
-        if root:
-            return chain.from_iterable(items for _, items in self._leaves(root, on_progress))
         inline = header[BUCKET.size :]
-        return iter(_leaf(inline, _header(inline, LEAF, "an inline bucket"), None))
+        leaves = (
+            self._leaves(root, on_progress)
+            if root
+            else [(inline, _header(inline, LEAF, "an inline bucket"))]
+        )
+        yield from _chunks_of(leaves)
 
     def last_up_to(self, bucket: bytes, key: bytes) -> Item | None:
         """The last item of a bucket whose key is not greater than `key`. It reads one leaf.
@@ -91,25 +103,21 @@ class BoltReader:
             seen.add(number)
             page, flags, count = self._page(number)
             if flags == LEAF:
-                items, number = iter(_leaf(page, count, None)), 0
+                items, number = _items_of([(page, count)]), 0
             else:
                 number = _child_for(page, count, key)
         return max((item for item in items if item[0] <= key), default=None)
 
     def _root(self) -> dict[bytes, bytes]:
         """The headers of the buckets, by name."""
-        return {
-            name: header
-            for page, items in self._leaves(self._meta.root, lambda _: None)
-            for (flags, *_), (name, header) in zip(_elements(page, len(items)), items, strict=True)
-            if flags & IS_BUCKET
-        }
+        leaves, again = tee(self._leaves(self._meta.root, lambda _: None))
+        flags = (element[0] for leaf in again for element in _elements(*leaf))
+        flagged = zip(_items_of(leaves), flags, strict=True)
+        return dict(item for item, flag in flagged if flag & IS_BUCKET)
 
-    def _leaves(
-        self, root: int, on_progress: Callable[[int], None]
-    ) -> Iterator[tuple[bytes, list[Item]]]:
-        """The leaves below a page, with their items."""
-        stack, seen, last = [root], set[int](), None
+    def _leaves(self, root: int, on_progress: Callable[[int], None]) -> Iterator[tuple[bytes, int]]:
+        """The leaves below a page, with their counts."""
+        stack, seen = [root], set[int]()
         read_bytes = reported_bytes = 0
         while stack:
             number = stack.pop()
@@ -122,9 +130,8 @@ class BoltReader:
                 on_progress(reported_bytes := read_bytes)
             if flags == BRANCH:
                 stack += reversed(_branch(page, count))
-            elif items := _leaf(page, count, last):
-                last = items[-1][0]
-                yield page, items
+            else:
+                yield page, count
 
     def _page(self, number: int) -> tuple[bytes, int, int]:
         """A page with its overflow pages, its flags and its count."""
@@ -172,23 +179,35 @@ def _header(page: bytes, wanted: int, what: str) -> int:
     return int(count)
 
 
-def _leaf(page: bytes, count: int, last: bytes | None) -> list[Item]:
-    """The items of a leaf. `last` is the key before them."""
-    items = []
-    element, element_bytes, page_bytes = HEADER.size, LEAF_ELEMENT.size, len(page)
-    for _, position, key_bytes, value_bytes in _elements(page, count):
-        start = element + position
-        middle = start + key_bytes
-        end = middle + value_bytes
-        if end > page_bytes:
-            raise Damaged("a value extends beyond its page")
-        key = page[start:middle]
-        if last is not None and key <= last:
-            raise Damaged(f"keys are out of order in page {HEADER.unpack_from(page)[0]}")
-        items.append((key, page[middle:end]))
-        last = key
-        element += element_bytes
-    return items
+def _items_of(leaves: Iterable[tuple[bytes, int]]) -> Iterator[Item]:
+    return chain.from_iterable(starmap(zip, _chunks_of(leaves)))
+
+
+def _chunks_of(leaves: Iterable[tuple[bytes, int]]) -> Iterator[Columns]:
+    """The items of consecutive leaves."""
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    last, size, element_bytes = None, 0, LEAF_ELEMENT.size
+    for page, count in leaves:
+        element, page_bytes = HEADER.size, len(page)
+        for _, position, key_bytes, value_bytes in _elements(page, count):
+            start = element + position
+            middle = start + key_bytes
+            end = middle + value_bytes
+            if end > page_bytes:
+                raise Damaged("a value extends beyond its page")
+            key = page[start:middle]
+            if last is not None and key <= last:
+                raise Damaged(f"keys are out of order in page {HEADER.unpack_from(page)[0]}")
+            keys.append(last := key)
+            values.append(page[middle:end])
+            element += element_bytes
+        size += page_bytes
+        if size >= CHUNK_BYTES and keys:
+            yield keys, values
+            keys, values, size = [], [], 0
+    if keys:
+        yield keys, values
 
 
 def _elements(page: bytes, count: int) -> Iterator[tuple[int, ...]]:
