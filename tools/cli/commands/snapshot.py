@@ -151,7 +151,7 @@ def status_command(session: Session, file: str) -> None:
     backup. The exit code is 2 for a corrupt file.
     """
     from conclave.cluster.operations.backups.read import status
-    from conclave.tools.cli.backup.arguments import input_of
+    from conclave.tools.cli.backup.source import input_of
 
     file, doubts = chosen_file(session, file)
     with WorkBar("reading the snapshot", shown=session.draws):
@@ -210,7 +210,7 @@ def restore_command(session: Session, /, file: str, **given: Any) -> None:
     from conclave.cluster.operations.stores.drive import Driver
     from conclave.cluster.operations.stores.prepare import plan_restore
     from conclave.cluster.operations.stores.revisions import chosen_bump
-    from conclave.tools.cli.backup.arguments import input_of
+    from conclave.tools.cli.backup.source import input_of
 
     bump: Bump | None = given["bump"]
     if given["mark_compacted"]:
