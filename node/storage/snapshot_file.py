@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from stat import S_ISREG
+from threading import Thread
 from typing import IO, Final
 
 from conclave import progress
@@ -34,6 +35,8 @@ from conclave.store.bolt.page import PAGE_BYTES_MIN
 from conclave.store.errors import Damaged
 
 DIGEST_BYTES: Final = 32
+HASH_STEP_BYTES: Final = 32 << 20
+"""After each step, the hashing thread waits for the GIL."""
 Buckets = Iterable[tuple[bytes, Iterable[tuple[bytes, bytes]]]]
 
 
@@ -64,6 +67,30 @@ class _Hashed:
         self.digest.update(piece)
         self.size += len(piece)
 
+    @contextmanager
+    def completing(self, content: memoryview) -> Iterator[None]:
+        """Hash the rest of some content on another thread. The end of the block waits for it."""
+
+        def add_rest() -> None:
+            for start in range(self.size, len(content), HASH_STEP_BYTES):
+                self.add(content[start : start + HASH_STEP_BYTES])
+
+        thread = Thread(target=add_rest, name="snapshot-hasher", daemon=True)
+        thread.start()
+        try:
+            yield
+        except ConfigError:
+            self._wait(thread, len(content))
+            raise
+        self._wait(thread, len(content))
+
+    def _wait(self, thread: Thread, total: int) -> None:
+        reported = -1
+        while thread.is_alive():
+            if self.size > reported:
+                progress.report("verifying the checksum", reported := self.size, total)
+            thread.join(progress.THROTTLE_S)
+
 
 class SnapshotFile:
     """A snapshot whose size and checksum are right. All methods may raise ConfigError."""
@@ -74,46 +101,53 @@ class SnapshotFile:
         name: str,
         hashed: _Hashed | None = None,
         directory: Path | None = None,
+        *,
+        summarize: bool = False,
     ) -> None:
         """Map a regular file, which may be closed afterwards, and must not change.
 
         Args:
             name: for messages.
             directory: for temporary copies; None = $TMPDIR.
+            summarize: prepare the `summary` now, while another thread computes the checksum.
         """
         self.name = name
         self._content = content = _map(file, name, directory)
+        self._census: Census | None = None
         extra = len(content) % PAGE_BYTES_MIN
         end = len(content) - extra if extra == DIGEST_BYTES else _padded_checksum_at(content)
         self.has_checksum = end < len(content)
         if hashed is None or hashed.size > end:
             hashed = _Hashed()
-        while hashed.size < end:
-            hashed.add(content[hashed.size : min(hashed.size + PIECE_BYTES, end)])
-            progress.report("verifying the checksum", hashed.size, end)
-        digest = hashed.digest
-        if self.has_checksum and digest.digest() != content[end : end + DIGEST_BYTES]:
-            raise ConfigError(f"{name} is corrupt: SHA-256 checksum mismatch")
-        digest.update(content[end:])
-        self.digest = digest.hexdigest()
-        """The SHA-256 of the whole file, without compression."""
         try:
-            self.database = BoltReader(content)
-            if b"key" not in self.database.buckets():
-                raise ConfigError(f"{name} is not an etcd snapshot")
-        except Damaged as damage:
-            raise ConfigError(f"{name} is not an etcd snapshot: {damage.what}") from damage
-        if extra and not self.has_checksum:
-            raise ConfigError(f"{name} is corrupt: bytes are missing at its end, or were added")
+            with hashed.completing(content[:end]):
+                self.database = _database_in(content, name)
+                if extra and not self.has_checksum:
+                    reason = "bytes are missing at its end, or were added"
+                    raise ConfigError(f"{name} is corrupt: {reason}")
+                if summarize:
+                    self._census = self._count()
+        except ConfigError:
+            self._check_sum(hashed)  # a mismatch explains any other damage
+            raise
+        self._check_sum(hashed)
+        hashed.add(content[end:])
+        self.digest = hashed.digest.hexdigest()
+        """The SHA-256 of the whole file, without compression."""
+
+    def _check_sum(self, hashed: _Hashed) -> None:
+        stored = self._content[hashed.size : hashed.size + DIGEST_BYTES]
+        if self.has_checksum and hashed.digest.digest() != stored:
+            raise ConfigError(f"{self.name} is corrupt: SHA-256 checksum mismatch")
 
     @classmethod
-    def at(cls, path: Path) -> SnapshotFile:
+    def at(cls, path: Path, *, summarize: bool = False) -> SnapshotFile:
         """Open a regular file. To open a pipe could block."""
         with _reading(str(path)):
             if not S_ISREG(path.stat().st_mode):
                 raise ConfigError(f"{path} is not a regular file")
             with open(path, "rb") as file:
-                return cls(file, str(path))
+                return cls(file, str(path), summarize=summarize)
 
     @classmethod
     def from_stream(
@@ -136,18 +170,23 @@ class SnapshotFile:
 
     def summary(self, *, strict: bool = False) -> Summary:
         """Read and check all pages. `strict` adds the checks of a conversion of the keys."""
-        census = Census(strict=strict)
+        census = self._census if self._census and not strict else self._count(strict=strict)
         with self.decoding():
-            for bucket in set(self.database.buckets()) - {b"key"}:
-                deque(self.database.items(bucket), 0)
-            for chunk in self.database.chunks(b"key", self._reporter("checking the snapshot")):
-                census.add(*chunk)
             revision = max(census.revision, compact_revision(self.database.items) or 0)
         return Summary(
             *(revision, census.keys, len(self._content), self.digest, self.has_checksum),
             data_bytes=census.data_bytes,
             state_bytes=census.state_bytes,
         )
+
+    def _count(self, *, strict: bool = False) -> Census:
+        census = Census(strict=strict)
+        with self.decoding():
+            for bucket in set(self.database.buckets()) - {b"key"}:
+                deque(self.database.items(bucket), 0)
+            for chunk in self.database.chunks(b"key", self._reporter("checking the snapshot")):
+                census.add(*chunk)
+        return census
 
     def revision(self) -> int:
         """The revision, from a few pages."""
@@ -230,6 +269,16 @@ def write_snapshot(path: Path, buckets: Buckets) -> None:
             digest.update(piece)
             progress.report("computing the checksum", file.tell(), writer.size)
         file.write(digest.digest())
+
+
+def _database_in(content: memoryview, name: str) -> BoltReader:
+    try:
+        database = BoltReader(content)
+        if b"key" not in database.buckets():
+            raise ConfigError(f"{name} is not an etcd snapshot")
+    except Damaged as damage:
+        raise ConfigError(f"{name} is not an etcd snapshot: {damage.what}") from damage
+    return database
 
 
 def _padded_checksum_at(content: memoryview) -> int:

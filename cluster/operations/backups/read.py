@@ -34,7 +34,7 @@ def status(file: Input) -> SnapshotStatus:
         ClusterError: it is not a whole snapshot.
     """
     with reading(file, "conclave snapshot status -"):
-        summary = open_snapshot(file).summary()
+        summary = open_snapshot(file, summarize=True).summary()
     warnings = [] if summary.has_checksum else [NO_CHECKSUM]
     return {**facts(name_of(file), summary, warnings), "checksum": summary.has_checksum}
 
@@ -60,7 +60,7 @@ def _is_from_etcdutl(file: Path) -> bool:
     return file.match("member/snap/db") and is_as_restored(file.parents[2])
 
 
-def open_snapshot(file: Input) -> SnapshotFile:
+def open_snapshot(file: Input, *, summarize: bool = False) -> SnapshotFile:
     """Open a snapshot. A stream or a compressed file is copied to $TMPDIR.
 
     Raises:
@@ -68,15 +68,15 @@ def open_snapshot(file: Input) -> SnapshotFile:
         DiskLow: nodes need the space there.
     """
     if isinstance(file, Path) and os.path.isfile(file):
-        return open_regular(file)
+        return open_regular(file, summarize=summarize)
     with _keeping_reserve():
         return private_copy(file, None)
 
 
-def open_regular(path: Path) -> SnapshotFile:
+def open_regular(path: Path, *, summarize: bool = False) -> SnapshotFile:
     """As `open_snapshot`, for a file that is read again later, and so must not be a pipe."""
     with _keeping_reserve():
-        return SnapshotFile.at(path)
+        return SnapshotFile.at(path, summarize=summarize)
 
 
 def _keeping_reserve() -> AbstractContextManager[None]:
