@@ -15,6 +15,7 @@ from conclave.store.config import StoreConfig
 from conclave.store.engine import Engine, Operation
 from conclave.store.leveldb import LevelDBEngine, pause_after
 from conclave.store.memory import MemoryEngine, MemoryEngineFailed
+from tests.support.small_disk import leave_free, run_on_small_disk
 
 
 @pytest.fixture(params=["memory", "leveldb"])
@@ -368,3 +369,16 @@ def test_scan_continues_across_chunks(engine: Engine, count: int, value_bytes: i
 
     assert list(forward) == list(backward)[::-1] == records
     assert [record for chunk in chunks for record in chunk] == records
+
+
+def test_load_reports_a_table_that_cannot_be_written(tmp_path: Path) -> None:
+    run_on_small_disk(load_too_much, tmp_path)
+
+
+def load_too_much(disk: Path) -> None:
+    """The write-ahead log fits, but it is not synced."""
+    engine = LevelDBEngine(disk / "db", StoreConfig(), create=True)
+    leave_free(disk, 3 << 20)
+
+    with pytest.raises(engine.failures, match="No space"):
+        engine.load([[(b"key", bytes(2 << 20))]])
