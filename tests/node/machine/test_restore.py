@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from itertools import takewhile
 
 import pytest
 from hypothesis import given
@@ -12,8 +13,9 @@ from conclave.node.machine import restore
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.export import Origin, buckets
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.record import COMPACT_PROGRESS
-from conclave.node.machine.restore import SnapshotUnusable, records
+from conclave.node.machine.record import COMPACT_PROGRESS, REVISION
+from conclave.node.machine.restore import records
+from conclave.node.machine.versions import SnapshotUnusable
 from conclave.node.machine.view import MemoryView
 from conclave.node.proto import auth, kv, rpc
 from tests.node.machine.test_export import with_users
@@ -196,6 +198,18 @@ def test_state_does_not_depend_on_the_length_of_a_run(history, run_bytes, slots)
         patch.setattr(restore, "_HASH_SLOTS", slots)
 
         assert everything(restored(found)) == in_one_run
+
+
+@given(histories)
+def test_history_is_a_sorted_run_of_its_own(history) -> None:
+    """Other records among it would make LevelDB compact the whole store."""
+    found = exported(lived(history))
+
+    batches = records(lambda name: found.get(name, {}).items(), {}.get)
+
+    keys = [key for batch in takewhile(bool, batches) for key, _ in batch]
+    assert keys == sorted(keys)
+    assert all(key.startswith(REVISION) for key in keys)
 
 
 def test_exported_tombstone_has_only_its_key_as_in_etcd() -> None:

@@ -55,11 +55,19 @@ def test_summary_counts_the_keys_that_exist(file, change, has_checksum):
         (lzma.compress, "compressed with xz"),
     ],
 )
-def test_altered_file_is_refused(file, change, reason):
+@pytest.mark.parametrize("summarize", [False, True])
+def test_altered_file_is_refused(file, change, reason, summarize):
     file.write_bytes(change(file.read_bytes().replace(b"precious", b"precioux")))
 
     with pytest.raises(ConfigError, match=reason):
-        SnapshotFile.at(file)
+        SnapshotFile.at(file, summarize=summarize)
+
+
+def test_checksum_explains_a_damaged_page(file):
+    file.write_bytes(file.read_bytes().replace(b"\2_", b"\2?"))
+
+    with pytest.raises(ConfigError, match="checksum mismatch"):
+        SnapshotFile.at(file, summarize=True)
 
 
 @pytest.mark.parametrize("piece_bytes", [7, 4096, 1 << 20])

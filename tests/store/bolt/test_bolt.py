@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from conclave.chunks import CHUNK_BYTES
 from conclave.store.bolt import BoltReader, BoltWriter
 from conclave.store.bolt.page import (
     BRANCH,
@@ -112,6 +113,15 @@ def test_large_values_end_a_step_early_and_lose_no_item() -> None:
 
     assert max(after - before for before, after in pairwise(sizes)) < 32 * PAGE
     assert read(file.getvalue()) == buckets
+
+
+def test_chunks_are_bounded_by_bytes_if_large_values_follow_small_ones() -> None:
+    items = {b"%08d" % number: bytes(100_000 * (number >= 5_000)) for number in range(5_030)}
+
+    chunks = list(BoltReader(written({b"key": items})).chunks(b"key"))
+
+    assert max(sum(map(len, values)) for _, values in chunks) < 2 * CHUNK_BYTES
+    assert [item for chunk in chunks for item in zip(*chunk, strict=True)] == list(items.items())
 
 
 def test_items_come_in_the_order_of_their_keys() -> None:
