@@ -11,11 +11,14 @@ from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
+from conclave import progress
 from conclave.node.errors import ConfigError
 from conclave.node.machine.answer import Operation
 from conclave.node.machine.restore import leases_and_auth, records
+from conclave.node.storage.snapshot_copy import COPYING, check_room
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.engine import Reader
+from conclave.store.space import reserve_for
 
 
 def seed(path: Path, digest: str, state: Reader) -> Iterable[list[Operation]]:
@@ -24,15 +27,22 @@ def seed(path: Path, digest: str, state: Reader) -> Iterable[list[Operation]]:
     Raises:
         ConfigError: the file has another digest or cannot be used.
     """
-    yield from first_state(open_seed(path, digest), state)
-
-
-def open_seed(path: Path, digest: str) -> SnapshotFile:
-    """Open the file that a cluster was created from. Raises like `seed`."""
-    snapshot = SnapshotFile.at(path)
+    snapshot = open_seed(path)
     if snapshot.digest != digest:
         raise ConfigError(f"{path} is not the snapshot file that this cluster was created from")
-    return snapshot
+    yield from first_state(snapshot, state)
+
+
+def open_seed(path: Path) -> SnapshotFile:
+    """Open a founding member's file. The member does not know which others run on its machine, so
+    an unpacked copy leaves the reserve of one. Raises like `seed`."""
+
+    def check(step: progress.Step) -> None:
+        if step.activity == COPYING:
+            check_room(str(path), None, step.total - step.done + reserve_for(step.total))
+
+    with progress.also_listening(check):
+        return SnapshotFile.at(path)
 
 
 def summary_if_restorable(snapshot: SnapshotFile) -> Summary:

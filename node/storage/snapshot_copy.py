@@ -19,7 +19,7 @@ from conclave import progress
 from conclave.node.errors import ConfigError
 from conclave.store.bolt.reader import newest_meta
 from conclave.store.errors import Damaged
-from conclave.store.space import free_bytes, reserve_for
+from conclave.store.space import RESERVE_BYTES_MIN, free_bytes
 
 GZIP: Final = b"\x1f\x8b"
 GZIP_ERRORS: Final = (gzip.BadGzipFile, EOFError, zlib.error)
@@ -62,8 +62,7 @@ def is_gzip(start: bytes, name: str) -> bool:
 def plain_copy(stream: IO[bytes], name: str, directory: Path | None) -> Iterator[IO[bytes]]:
     """Read a stream to its end, into a file without a name. `directory`: None = $TMPDIR.
 
-    The copy leaves the reserve of one member with this data. A caller that knows the running
-    members listens to `COPYING`.
+    The copy never fills the disk. To leave the members their reserve, listen to `COPYING`.
 
     Raises:
         ConfigError: the stream is not a database, or it cannot be copied.
@@ -80,13 +79,21 @@ def plain_copy(stream: IO[bytes], name: str, directory: Path | None) -> Iterator
             if total > 2 * size + UNUSED_BYTES_MAX:
                 raise ConfigError(f"{name} continues far beyond the end of its database")
             progress.report(COPYING, done, total)
+            check_room(name, directory, total - done + RESERVE_BYTES_MIN)
+            done += len(piece)
             with _copying(name, directory):
-                _check_room(directory, total - done + reserve_for(size))
-                done += len(piece)
                 while piece:
                     piece = piece[file.write(piece) :]
             piece = next(pieces, b"")
         yield file
+
+
+def check_room(name: str, directory: Path | None, needed_bytes: int) -> None:
+    """Raise `NoCopy` if the directory of a copy has less space."""
+    with _copying(name, directory):
+        if (free := free_bytes(directory or Path(gettempdir()))) < needed_bytes:
+            text = f"{free >> 20} MiB are free, but {-(-needed_bytes >> 20)} MiB are needed"
+            raise OSError(errno.ENOSPC, text)
 
 
 class _Rewound:
@@ -125,12 +132,6 @@ def _database_bytes(first_piece: bytes, name: str) -> int:
     if size > DATABASE_BYTES_MAX:
         raise ConfigError(f"{name} is larger than {DATABASE_BYTES_MAX >> 30} GiB")
     return size
-
-
-def _check_room(directory: Path | None, needed_bytes: int) -> None:
-    if (free := free_bytes(directory or Path(gettempdir()))) < needed_bytes:
-        text = f"{free >> 20} MiB are free, but {-(-needed_bytes >> 20)} MiB are needed"
-        raise OSError(errno.ENOSPC, text)
 
 
 @contextmanager

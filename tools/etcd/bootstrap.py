@@ -128,11 +128,11 @@ def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> 
 
 
 def _digest_of(snapshot: Path) -> str:
+    from conclave.node.storage.restore import open_seed
     from conclave.node.storage.snapshot_copy import NoCopy
-    from conclave.node.storage.snapshot_file import SnapshotFile
 
     try:
-        file = SnapshotFile.at(snapshot)
+        file = open_seed(snapshot)
     except NoCopy as error:
         raise Refused(str(error), "export TMPDIR=DIR") from error
     except ConfigError as error:

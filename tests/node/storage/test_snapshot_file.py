@@ -2,14 +2,15 @@
 
 import gzip
 import lzma
+import tempfile
 from io import BytesIO
-from tempfile import TemporaryFile
 
 import pytest
 
 from conclave import progress
 from conclave.node.errors import ConfigError
 from conclave.node.proto import kv
+from conclave.node.storage.restore import open_seed
 from conclave.node.storage.snapshot_file import SnapshotFile, write_snapshot
 from conclave.store.bolt.page import Meta, encode_meta
 from conclave.store.space import RESERVE_BYTES_MIN, free_bytes
@@ -74,7 +75,7 @@ def test_checksum_explains_a_damaged_page(file):
 def test_received_snapshot_is_checked_however_it_is_cut(file, piece_bytes):
     def receive(content):
         pieces = (content[at : at + piece_bytes] for at in range(0, len(content), piece_bytes))
-        with TemporaryFile() as target:
+        with tempfile.TemporaryFile() as target:
             return SnapshotFile.receive(pieces, target, "it")
 
     assert receive(file.read_bytes()).summary() == SnapshotFile.at(file).summary()
@@ -134,3 +135,8 @@ def refuse_copies(disk):
         ):
             SnapshotFile.from_stream(BytesIO(content), "stdin", disk)
         assert min(seen) >= (20 << 20 if claimed > 20 << 20 else RESERVE_BYTES_MIN)
+
+    tempfile.tempdir = str(disk)
+    (disk / "seed.gz").write_bytes(gzip.compress(claiming(12 << 20)))
+    with pytest.raises(ConfigError, match="24 MiB are needed"):
+        open_seed(disk / "seed.gz")
