@@ -35,6 +35,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final
@@ -168,7 +169,7 @@ class LevelDBEngine:
         Each run gets tables of its own, because LevelDB compacts only tables that overlap. Tables
         are synced, so the write-ahead logs need not be.
         """
-        target, flush = self._db.prefixed_db(prefix), partial(self._compact_range, b"\xff", b"\xff")
+        target, flush = self._db.prefixed_db(prefix), self._flush
         with ThreadPoolExecutor(1, "store-loader") as thread:
             written = thread.submit(flush)
             for operations in batches:

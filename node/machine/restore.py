@@ -42,9 +42,14 @@ from conclave.node.machine.record import (
     main_of,
     number,
 )
-from conclave.node.machine.versions import Items, decoding, deletions, misplaced
-from conclave.node.machine.versions import SnapshotUnusable as SnapshotUnusable
-from conclave.node.machine.versions import compact_revision as compact_revision
+from conclave.node.machine.versions import (
+    Items,
+    SnapshotUnusable,
+    compact_revision,
+    decoding,
+    deletions,
+    misplaced,
+)
 from conclave.node.machine.wire import field, tombstone_field, varint
 from conclave.node.proto import auth, kv, rpc
 

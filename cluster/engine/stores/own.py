@@ -33,8 +33,6 @@ from conclave.store.record import Position
 from conclave.store.repair import repair_copy
 
 WRITE_FAILURES: Final[tuple[type[Exception], ...]] = (DiskFailed, *LevelDBEngine.failures)
-CLONE_THREADS: Final = 2
-"""One copy uses the CPU while the other waits for the disk."""
 
 
 class Inconsistent(Exception):
@@ -156,16 +154,10 @@ def _create_first(
 
 def _clone_first(folder: Path, identity: Identity) -> None:
     (first, _), *others = identity.members
-    clone = partial(clone_founder, folder / first / "db")
-    with _writing(folder), ThreadPoolExecutor(CLONE_THREADS, "store-cloner") as threads:
-        copies = [
-            threads.submit(
-                copy_context().run, clone, folder / name / "db", identity.cluster_id, member_id
-            )
-            for name, member_id in others
-        ]
-        for each in copies:
-            each.result()
+    with _writing(folder):
+        for name, member_id in others:
+            target = folder / name / "db"
+            clone_founder(folder / first / "db", target, identity.cluster_id, member_id)
 
 
 @contextmanager

@@ -23,7 +23,7 @@ from conclave.cluster.operations.keys.spool import RECORD_BYTES, Spool
 from conclave.node.client.etcd_client import PAGE_BYTES_MAX, CallFailed, ClientError, EtcdClient
 from conclave.node.client.position import COMPACTED
 from conclave.node.machine.interval import contains, interval, prefix_range
-from conclave.node.machine.restore import SnapshotUnusable, compact_revision
+from conclave.node.machine.versions import SnapshotUnusable, compact_revision
 from conclave.node.proto import kv_pb2, rpc
 
 ATTEMPTS: Final = 6
