@@ -113,7 +113,10 @@ class Snapshot:
 
     def chunks(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[Chunk]:
         records_max = _FIRST_RECORDS
-        while chunk := take_chunk(self._iterate(lo, hi, reverse=reverse), records_max):
+        while chunk := take_chunk(
+            self._iterate(lo, hi, reverse=reverse, is_long=records_max > _FIRST_RECORDS),
+            records_max,
+        ):
             continues, last = is_full(chunk, records_max), chunk[-1][0]
             yield chunk
             if not continues:
@@ -131,20 +134,22 @@ class Snapshot:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _iterate(self, lo: bytes, hi: bytes, *, reverse: bool) -> Iterator[tuple[bytes, bytes]]:
+    def _iterate(
+        self, lo: bytes, hi: bytes, *, reverse: bool, is_long: bool
+    ) -> Iterator[tuple[bytes, bytes]]:
         """Open an iterator.
 
         An empty range (`lo >= hi`) is answered here, because LevelDB does not accept it. plyvel
-        gets as few bounds as possible. In reverse order, version 1.5 skips a record at `start` if
-        it is the first one found. In key order, a record behind `hi` shows that plyvel has checked
-        for errors, which saves a second pass over the deleted records before it.
+        gets no `start`, because version 1.5 skips a record there if it is the first one found in
+        reverse order. It checks `stop` faster than Python. But without it, a record behind `hi`
+        shows that plyvel has checked for errors, which saves a second pass over the deleted records
+        of an empty range.
         """
         if hi and lo >= hi:
             return iter(())
-        if reverse:
-            found = self._snapshot.iterator(stop=hi or None, reverse=True, verify_checksums=True)
-        else:
-            found = self._snapshot.iterator(verify_checksums=True)
+        stop = hi if hi and (reverse or is_long) else None
+        found = self._snapshot.iterator(stop=stop, reverse=reverse, verify_checksums=True)
+        if not reverse:
             found.seek(lo)
         first = next(found, None)
         if first is None:
@@ -154,7 +159,7 @@ class Snapshot:
         records = chain((first,), found, _end_error(found, first[0]))
         if reverse:  # a tuple with only a key compares the keys, in C
             return takewhile(partial(le, (lo,)), records)
-        return takewhile(partial(gt, (hi,)), records) if hi else records
+        return takewhile(partial(gt, (hi,)), records) if hi and not stop else records
 
 
 def _end_error(found: Any, seen: bytes) -> Iterator[tuple[bytes, bytes]]:
