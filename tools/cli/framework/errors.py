@@ -92,8 +92,8 @@ def failure_behind(error: BaseException, session: Session) -> Failure:
 
 def concerns_output(error: OSError) -> bool:
     """Whether an error arose in a write to stdout. It names no file, so the traceback decides."""
-    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
-    return frame.f_code in (write.__code__, write_bytes.__code__, click.echo.__code__)
+    writers = write.__code__, write_bytes.__code__, click.echo.__code__
+    return any(frame.f_code in writers for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 def failure_from(error: ClusterError, session: Session) -> Failure:
