@@ -82,9 +82,7 @@ class LiveRecords:
         return values + list(map(self.get, keys[len(values) :]))
 
     def snapshot(self) -> Snapshot:
-        period = (
-            self._readers.period
-        )  # first, so that the snapshot cannot count as newer than it is
+        period = self._readers.period  # first, or the snapshot could count as newer than it is
         return Snapshot(self._records.snapshot(), self._prefix, period)
 
     def scan(self, lo: bytes, hi: bytes, *, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
