@@ -27,17 +27,12 @@ def keeps(request: rpc.PutRequest) -> bool:
     return request.ignore_value or request.ignore_lease
 
 
-def check_kept(view: View, request: rpc.PutRequest) -> Refusal | None:
-    """Refuse with KeyNotFound if there is no old value or lease to keep."""
-    if keeps(request) and view.get(CURRENT + request.key) is None:
-        return KeyNotFound()
-    return None
-
-
-def check_lease(view: View, request: rpc.PutRequest) -> Refusal | None:
-    """Refuse with LeaseNotFound if the lease does not exist."""
+def check_put(view: View, request: rpc.PutRequest) -> Refusal | None:
+    """Refuse if the lease does not exist, or else if there is no old value or lease to keep."""
     if request.lease and view.get(LEASE + number(request.lease)) is None:
         return LeaseNotFound(request.lease)
+    if keeps(request) and view.get(CURRENT + request.key) is None:
+        return KeyNotFound()
     return None
 
 

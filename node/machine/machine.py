@@ -463,7 +463,7 @@ class Machine:
         if refusal is None and (keeps or request.lease):
             view = keyspace.view
             # Check the lease first. In a txn, the order is reversed, as in etcd.
-            refusal = kv.check_lease(view, request) or kv.check_kept(view, request)
+            refusal = kv.check_put(view, request)
         if refusal is not None:
             return Applied(refusal)
         change = Change(keyspace)

@@ -108,9 +108,7 @@ def _add_to_plan(change: Change, operation: Operation, chosen: Plan) -> None:
         chosen.puts += 1
         chosen.initial_reads += keeps
         chosen.ranges += operation.prev_kv or keeps
-        chosen.refusal = (
-            chosen.refusal or kv.check_kept(change, operation) or kv.check_lease(change, operation)
-        )
+        chosen.refusal = chosen.refusal or kv.check_put(change, operation)
     elif isinstance(operation, rpc.RangeRequest):
         chosen.ranges += 1
         chosen.refusal = chosen.refusal or change.check_revision(operation.revision)
