@@ -112,8 +112,7 @@ class Engine(Reader, Protocol):
         space when the call returns.
 
         Blocks the caller, but not other threads. Any thread may call it, one at a time. `lo` and
-        `hi` are not empty. No record has a key up to and including `lo`, or the key just below
-        `hi`, because the engine may delete these two keys.
+        `hi` are not empty.
 
         Args:
             clean: ascending ranges without such records, which the engine may skip.

@@ -49,7 +49,7 @@ from conclave.store.garbage import worth_rewriting
 from conclave.store.room import NoRoom, Room
 from conclave.store.scan import LiveRecords, Readers, Snapshot
 from conclave.store.space import reserve_for
-from conclave.store.tables import Table, parse_tables, parts_of, step_bytes
+from conclave.store.tables import Table, parse_tables, parts_of, step_bytes, unused_keys
 
 try:
     import plyvel_next as plyvel
@@ -228,10 +228,9 @@ class LevelDBEngine:
     def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = (), *, thorough: bool = True) -> None:
         """Merge all tables of the range, including the lowest level.
 
-        LevelDB merges tables only downwards, where one overlaps another. It never cleans up
-        overwritten records within one table or on the lowest level. So this writes a table on top
-        of all others: two deletions of keys that do not exist, one at each end of the range. The
-        first pass writes the records in memory to a table, the second merges all tables.
+        LevelDB merges tables only downwards, where one overlaps another. So it never cleans up
+        within a table of the lowest level, which may have records that a snapshot needed. A
+        deletion within each table's keys sinks down to it, and makes LevelDB merge it.
 
         No data depends on these deletions.
         """
@@ -243,13 +242,15 @@ class LevelDBEngine:
         if not thorough and not self._room_is_low():
             ranges = self._with_garbage(ranges)
         kept = _KeptRecords(self, is_still_read)
-        for _ in range(2 if ranges else 0):
-            if self._room_is_low():  # even the two deletions need some
+        for start, stop in ranges:
+            if self._room_is_low():  # even the deletions need some
                 self._check_room(kept)
-            ends, _ = self._batch_of([(lo, None), (_before(hi), None)])
-            ends.write()
-            for start, stop in ranges:
-                self._compact(start, stop, kept)
+            self._flush()
+            deletions, _ = self._batch_of(
+                (key, None) for key in unused_keys(self._tables(), start, stop)
+            )
+            deletions.write()
+            self._compact(start, stop, kept)
         self._delete_replaced_files()
         if is_still_read and self._with_garbage(ranges):
             raise StillRead
@@ -405,8 +406,3 @@ def _wait_while(condition: Callable[[], bool], seconds: float) -> bool:
             return False
         time.sleep(_POLL_SECONDS)
     return True
-
-
-def _before(hi: bytes) -> bytes:
-    """A key below `hi`, and above nearly all others below it: 73 ff … for 74."""
-    return hi[:-1] + bytes((hi[-1] - 1,)) + b"\xff" * 32

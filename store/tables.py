@@ -6,6 +6,7 @@ next level. It deletes them only when all new tables are complete.
 Source: LevelDB db/version_set.cc (DebugString, CompactRange, SetupOtherInputs, ShouldStopBefore).
 """
 
+import os
 import re
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
@@ -21,6 +22,7 @@ _OVERLAPPED_TABLES: Final = 12
 """LevelDB ends a new table when it overlaps ten tables of the next level. Two more are at its
 ends."""
 _PART_TABLES: Final = 4
+_RANDOM_BYTES: Final = 16
 
 
 class Table(NamedTuple):
@@ -72,6 +74,14 @@ def parts_of(tables: Sequence[Table], lo: bytes, hi: bytes) -> list[tuple[bytes,
     inside = [end for end in ends if lo < end and (not hi or end < hi)]
     cuts = inside[_PART_TABLES::_PART_TABLES]
     return list(zip([lo, *cuts], [*cuts, hi], strict=True))
+
+
+def unused_keys(tables: Sequence[Table], lo: bytes, hi: bytes) -> list[bytes]:
+    """Keys that no record has, within each table that overlaps a range. Zeros put each right
+    behind a table's end, and random bytes make it differ from any key of a user."""
+    suffix = bytes(_RANDOM_BYTES) + os.urandom(_RANDOM_BYTES)
+    ends = {end for table in tables for end in table.ends() if lo < end < hi}
+    return [key + suffix for key in sorted({lo, *ends})]
 
 
 def _unescaped(found: re.Match[bytes]) -> bytes:

@@ -276,7 +276,8 @@ class Connection:
         if not data and not (self._received_any or self._address.secure):
             where = self._address
             raise ConnectionLost(
-                f"{where} closed the connection without a response; for TLS, use https://{where}"
+                f"{where} closed the connection without a response; it may be at its limit of "
+                f"connections; for TLS, use https://{where}"
             )
         if not data:
             raise ConnectionLost

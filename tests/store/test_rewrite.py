@@ -197,6 +197,24 @@ def test_rewrite_fails_if_a_snapshot_keeps_the_space(filled, monkeypatch) -> Non
     assert engine.size_on_disk() < 6_000_000
 
 
+@pytest.mark.parametrize("thorough", [True, False])
+@pytest.mark.parametrize("clean", [(), [(b"a", b"k00100")]])
+def test_rewrite_frees_what_a_snapshot_has_kept_on_the_lowest_level(tmp_path, clean, thorough):
+    keys = [b"k%05d" % number for number in range(2_000)]
+    with closing(LevelDBEngine(tmp_path, StoreConfig(table_bytes=MIB), create=True)) as engine:
+        engine.write((key, bytes(10_000)) for key in keys)
+        with engine.snapshot():
+            engine.write((key, None) for key in keys[100:])
+            for _ in range(2):
+                engine.compact(*EVERYTHING)
+        assert engine.size_on_disk() > 20_000_000
+
+        engine.rewrite(*EVERYTHING, clean, thorough=thorough)
+
+        assert engine.size_on_disk() < 2_000_000
+        assert [key for key, _ in engine.scan(b"", b"")] == keys[:100]
+
+
 def test_immediate_rewriter_finishes_within_begin() -> None:
     engine = Held()
     engine.go_on.set()
