@@ -33,9 +33,14 @@ from tests.bench.load_generators import Load, run_benchmark, run_own
 
 VALUE_BYTES = 256
 COMMAND_S = 1_800
-JOIN_S = 120
-"""A new member of etcd may never begin to serve."""
+JOIN_S = 30
+JOIN_TRIES = 4
+"""A new member of etcd may never begin to serve. Such a round is repeated."""
 SINGLE_PUT = "put of a single client"
+
+
+class NotJoined(Exception):
+    """A new member of etcd does not serve."""
 
 
 def run(*command):
@@ -123,7 +128,7 @@ def await_read(endpoint):
             client.range(rpc.RangeRequest(key=b"absent"))
             return
         time.sleep(0.02)
-    raise TimeoutError(endpoint)
+    raise NotJoined(endpoint)
 
 
 def load(side, keys, benchmark):
@@ -217,11 +222,17 @@ def compare(description, measure, *, keys, rounds):
     chosen = parser.parse_args()
     binary, version = newest_etcd(chosen.etcd)
     benchmark = chosen.benchmark or shutil.which("benchmark", path=Path(binary).parent)
+
+    def measure_etcd(size):
+        for _ in range(JOIN_TRIES - 1):
+            with suppress(NotJoined):
+                return measure(Theirs(binary), size, benchmark)
+        return measure(Theirs(binary), size, benchmark)
+
     elections = 0
     for size in chosen.keys or [keys]:
         pairs = [
-            [measure(side, size, benchmark) for side in (Ours(), Theirs(binary))]
-            for _ in range(chosen.rounds)
+            (measure(Ours(), size, benchmark), measure_etcd(size)) for _ in range(chosen.rounds)
         ]
         rows = [
             paired_row(*row, [(ours[row], theirs[row]) for ours, theirs in pairs])
