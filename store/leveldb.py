@@ -226,14 +226,7 @@ class LevelDBEngine:
         self._compact(lo, hi, _KeptRecords(self, self._await_readers(_COMPACT_WAIT_SECONDS)))
 
     def rewrite(self, lo: bytes, hi: bytes, clean: Ranges = (), *, thorough: bool = True) -> None:
-        """Merge all tables of the range, including the lowest level.
-
-        LevelDB merges tables only downwards, where one overlaps another. So it never cleans up
-        within a table of the lowest level, which may have records that a snapshot needed. A
-        deletion within each table's keys sinks down to it, and makes LevelDB merge it.
-
-        No data depends on these deletions.
-        """
+        """Merge all tables of the range, including the lowest level."""
         if armed:
             failpoint("defragmentation.before-rewrite")
         is_still_read = self._await_readers(_REWRITE_WAIT_SECONDS)
@@ -243,14 +236,7 @@ class LevelDBEngine:
             ranges = self._with_garbage(ranges)
         kept = _KeptRecords(self, is_still_read)
         for start, stop in ranges:
-            if self._room_is_low():  # even the deletions need some
-                self._check_room(kept)
-            self._flush()
-            deletions, _ = self._batch_of(
-                (key, None) for key in unused_keys(self._tables(), start, stop)
-            )
-            deletions.write()
-            self._compact(start, stop, kept)
+            self._merge_all(start, stop, kept)
         self._delete_replaced_files()
         if is_still_read and self._with_garbage(ranges):
             raise StillRead
@@ -262,6 +248,23 @@ class LevelDBEngine:
             self._background.close()
             self._db.close()
             os.close(self._directory)
+
+    def _merge_all(self, lo: bytes, hi: bytes, kept: "_KeptRecords") -> None:
+        """Replace each table that overlaps a range.
+
+        LevelDB merges tables only downwards, where one overlaps another. So it leaves tables of the
+        lowest level alone, although they may have records that a snapshot needed. The deletion of
+        an unused key within such a table sinks down to it, and makes LevelDB merge it.
+        """
+        if self._room_is_low():  # even the flush needs some
+            self._check_room(kept)
+        self._flush()
+        old = {table.number for table in self._tables()}
+        self._compact(lo, hi, kept)
+        if keys := unused_keys([each for each in self._tables() if each.number in old], lo, hi):
+            deletions, _ = self._batch_of((key, None) for key in keys)
+            deletions.write()
+            self._compact(keys[0], keys[-1], kept)
 
     def _await_readers(self, seconds: float) -> bool:
         """Wait for the snapshots and scans that are open. Returns True if one has not ended."""

@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 _LEVEL: Final = re.compile(rb"^--- level \d+ ---$", re.MULTILINE)
-_TABLE: Final = re.compile(rb"^ \d+:(\d+)\['(.*)' @ \d+ : \d+\]$", re.MULTILINE)
-"""A table: its size, its first key, `_BETWEEN`, and its last key."""
+_TABLE: Final = re.compile(rb"^ (\d+):(\d+)\['(.*)' @ \d+ : \d+\]$", re.MULTILINE)
+"""A table: its number, its size, its first key, `_BETWEEN`, and its last key."""
 _BETWEEN: Final = re.compile(rb"' @ \d+ : \d+ \.\. '")
 _ESCAPED: Final = re.compile(rb"\\x([0-9a-f]{2})")
 _UPPER_LEVELS: Final = 2
@@ -29,6 +29,7 @@ class Table(NamedTuple):
     """One file of the database."""
 
     level: int
+    number: int
     size_bytes: int
     keys: bytes
     """The first and the last key, as LevelDB prints them."""
@@ -44,9 +45,9 @@ class Table(NamedTuple):
 def parse_tables(listed: bytes) -> list[Table]:
     """Parse the property `leveldb.sstables`."""
     return [
-        Table(level, int(size), keys)
+        Table(level, int(number), int(size), keys)
         for level, lines in enumerate(_LEVEL.split(listed)[1:])
-        for size, keys in _TABLE.findall(lines)
+        for number, size, keys in _TABLE.findall(lines)
     ]
 
 
@@ -77,11 +78,11 @@ def parts_of(tables: Sequence[Table], lo: bytes, hi: bytes) -> list[tuple[bytes,
 
 
 def unused_keys(tables: Sequence[Table], lo: bytes, hi: bytes) -> list[bytes]:
-    """Keys that no record has, within each table that overlaps a range. Zeros put each right
-    behind a table's end, and random bytes make it differ from any key of a user."""
+    """Sorted keys that no record has, within each table that overlaps a range. Zeros put them right
+    behind the ends of a table, and random bytes make them differ from all keys of users."""
     suffix = bytes(_RANDOM_BYTES) + os.urandom(_RANDOM_BYTES)
-    ends = {end for table in tables for end in table.ends() if lo < end < hi}
-    return [key + suffix for key in sorted({lo, *ends})]
+    overlapping = [ends for ends in map(Table.ends, tables) if min(ends) < hi and lo <= max(ends)]
+    return sorted({max(lo, end) + suffix for ends in overlapping for end in ends if end < hi})
 
 
 def _unescaped(found: re.Match[bytes]) -> bytes:
