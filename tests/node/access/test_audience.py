@@ -88,7 +88,10 @@ def test_listener_at_the_address_of_a_reset_client_does_not_admit_it():
         reset(client)
         return socket.create_server(address)
 
-    assert cause(socket.socket(), then=replace_by_listener) == UNKNOWN_ACCOUNT
+    client = socket.socket()
+    client.bind(("127.0.0.1", 0))  # `connect` may choose a port that other connections have too
+
+    assert cause(client, then=replace_by_listener) == UNKNOWN_ACCOUNT
 
 
 def test_connection_that_was_reset_before_it_was_accepted_is_refused():
