@@ -50,18 +50,28 @@ class SyncRecord:
         for number, log in _logs(self._directory):
             self._set_length(number, log.stat().st_size)
         self._log = -1
+        """The descriptor of the log that was written last; -1 = that log is deleted."""
         self._number = self._length = 0
         self._open_newest_log()
 
     def synced(self) -> None:
         """Record that everything written so far is on stable storage."""
         with self._lock:
-            length = os.lseek(self._log, 0, os.SEEK_END)  # a fifth of the cost of `fstat`
-            if length == self._length:  # unchanged: the last write went to a new log
-                self._open_newest_log()
-            else:
+            # `lseek` has a fifth of the cost of `fstat`.
+            if self._log >= 0 and (length := os.lseek(self._log, 0, os.SEEK_END)) != self._length:
                 self._length = length
                 self._set_length(self._number, length)
+            else:  # the last write went to a new log
+                self._open_newest_log()
+
+    def close_deleted_log(self) -> None:
+        """Free the space of a log that a flush has replaced. The next write may never come."""
+        with self._lock:
+            deleted = self._log
+            if deleted < 0 or os.fstat(deleted).st_nlink:
+                return
+            self._log = -1
+        os.close(deleted)  # takes long, so the writer must not wait for it
 
     def _open_newest_log(self) -> None:
         """Change to the newest log."""
@@ -102,6 +112,10 @@ class _RecordedDatabase:
     def write_batch(self, *, sync: bool = False, **options: bool) -> Any:
         batch = self._database.write_batch(sync=sync, **options)
         return _RecordedBatch(batch, self._record) if sync else batch
+
+    def compact_range(self, **bounds: bytes | None) -> None:
+        self._database.compact_range(**bounds)
+        self._record.close_deleted_log()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._database, name)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -11,8 +12,10 @@ import pytest
 
 from conclave.store.directory import DataDirectory
 from conclave.store.errors import DirectoryHeld
-from conclave.store.power import cut_power
-from tests.support.store_parts import open_at
+from conclave.store.power import cut_power, expect_power_cuts
+from conclave.store.rewrite import EVERYTHING
+from tests.support.cluster_daemon import open_files
+from tests.support.store_parts import appended, open_at, wait_durable
 
 WRITE = """
 import os, sys
@@ -81,6 +84,21 @@ def test_power_cut_without_a_sync_record_changes_nothing(tmp_path: Path) -> None
 
     assert cut_power(tmp_path / "n1", Random(1)) == 0
     assert last_index(tmp_path / "n1") >= acknowledged
+
+
+def test_defragmentation_frees_the_recorded_log(tmp_path: Path) -> None:
+    store = open_at(tmp_path / "n1")
+    expect_power_cuts(store.engine, store.directory)
+    wait_durable(store.writer, store.writer.submit(appended(1, 2)))
+
+    store.engine.rewrite(*EVERYTHING, thorough=False)
+    held = [name for name in open_files(os.getpid()).values() if name.startswith(str(tmp_path))]
+    wait_durable(store.writer, store.writer.submit(appended(2, 3)))
+    store.close()
+
+    assert [name for name in held if name.endswith(" (deleted)")] == []
+    assert cut_power(tmp_path / "n1", Random(1)) == 0
+    assert last_index(tmp_path / "n1") == 2
 
 
 def test_second_power_cut_changes_nothing(tmp_path: Path) -> None:
