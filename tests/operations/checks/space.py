@@ -18,6 +18,9 @@ SMALL_BYTES = 256 << 10
 DELETED = " (deleted)"
 TEMPORARY = (".scratch-*", "*.conclave-part", "*.new", "db.tmp*", "tmp*.db", "*.part")
 """The names of conclave's and etcd's unfinished files."""
+NEVER_NAMED = "#[0-9]*"
+"""What the kernel calls a file that was created without a name, such as a snapshot for a client."""
+STALLED_CLIENT = WORK / "tmp/stalled/pid"
 CLEANUP_S = 5
 POLL_S = 0.001
 RESERVE_MIN, RESERVE_MAX = 4 * MIB, 64 * MIB
@@ -55,6 +58,8 @@ def used_bytes(root: Path) -> int:
 
 def unreturned_space(root: Path) -> Iterator[str]:
     held = held_files(root)
+    if STALLED_CLIENT.exists():  # `Leftovers` checks that its copy goes when the client does
+        held = {name: size for name, size in held.items() if not Path(name).match(NEVER_NAMED)}
     if sum(held.values()) > SMALL_BYTES:
         names = ", ".join(sorted(name.removeprefix(f"{root}/") for name in held)[:3])
         yield f"{sum(held.values()) / MIB:.1f} MiB of deleted files are still held, such as {names}"
