@@ -36,7 +36,8 @@ from conclave.tools.bench.side import ConclaveSide
 SCHEMA: Final = "conclave/endure.v1"
 SOAK_SCHEMA: Final = "conclave/soak.v1"
 GROWTH_MIB_MAX: Final = 1.0
-"""Between the last two quarters of a soak. Python takes memory in arenas of this size."""
+"""From one quarter of a soak to the next. Python takes memory in arenas of this size, so one larger
+step also occurs without a leak. A leak shows in both of the last two steps."""
 _QUARTERS: Final = 4
 _POLL_SECONDS: Final = 1.0
 _MIB: Final = 1 << 20
@@ -95,7 +96,9 @@ class Soaked(msgspec.Struct, frozen=True, kw_only=True):
     def growing(self) -> list[str]:
         """The processes whose memory has not leveled off."""
         return [
-            name for name, mib in self.quarters_mib.items() if mib[-1] - mib[-2] > GROWTH_MIB_MAX
+            name
+            for name, (*_, second, third, last) in self.quarters_mib.items()
+            if min(third - second, last - third) > GROWTH_MIB_MAX
         ]
 
     def __str__(self) -> str:

@@ -15,8 +15,9 @@ from tests.support.home import at_home
         (lambda second: 30 + second / 600, ["n1"]),
         (lambda second: 30 + min(second, 900) / 60, []),
         (lambda second: 30 + second % 180 / 10, []),
+        (lambda second: 30 + 1.3 * (second > 2_700), []),
     ],
-    ids=["slow leak", "buffer that fills", "sawtooth"],
+    ids=["slow leak", "buffer that fills", "sawtooth", "one more arena"],
 )
 def test_only_lasting_growth_fails(mib_at: Callable[[int], float], growing: list[str]) -> None:
     looks = [
