@@ -27,6 +27,8 @@ QUOTA = 8 << 20
 VALUE = "v" * (512 << 10)
 PUTS_MAX = 100
 """Far more than the quota allows."""
+SMALL_TXNS_MAX = 1_000
+"""Between two measurements, a member counts only the requests' bytes. About 100 of these fit."""
 
 
 def fill(ctl: Etcdctl) -> int:
@@ -173,7 +175,7 @@ def test_hint_ends_nospace_after_all_small_keys_are_deleted(fresh) -> None:
     cluster = fresh(1, "--quota-backend-bytes", "1MiB")
     ctl = Etcdctl(cluster.endpoints)
     with EtcdClient(cluster.endpoints) as client, suppress(CallFailed):
-        for _ in range(PUTS_MAX):
+        for _ in range(SMALL_TXNS_MAX):
             puts = [rpc.PutRequest(key=os.urandom(70), value=b"1") for _ in range(128)]
             client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
     assert "NOSPACE" in ctl.done("alarm", "list")
