@@ -80,7 +80,7 @@ if TYPE_CHECKING:
     from conclave.cluster.model.reconfigured import Reconfigured
     from conclave.cluster.model.recovery import Recovery, Replaced
     from conclave.cluster.model.restored_keys import RestoredKeys
-    from conclave.cluster.model.service_settings import ServiceSettings
+    from conclave.cluster.model.service_settings.settings import ServiceSettings
 
 __all__ = ["ClusterClient", "KnownCluster", "known_clusters"]
 
@@ -830,15 +830,6 @@ class ClusterClient:
                 data={"directory": str(known.directory), "pid": known.pid},
             )
         return known.socket
-
-
-def __getattr__(name: str) -> object:
-    """Serve the names that earlier releases had in this module."""
-    if name not in ("launch", "remove"):  # each `from … import` asks for `__path__`
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from conclave.old_names import moved_name
-
-    return moved_name(__name__, name)
 
 
 def _is_rolling(params: Mapping[str, Any]) -> bool:

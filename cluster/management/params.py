@@ -26,7 +26,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.point import TrapFault
 from conclave.cluster.model.selector import SELECTORS_MAX
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.settings.config import NODES_MAX
 
 MILLISECONDS_MAX = 2**31 - 1

@@ -10,8 +10,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from conclave.cluster.model.service_settings import Check, command_text, filled
-from conclave.cluster.model.service_settings.settings import NO_PLACES
+from conclave.cluster.model.service_settings.command import command_text
+from conclave.cluster.model.service_settings.settings import NO_PLACES, Check, filled
 from conclave.cluster.probes.own_pause import OwnPauses
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 
 from conclave.cluster.model.document import LeadsAnswer
-from conclave.cluster.model.service_settings import Check
+from conclave.cluster.model.service_settings.settings import Check
 from conclave.cluster.probes.check import CheckFailed, CheckTimedOut
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.prober import ANSWERS_KEPT

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import ProbeAnswer
-from conclave.cluster.model.service_settings import Check
+from conclave.cluster.model.service_settings.settings import Check
 from conclave.cluster.probes.check import CheckFailed
 from conclave.cluster.probes.outages import Outages
 from conclave.cluster.probes.own_pause import OwnPauses

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
-from conclave.cluster.model.service_settings import Check
+from conclave.cluster.model.service_settings.settings import Check
 from conclave.cluster.probes.check import CheckFailed
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.tasks import Tasks

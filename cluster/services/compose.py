@@ -20,7 +20,7 @@ from conclave.cluster.host.places import parse_json
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.cluster.model.selector import WORDS
-from conclave.cluster.model.service_settings import TAKEN_NAME
+from conclave.cluster.model.service_settings.validation import TAKEN_NAME
 from conclave.cluster.process.shell import CommandFailed, Shell
 from conclave.cluster.services.container import ask, installed_engines
 from conclave.cluster.services.published_port import SERVICE, files_of

@@ -7,8 +7,7 @@ from contextlib import ExitStack
 
 from msgspec.structs import replace
 
-from conclave.cluster.model.service_settings import ServiceSettings, filled
-from conclave.cluster.model.service_settings.settings import REPLICA
+from conclave.cluster.model.service_settings.settings import REPLICA, ServiceSettings, filled
 from conclave.cluster.resources.ports import PortClaims, free_port
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.stored import StoredService

@@ -9,8 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 from conclave.cluster.model.document import NamedPort, ServiceDocument
-from conclave.cluster.model.service_settings import ServiceSettings
-from conclave.cluster.model.service_settings.settings import REPLICA
+from conclave.cluster.model.service_settings.settings import REPLICA, ServiceSettings
 from conclave.cluster.process.process import Process
 from conclave.cluster.process.usage import Usage
 from conclave.cluster.services.container import Container

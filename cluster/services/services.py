@@ -36,15 +36,14 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
 )
 from conclave.cluster.model.names import NAME
-from conclave.cluster.model.service_settings import (
-    SERVICES_MAX,
+from conclave.cluster.model.service_settings.settings import (
+    ROLES,
     Check,
     ServiceSettings,
     filled,
     start_order,
-    validate,
 )
-from conclave.cluster.model.service_settings.settings import ROLES
+from conclave.cluster.model.service_settings.validation import SERVICES_MAX, validate
 from conclave.cluster.model.state import State, Trigger
 from conclave.cluster.probes.check import CheckFailed, ask
 from conclave.cluster.process.attendant import OutsideOrder

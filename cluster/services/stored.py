@@ -9,7 +9,7 @@ import msgspec
 
 from conclave.cluster.host.ownership import read_own
 from conclave.cluster.host.places import parse_json, write_json
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 
 
 class StoredService(msgspec.Struct, frozen=True):

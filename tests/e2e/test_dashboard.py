@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import Browser, Page, expect
 
-from conclave.cluster.model.service_settings import Check, ServiceSettings
+from conclave.cluster.model.service_settings.settings import Check, ServiceSettings
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.drill.view.directory import write_report

@@ -71,7 +71,7 @@ def build_wheel(directory: Path) -> Wheel:
     (path,) = directory.glob("*.whl")
     with zipfile.ZipFile(path) as archive:
         installed = {name.partition("/")[0] for name in archive.namelist()}
-        others = {name for name in installed if not name.endswith((".dist-info", ".pth"))}
+        others = {name for name in installed if not name.endswith(".dist-info")}
         if others != {"conclave"}:
             raise Failed(f"the wheel installs {', '.join(sorted(others))}")
         (name,) = (each for each in archive.namelist() if each.endswith(".dist-info/METADATA"))

@@ -24,7 +24,7 @@ import msgspec
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.point import Point
-from conclave.cluster.model.service_settings import PORT
+from conclave.cluster.model.service_settings.settings import PORT
 from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.bench.errors import BenchFailed
 from conclave.tools.bench.explore_kube import measure_kubernetes

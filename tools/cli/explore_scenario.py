@@ -13,8 +13,8 @@ import click
 import msgspec
 
 from conclave.cluster.model.file_mistake import as_argument
-from conclave.cluster.model.service_settings import PORT
 from conclave.cluster.model.service_settings.command import shell_variables
+from conclave.cluster.model.service_settings.settings import PORT
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.drill.library import NAMES
 from conclave.tools.explore.backend.choose import check_settings

@@ -14,13 +14,9 @@ from conclave.cluster.client.client import SERVICE_MS
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
-from conclave.cluster.model.service_settings import (
-    SHELL_VARIABLES,
-    ServiceSettings,
-    command_text,
-    start_order,
-    validate,
-)
+from conclave.cluster.model.service_settings.command import SHELL_VARIABLES, command_text
+from conclave.cluster.model.service_settings.settings import ServiceSettings, start_order
+from conclave.cluster.model.service_settings.validation import validate
 from conclave.cluster.model.state import DOWN
 from conclave.cluster.services.stored import STORED, read_services, replace_services
 from conclave.cluster.settings.config import ClusterConfig, paths_of

@@ -13,7 +13,7 @@ from conclave.cluster.host.event import predecessor
 from conclave.cluster.host.trace_file import trace_path
 from conclave.cluster.model.errors import NoSuchNode, NotRunning
 from conclave.cluster.model.names import NAME
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.services.stored import STORED, read_services
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session

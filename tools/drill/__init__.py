@@ -12,22 +12,3 @@
 `load` offers the same load and verdict to Python programs and tests. Drills share their files and
 steps (`tools.scenario`) and their output formats (`tools.report`) with searches.
 """
-
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from conclave.tools.drill.run.script import drill
-
-__all__ = ["drill"]
-
-
-def __getattr__(name: str) -> Any:
-    """Load `drill` on its first use, because the probe's process imports this package and starts
-    often."""
-    if name == "drill":
-        from conclave.tools.drill.run.script import drill
-
-        return drill
-    raise AttributeError(name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from conclave.cluster.model.errors import ClusterError
 
@@ -19,12 +19,3 @@ class NoLoad(ClusterError):
 
     code: ClassVar[str] = "no-load"
     exit_code: ClassVar[int] = 12
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

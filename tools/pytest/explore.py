@@ -15,7 +15,7 @@ import pytest
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings import PORT
+from conclave.cluster.model.service_settings.settings import PORT
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.handle import Duration, seconds
 from conclave.tools.api.kube import KubeControlPlane

@@ -330,19 +330,6 @@ def check_keys(text: str) -> dict[str, str]:
     return {"tcp" if text.startswith("tcp:") else "http" if URL.match(text) else "command": text}
 
 
-def read_check(text: str, *, every_ms: float = 100.0, timeout_ms: float = 1_000.0) -> Check:
-    """A check as it is typed: a URL or a command.
-
-    Only programs for earlier releases call this, by its old name in `conclave.moved`.
-
-    Raises:
-        BadRequest: it is neither.
-    """
-    if not URL.match(text):
-        return Check(command=shell_command(text), every_ms=every_ms, timeout_ms=timeout_ms)
-    return Check(url=text, every_ms=every_ms, timeout_ms=timeout_ms)
-
-
 def build_settings(name: str, run: str | Sequence[str] = (), **keys: Any) -> ServiceSettings:
     """Return the settings of a service as `declare` does, with durations in milliseconds.
 

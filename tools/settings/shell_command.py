@@ -8,7 +8,7 @@ import subprocess
 from contextlib import suppress
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings import SHELL
+from conclave.cluster.model.service_settings.command import SHELL
 from conclave.tools.own_program import conclave_command
 
 OWN_COMMAND = re.compile(r"(?<![\w./-])conclave(?![\w./-])")

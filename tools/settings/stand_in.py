@@ -10,7 +10,8 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings import SHELL, Check, ServiceSettings
+from conclave.cluster.model.service_settings.command import SHELL
+from conclave.cluster.model.service_settings.settings import Check, ServiceSettings
 from conclave.start import python_command
 
 READY_PORT: Final = "podready"

@@ -3,14 +3,14 @@
 import pytest
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings import (
+from conclave.cluster.model.service_settings.settings import (
     Check,
     ServiceSettings,
     filled,
     start_order,
-    validate,
 )
-from conclave.tools.settings.service_declaration import build_settings, read_check
+from conclave.cluster.model.service_settings.validation import validate
+from conclave.tools.settings.service_declaration import build_settings
 from conclave.tools.settings.shell_command import shell_command
 
 
@@ -18,10 +18,9 @@ def declared_check(text):
     return build_settings("app", "true", ready=text).ready
 
 
-@pytest.mark.parametrize("read", [declared_check, read_check])
-def test_check_is_a_url_or_a_command(read):
-    assert read("tcp://127.0.0.1:{port}").url == "tcp://127.0.0.1:{port}"
-    assert read("./check.sh 'two words'").command == (
+def test_check_is_a_url_or_a_command():
+    assert declared_check("tcp://127.0.0.1:{port}").url == "tcp://127.0.0.1:{port}"
+    assert declared_check("./check.sh 'two words'").command == (
         "/bin/sh",
         "-c",
         "./check.sh 'two words'",

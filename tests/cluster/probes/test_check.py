@@ -10,7 +10,7 @@ from shlex import quote
 import psutil
 import pytest
 
-from conclave.cluster.model.service_settings import Check
+from conclave.cluster.model.service_settings.settings import Check
 from conclave.cluster.probes.check import CheckFailed, ask
 from conclave.transport.tls.context import server_context
 from tests.support.certificates import ServerCertificates

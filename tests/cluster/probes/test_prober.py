@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from conclave.cluster.host.event import EventLog
-from conclave.cluster.model.service_settings import Check
+from conclave.cluster.model.service_settings.settings import Check
 from conclave.cluster.probes.check import CheckFailed
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.prober import Prober

@@ -14,7 +14,7 @@ import psutil
 import pytest
 
 from conclave import BadRequest, Cluster, ClusterError, NoSuchNode, StartFailed, WaitTimeout
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.tools.api.service_handle import ServiceHandle
 from conclave.tools.settings.service_declaration import build_settings
 from tests.support.conclave_process import DEADLINE_S

@@ -11,7 +11,7 @@ from conclave import Cluster
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import read_trace
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.traffic.call import Message
 from conclave.cluster.traffic.writes.etcd import PUT, content_of
 from conclave.node.client.etcd_client import EtcdClient

@@ -18,8 +18,8 @@ from conclave.cluster.model import (
     errors,
     recovery,
     restored_keys,
-    service_settings,
 )
+from conclave.cluster.model.service_settings import settings as service_settings
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster import AsyncCluster
+from conclave import AsyncCluster
 from conclave.tools.api.threads import AsyncResource, in_thread
 from tests.support.home import at_home
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from conclave.cluster import Cluster
+from conclave import Cluster
 from conclave.cluster.client.contents import compare
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (

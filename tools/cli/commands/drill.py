@@ -570,7 +570,7 @@ def reports_lines(runs: Sequence[Summary], paint: Paint) -> list[str]:
 
 def outcome_text(run: Summary) -> str:
     """The outcome of a run, and whether its report has warnings."""
-    from conclave.tools.drill.view.word import outcome_name
+    from conclave.tools.drill.view.story import outcome_name
 
     outcome = outcome_name(run.outcome)
     return f"{outcome}, with warnings" if run.warnings else outcome

@@ -20,7 +20,7 @@ from click.core import ParameterSource
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
-from conclave.cluster.model.service_settings import PORT
+from conclave.cluster.model.service_settings.settings import PORT
 from conclave.cluster.settings.variables import (
     CREDENTIALS,
     TLS_VARIABLES,

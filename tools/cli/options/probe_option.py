@@ -12,7 +12,8 @@ from typing import Final
 
 import click
 
-from conclave.cluster.model.service_settings import PROBE_NAME, URL
+from conclave.cluster.model.service_settings.settings import URL
+from conclave.cluster.model.service_settings.validation import PROBE_NAME
 from conclave.tools.cli.framework.command import Function
 
 NAMED: Final = re.compile(rf"({PROBE_NAME.pattern})=(.*)", re.DOTALL)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from conclave.cluster.model.document import WriteResult
 from conclave.tools.drill.report.document import ServiceWrites
@@ -67,12 +67,3 @@ def writes_of(results: Iterable[WriteResult]) -> ServiceWrites:
         lost=tuple(number for number, ok, times in rows if ok and not times),
         doubled=tuple(number for number, _, times in rows if times > 1),
     )
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

@@ -28,8 +28,6 @@ from conclave.tools.scenario.plan.step import STEP_TYPES
 from conclave.transport.text_file import BadText, decode_text
 
 DECORATOR: Final = "drill"
-MODULES: Final = ("conclave", "tools")
-"""The first part of the modules that have the decorator, also by their earlier names."""
 HINT: Final = "mark one function with the decorator conclave.drill"
 
 
@@ -107,7 +105,7 @@ def _decorated(tree: ast.Module) -> Iterator[tuple[ast.FunctionDef, ast.Call]]:
         alias.asname or alias.name
         for node in imported
         for alias in node.names
-        if alias.name in (DECORATOR, "*") and (node.module or "").split(".")[0] in MODULES
+        if alias.name in (DECORATOR, "*") and (node.module or "").split(".")[0] == "conclave"
     }
     names |= {DECORATOR} if "*" in names else set()
     functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)]

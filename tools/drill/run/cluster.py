@@ -9,7 +9,6 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.reports import DRILLS, LOCK
@@ -84,12 +83,3 @@ def lock_cluster(client: ClusterClient) -> Iterator[Path]:
 def unique_cluster_name() -> str:
     """Return a cluster name that no other drill of this host uses."""
     return f"drill-{os.getpid()}"
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

@@ -26,7 +26,7 @@ from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.report.document import FAILOVER, Outcome, Report
 from conclave.tools.drill.run.batch import run_drills
 from conclave.tools.drill.run.cluster import open_cluster
-from conclave.tools.drill.view.word import outcome_name
+from conclave.tools.drill.view.story import outcome_name
 from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import columns

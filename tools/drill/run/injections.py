@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -158,12 +158,3 @@ def clock_rates(events: Iterable[Event], began_ns: int) -> tuple[ClockRate, ...]
             for each in waiting.pop(node, ()):
                 end(each, at_ms)
     return tuple(rates.values())
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -111,12 +110,3 @@ def _start(plan: KubernetesPlan, client: ClusterClient) -> None:
         flags=[str(each) for each in plan.flags],
     )
     KubeControlPlane(Nodes(client), parts, plan.fake_nodes)  # waits until pods can run
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

@@ -7,7 +7,7 @@ the output of commands for the values.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -67,12 +67,3 @@ def _hidden_event(event: Mapping[str, Any], hide: Hide) -> dict[str, Any]:
         return dict(hidden_values(event, hide, NAMES))
     # A variable may also name a node, so only the output of a target's commands is searched.
     return dict(hidden_values(event, hide, event.keys() - {"reason", "detail"}))
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

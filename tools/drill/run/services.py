@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import ServiceDocument, StatusDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.settings.variables import (
     kube_variables,
 )
@@ -261,12 +261,3 @@ def _promises(
         ),
         list_error=hide(found["errors"].get("list", "")),
     )
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

@@ -6,7 +6,6 @@
 
 A new figure is a row or a block in `content`. The forms follow by themselves. `content` uses:
 
-    word         the names of outcomes
     story        outcomes, faults with their times, leaders, the course of the run
     claim        which checks and limits get a tick, and what was not tested
     figure       the figures with their budget

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from conclave.tools.drill.report.document import ServiceFinding
 from conclave.tools.report.verdict import Tone
@@ -165,12 +165,3 @@ class Section(NamedTuple):
     folded: bool = False
     """The section shows conclave's own load, not the user's. Such sections come last, on request;
     the terminal has one line for all of them."""
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

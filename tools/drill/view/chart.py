@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 from math import floor
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from conclave.tools.drill.report.document import FAILOVER, Report
 from conclave.tools.drill.view.service_summary import SPANS
@@ -190,12 +190,3 @@ def _load(pen: Pen, top: float, intervals: Sequence[Stretch]) -> list[Html]:
         path.append(f"V{top + LOAD}Z")
         parts.append(element("path", d="".join(path), style=pen.style(fill=colour)))
     return parts
-
-
-if not TYPE_CHECKING:  # which would accept any name
-
-    def __getattr__(name: str) -> object:
-        """Serve the names that earlier releases had in this module."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

@@ -23,7 +23,7 @@ import msgspec
 from conclave.tools.drill.report.document import Failover, Outcome, Report, ServiceResult
 from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.figure import count_text
-from conclave.tools.drill.view.word import outcome_name
+from conclave.tools.drill.view.story import outcome_name
 from conclave.tools.report.word import NONE, plural
 from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint

@@ -58,10 +58,9 @@ from conclave.tools.drill.view.service_summary import (
     service_highlights,
     untested_figures,
 )
-from conclave.tools.drill.view.story import Fault, faults, tone
+from conclave.tools.drill.view.story import Fault, faults, leader_loss_note, tone
 from conclave.tools.drill.view.target import target_blocks
 from conclave.tools.drill.view.trace import summary_log_lines, trace_blocks
-from conclave.tools.drill.view.word import leader_loss_note
 from conclave.tools.report.verdict import Highlight, Tone, Verdict
 from conclave.tools.report.word import NONE, listed, plural
 from conclave.tools.settings.quantity import format_measured, format_offset

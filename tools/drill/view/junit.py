@@ -9,12 +9,12 @@ like a pass.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from conclave.tools.drill.report.document import Outcome, Report
 from conclave.tools.drill.view.claim import Claim, budget_claim, check_claim, meaning
+from conclave.tools.drill.view.story import outcome_name
 from conclave.tools.drill.view.text import report_lines
-from conclave.tools.drill.view.word import outcome_name
 from conclave.tools.report.junit import Case, Result, Suite, suites_xml
 
 OUTCOMES: Final[dict[int, Result]] = {Outcome.BUDGET: "failure", Outcome.VIOLATED: "failure"}
@@ -73,12 +73,3 @@ def case_of(name: str, claim: Claim, findings: Sequence[str] = ()) -> Case:
             return Case(name, "failure", findings[0], "\n".join(findings))
         case _:
             return Case(name, "skipped", ": ".join(filter(None, (claim.tone.word, claim.why))))
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

@@ -6,7 +6,7 @@ Keys, logs and findings are escaped, so that they cannot break a table or add ma
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.block import (
@@ -185,12 +185,3 @@ def folded(block: Lines) -> str:
     title = put(" ".join(clipped(block.title, TITLE_MAX).split()))  # Markdown ends at the tag
     summary = f"<details><summary>{title}</summary>"
     return "\n\n".join([summary, fenced("\n".join(block.lines), block.language), "</details>"])
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

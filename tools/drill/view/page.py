@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from conclave.tools.drill.report.document import REPORT_SCHEMA, Report
 from conclave.tools.drill.view.block import (
@@ -188,12 +188,3 @@ def lines_html(block: Lines) -> Html:
         return Html("")
     written = element("pre", text, tabindex=0)
     return details(clipped(block.title, 200), written, note(more)) if block.folded else written
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

@@ -239,3 +239,15 @@ def course_rows(report: Report, cells: int) -> list[tuple[str, str, str]]:
         rows.insert(1, ("failed/s", f"{max(failed):.0f}", bars(failed)))
     under = marks(report, len(intervals))
     return [*rows, ("faults", "", under)] if under else rows
+
+
+def outcome_name(outcome: str) -> str:
+    """Return the word for a value of `Report.outcome`."""
+    return "inconclusive" if outcome == "void" else outcome
+
+
+def leader_loss_note(leader_loss: str) -> str:
+    """Return what the death of a leader costs in this run, and on a real etcd."""
+    if leader_loss == "etcd":
+        return "leader failover: after an election timeout, as in etcd (--leader-loss etcd)"
+    return "leader failover: faster than etcd, which takes 1 to 2 s (--leader-loss fast)"

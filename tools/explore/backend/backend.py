@@ -12,7 +12,7 @@ from typing import ClassVar, Final
 
 from msgspec import structs
 
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.kube.clean_runs import CleanRuns

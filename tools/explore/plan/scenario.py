@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings import PORT
+from conclave.cluster.model.service_settings.settings import PORT
 from conclave.tools.explore.faults.table import read_faults
 from conclave.tools.explore.model.properties import read_properties
 from conclave.tools.explore.model.scenario import (

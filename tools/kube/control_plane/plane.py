@@ -21,7 +21,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
-from conclave.cluster.model.service_settings import Check, ServiceSettings
+from conclave.cluster.model.service_settings.settings import Check, ServiceSettings
 from conclave.cluster.resources.ports import PortClaims, free_port
 from conclave.start import python_command
 from conclave.tools.kube.control_plane.address import publish

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
-from conclave.cluster.model.service_settings import Check
+from conclave.cluster.model.service_settings.settings import Check
 from conclave.cluster.probes.check import CheckFailed, CheckTimedOut, ask
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.client.client import KubeClient

@@ -20,13 +20,13 @@ from typing import Any, Final
 import msgspec
 
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings import (
-    SERVICES_MAX,
+from conclave.cluster.model.service_settings.settings import (
+    ROLES,
+    ServiceBudget,
     ServiceSettings,
     start_order,
-    validate,
 )
-from conclave.cluster.model.service_settings.settings import ROLES, ServiceBudget
+from conclave.cluster.model.service_settings.validation import SERVICES_MAX, validate
 from conclave.tools.scenario.plan.position import at_key
 from conclave.tools.scenario.plan.variable import LATE, for_shell, is_late, variables_in
 from conclave.tools.settings import service_declaration

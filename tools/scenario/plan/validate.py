@@ -28,7 +28,7 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.cluster.model.link_selector import part, resolve_links, side_of
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.selector import Candidate, resolve
-from conclave.cluster.model.service_settings import TAKEN_NAME
+from conclave.cluster.model.service_settings.validation import TAKEN_NAME
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN, PARTS

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 from conclave.cluster.management.data.caches import restart_caches
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 
 
 def test_only_caches_start_again_and_one_after_the_other():

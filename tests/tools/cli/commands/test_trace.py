@@ -10,7 +10,7 @@ import pytest
 
 from conclave.cluster.host.trace_file import append_records, trace_path
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.model.trace import Record
 from conclave.cluster.services.stored import STORED, StoredService, write_services
 from conclave.cluster.settings.config import ClusterConfig, Identity, save

@@ -14,7 +14,6 @@ FORMS = (
     "from conclave import drill\n@drill(",
     "from conclave import drill as d\n@d(",
     "import conclave\n@conclave.drill(",
-    "from tools.drill import drill\n@drill(",
 )
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.drill.report.archive import load_report
 from tests.support.auth_client import disable, enable, log_in, make_users

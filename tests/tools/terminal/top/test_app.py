@@ -13,7 +13,7 @@ import pytest
 from textual.pilot import Pilot
 from textual.widgets import DataTable, RichLog, Static
 
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.tools.terminal.top.app import Top
 from conclave.tools.terminal.top.dialog import Help, NodeLog, Question
 from tests.support.cluster_daemon import Daemon

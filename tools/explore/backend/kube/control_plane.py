@@ -18,7 +18,7 @@ from conclave.cluster.directories.removal import remove_tree
 from conclave.cluster.host.event import predecessor
 from conclave.cluster.model.document import Event, PromisesDocument
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.service_settings import ServiceSettings
+from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.api.kube import KubeControlPlane, start_parts

@@ -10,13 +10,3 @@
 
 The generators only propose values. `validation` decides which of them are used.
 """
-
-from typing import TYPE_CHECKING
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> object:
-        """Serve the old names of classes and functions that have moved."""
-        from conclave.old_names import moved_name
-
-        return moved_name(__name__, name)

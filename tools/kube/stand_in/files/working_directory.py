@@ -9,7 +9,7 @@ from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.model.service_settings import SHELL
+from conclave.cluster.model.service_settings.command import SHELL
 
 RELATIVE_PATH: Final = re.compile(r"""(?<![^\s='"<>])[\w.+-]*[./][\w./+-]*(?![^\s'";&|)])""")
 """A word without a dot or a slash is more often a subcommand than a file."""
