@@ -5,22 +5,29 @@ SECTIONS = {
         "up": "Start a cluster.",
         "down": "Stop a cluster and keep its data.",
         "run": "Run a command against a temporary cluster.",
-        "connect": "Observe and maintain an external etcd.",
+        "connect": "Observe and maintain an external etcd, without faults.",
         "ls": "List your clusters.",
-        "rm": "Delete a cluster and its data.",
-        "status": "Show the state of the cluster and its nodes.",
-        "health": "Check the cluster's health.",
-        "leader": "Print the current leader.",
+        "rm": "Delete a whole cluster and its data.",
         "wait": "Wait for a condition.",
-        "env": "Print environment variables for etcdctl and scripts.",
+        "env": "Print the endpoints and the management socket as variables.",
+    },
+    "Observability": {
+        "status": "Show each node's role, state and heartbeat latency.",
+        "health": "Exit with an error if the cluster is degraded or unavailable.",
+        "leader": "Print the current leader.",
+        "diagnose": "Find the cause of late heartbeats or slow requests.",
+        "logs": "Print the nodes' logs, merged by time.",
+        "trace": "Print the requests that services send.",
+        "events": "Print events, such as exits and elections.",
+        "history": "List past leaders and why leadership changed.",
+        "metrics": "Print metrics in Prometheus format.",
+        "top": "Monitor the cluster and inject faults interactively.",
+        "dashboard": "Open a live cluster dashboard in your browser.",
     },
     "Nodes": {
         "start": "Start nodes that are down.",
         "stop": "Stop nodes gracefully.",
         "restart": "Restart nodes.",
-        "kill": "Kill nodes with SIGKILL to simulate a crash.",
-        "pause": "Pause nodes with SIGSTOP.",
-        "resume": "Resume paused nodes.",
         "transfer": "Transfer leadership to another node.",
         "defrag": "Defragment node databases to free disk space.",
         "add": "Add a node to the cluster.",
@@ -33,6 +40,9 @@ SECTIONS = {
         "kube": "Run a Kubernetes control plane.",
     },
     "Faults": {
+        "kill": "Kill nodes with SIGKILL to simulate a crash.",
+        "pause": "Pause nodes with SIGSTOP.",
+        "resume": "Resume paused nodes.",
         "partition": "Partition the network between groups of nodes.",
         "link": "Inject latency, loss or other link faults.",
         "slow": "Inject CPU, disk or clock faults.",
@@ -43,35 +53,29 @@ SECTIONS = {
     "Drills": {
         "drill": "Inject faults under load and check the results.",
         "explore": "Find bugs by injecting a fault at each request.",
-        "target": "Run drills on an external etcd cluster.",
+        "target": "Check a file that lets drills inject faults into an external etcd.",
     },
     "Data": {
-        "kv": "Read, write and watch keys.",
-        "snapshot": "Save, check or restore an etcd snapshot.",
-        "recover": "Bring back a cluster that has lost its majority.",
+        "kv": "Read, write and watch keys, or restore some of them.",
+        "snapshot": "Back up all data, or replace it with a backup.",
+        "recover": "Rebuild a cluster from a surviving node after a lost majority.",
         "compact": "Discard the old revisions of all keys.",
         "alarm": "List or disarm alarms, such as NOSPACE.",
         "mirror": "Copy keys to another etcd continuously.",
         "bench": "Measure throughput and latency.",
-        "check": "Check that the cluster's responses are consistent.",
-    },
-    "Observability": {
-        "diagnose": "Find out why the cluster is slow or unwell.",
-        "logs": "Print the nodes' logs, merged by time.",
-        "trace": "Print the requests that services send.",
-        "events": "Print events, such as exits and elections.",
-        "history": "List past leaders and why leadership changed.",
-        "metrics": "Print metrics in Prometheus format.",
-        "top": "Monitor the cluster and inject faults interactively.",
-        "dashboard": "Open a live cluster dashboard in your browser.",
+        "check": "Send a load, and check that the responses are consistent.",
     },
     "Other": {
-        "doctor": "Diagnose this machine and suggest fixes.",
+        "doctor": "Check this machine and the installation, and suggest fixes.",
         "completion": "Set up tab completion for your shell.",
         "version": "Print version information.",
     },
 }
 """Headings of `--help`, each with its commands and their summaries, in order."""
-MODULES = {name: "nodes" for name in SECTIONS["Nodes"] if name not in ("transfer", "add")}
+MODULES = {
+    name: "nodes"
+    for name in (*SECTIONS["Nodes"], "kill", "pause", "resume")
+    if name not in ("transfer", "add")
+}
 """Commands that do not have a module of their own name."""
 ALIASES = {"st": "status"}

@@ -11,6 +11,24 @@ from conclave.tools.cli.framework.command import Root
 from conclave.tools.cli.framework.errors import PROGRAM
 from conclave.tools.cli.framework.session import Session
 
+INTRODUCTION = """\
+A local etcd-compatible cluster for fault injection and resilience testing.
+
+Get started:
+  conclave up 5                   Start five nodes.
+  conclave status                 Show the leader, health and heartbeat latency.
+  conclave kill leader            Crash a node.
+  conclave start down             Start it again.
+  conclave drill run leader-kill  Kill under load, and check for lost writes.
+  conclave env                    Print the endpoints and the management socket.
+  conclave down                   Stop the cluster."""
+EPILOG = """\
+Commands take a node's name, such as n2, or a selector: leader, followers, any-follower, minority,
+majority, down or all.
+
+`conclave help COMMAND` explains a command. The manual begins at docs/README.md in the source tree.
+"""
+
 
 def show_help(ctx: click.Context, /, **_: Any) -> None:
     """Answer `conclave` without a command."""
@@ -32,8 +50,8 @@ conclave = Root(
     ALIASES,
     MODULES,
     name=PROGRAM,
-    help="A local etcd-compatible cluster for fault injection and resilience testing.",
-    epilog="Get started: conclave up · conclave status · conclave kill leader · conclave down",
+    help=INTRODUCTION,
+    epilog=EPILOG,
     invoke_without_command=True,
     callback=click.pass_context(show_help),
     params=[

@@ -59,6 +59,9 @@ PLACES = ("host", "container", "network")
 def env_command(session: Session, shell: str, unset: bool, place: str, trace: str | None) -> None:
     """Print the cluster's environment variables. Use as: eval "$(conclave env)"
 
+    ETCDCTL_ENDPOINTS has the client endpoints. CONCLAVE_SOCKET has the path of the management
+    socket, which serves the status, the health and the commands over HTTP.
+
     Endpoints opened by --trace stay open until you run `conclave trace NAME --close`. Endpoints for
     this host also close when the cluster stops.
     """

@@ -23,8 +23,9 @@ def changed_lines(verb: str, changed: FaultsChanged) -> list[str]:
     """`partition minority → n3 (1 ms)`, then the faults that were injected or ended."""
     nodes = " ".join(changed["resolved"]) or "no node"
     lines = [f"{verb} {changed['selector']} → {nodes} ({format_duration(changed['ms'])})"]
+    removed = "removed " if verb == "heal" else ""
     for text, faults in by_text(changed["faults"]).items():
-        lines.append(f"  {text}: {targets_of(faults)} ({ids_of(faults)})")
+        lines.append(f"  {removed}{text}: {targets_of(faults)} ({ids_of(faults)})")
     if not changed["faults"]:
         lines.append("  no faults")
     return [printable(line) for line in lines]

@@ -69,6 +69,12 @@ def test_fault_command_shortens_long_lists(run: RunConclave, server: ManagementS
     assert line.endswith("n8:n9 and 3 more (#2 #4 #6 #8 #10 #12 #14 #16 and 3 more)")
 
 
+def test_heal_says_that_the_faults_are_removed(run: RunConclave, server: ManagementServer) -> None:
+    server.verbs["heal"] = lambda _: changed("all", fault(3, "n1:n2"))
+
+    assert run("heal").stdout.splitlines()[1:] == ["  removed blocked: n1:n2 (#3)"]
+
+
 def test_heal_of_nothing_succeeds(run: RunConclave, server: ManagementServer) -> None:
     server.verbs["heal"] = lambda _: changed("all", resolved=[])
 

@@ -14,6 +14,7 @@ import pytest
 
 from conclave.tools.cli.catalogue import SECTIONS
 from conclave.tools.cli.framework.command import Command, CommandGroup
+from conclave.tools.cli.framework.completion import SELECTORS
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.program import conclave
 from conclave.tools.settings.cluster_options.config import OPTION_SECTIONS
@@ -86,11 +87,31 @@ def test_help_groups_cluster_options_with_the_usual_ones_first(
     ]
 
 
-def test_help_begins_with_what_conclave_is(run: RunConclave) -> None:
-    first, _, usage, *_ = run("--help").stdout.splitlines()
+def test_help_begins_with_what_conclave_is_and_how_to_start(run: RunConclave) -> None:
+    first, start, usage, *_ = run("--help").stdout.split("\n\n")
 
     assert first == "A local etcd-compatible cluster for fault injection and resilience testing."
+    assert start.startswith("Get started:\n  conclave up 5 ")
+    assert "heartbeat" in start
+    assert "socket" in start
     assert usage.startswith("Usage: conclave")
+
+
+def test_help_shows_only_commands_that_exist(run: RunConclave) -> None:
+    shown = re.findall(r"^  conclave (.+?)  ", run("--help").stdout, re.MULTILINE)
+
+    assert len(shown) > 5
+    assert [line for line in shown if run(*line.split(), "--help").exit_code != Exit.DONE] == []
+
+
+def test_help_shows_only_selectors_that_exist(run: RunConclave) -> None:
+    listed = " ".join(run("--help").stdout.split()).partition("or a selector: ")[2].split(".")[0]
+
+    assert set(re.split(", | or ", listed)) <= SELECTORS.keys()
+
+
+def test_help_fits_into_80_columns(run: RunConclave) -> None:
+    assert max(map(len, run("--help").stdout.splitlines())) <= 80
 
 
 def test_help_lists_flags_that_share_a_parameter(run: RunConclave) -> None:
