@@ -9,6 +9,7 @@ from pathlib import Path
 
 from conclave.store.errors import NotFreed
 from conclave.store.space import free_bytes, reserve_for, size_of_tree
+from conclave.wording import format_needed
 
 
 class NoRoom(NotFreed):
@@ -17,7 +18,7 @@ class NoRoom(NotFreed):
     def __init__(self, free_bytes: int, needed_bytes: int) -> None:
         super().__init__(
             f"no space left on device: {free_bytes >> 20} MiB are free, "
-            f"but {-(-needed_bytes >> 20)} MiB are needed"
+            f"but {format_needed(needed_bytes)} are needed"
         )
         self.free_bytes = free_bytes
         self.needed_bytes = needed_bytes

@@ -12,16 +12,9 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.diagnosis.finding import (
-    Finding,
-    beside,
-    duration,
-    found_at,
-    listed,
-    moving_leader,
-    percent,
-)
+from conclave.cluster.diagnosis.finding import Finding, beside, found_at, moving_leader, percent
 from conclave.cluster.diagnosis.signals import THROTTLED, Member, Signals
+from conclave.wording import format_measured, listed
 
 STALL_MS: Final = 5.0
 ALL_STALL_MS: Final = 15.0
@@ -103,11 +96,11 @@ def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
         )
     why, step, details = _reason(seen, member)
     node = None if is_shared else member.name
-    text = f"The process of {member.name} did not respond for {duration(member.silence_ms)}."
+    text = f"The process of {member.name} did not respond for {format_measured(member.silence_ms)}."
     if member.stall_ms >= max([STALL_MS, *others.values()]):
         text = (
-            f"Requests wait {duration(member.stall_ms)} for the process of {member.name}"
-            f"{beside(others)}, and at worst {duration(member.silence_ms)}."
+            f"Requests wait {format_measured(member.stall_ms)} for the process of {member.name}"
+            f"{beside(others)}, and at worst {format_measured(member.silence_ms)}."
         )
     return Finding(
         cause="cpu",

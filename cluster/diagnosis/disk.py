@@ -15,13 +15,11 @@ from conclave.cluster.diagnosis.finding import (
     Finding,
     beside,
     command,
-    duration,
     found_at,
-    listed,
     moving_leader,
-    size,
 )
 from conclave.cluster.diagnosis.signals import RAFT_BYTES, Member, Signals
+from conclave.wording import format_measured, format_size, listed, noun_for
 
 SLOW_MS: Final = 20.0
 """Twice the 99th percentile that etcd's FAQ recommends."""
@@ -59,7 +57,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
 def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
     unjudged = (e for e in seen.running if not found_at(findings, e.name, "disk", "down"))
     if idle := [each.name for each in unjudged if not each.syncs.count]:
-        yield f"the disk{'s' * (len(idle) > 1)} of {listed(idle)}: nothing was synced meanwhile"
+        yield f"the {noun_for(len(idle), 'disk')} of {listed(idle)}: nothing was synced meanwhile"
 
 
 def has_failed(member: Member) -> str:
@@ -124,20 +122,20 @@ def _slow(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
     others = {each.name: each.syncs.mean_ms for each in seen.others(member) if each.syncs.count}
     evidence = {"sync_ms": member.syncs.mean_ms, "syncs_count": member.syncs.count}
     if sync_ms >= SLOW_MS and not _hangs(seen, member):
-        kind, text = "slow", f"Syncs take {duration(member.syncs.mean_ms)}{beside(others)}."
+        kind, text = "slow", f"Syncs take {format_measured(member.syncs.mean_ms)}{beside(others)}."
     elif stall_ms >= STALL_MS:
-        kind, text = "stalled", f"A write waited {duration(stall_ms)} for the disk."
+        kind, text = "stalled", f"A write waited {format_measured(stall_ms)} for the disk."
         evidence["disk_wait_ms"] = stall_ms
     else:
         kind, text = "stalled", "Its process responds, but its log waits, and no sync ends."
     if member.commits.mean_ms / COMMIT_SYNCS >= SLOW_MS:
         evidence["commit_ms"] = member.commits.mean_ms
-        text += f" Commits of the database take {duration(member.commits.mean_ms)}."
+        text += f" Commits of the database take {format_measured(member.commits.mean_ms)}."
     if others:
         evidence["other_sync_ms"] = max(others.values())
     if member.reads_ms:
         evidence["read_ms"] = read_ms = member.wait_ms(member.reads_ms)
-        text += f" Reads at {member.name} take {duration(read_ms)}." * (read_ms >= SLOW_MS)
+        text += f" Reads at {member.name} take {format_measured(read_ms)}." * (read_ms >= SLOW_MS)
     node = None if is_shared else member.name
     where = "the members' disks" if is_shared else f"the disk of {node}"
     return Finding(
@@ -158,7 +156,9 @@ def _broken(seen: Signals, members: Sequence[Member]) -> Finding:
     words = "is full" if _is_full(member) else has_failed(member)
     ending = next((e.exit for each in members for e in reversed(each.samples) if e.exit), "")
     free = member.processes[-1].disk_free_bytes if member.processes else None
-    sentences = [f"It has {size(free)} left now."] if free is not None and "full" in words else []
+    sentences = (
+        [f"It has {format_size(free)} left now."] if free is not None and "full" in words else []
+    )
     sentences += [f"A process ended with {ending}."] if ending else []
     step = STEPS[words]
     if ending:

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.cluster.diagnosis.disk import has_failed
-from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, duration
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command
 from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.wording import format_measured
 
 PAUSE_MS: Final = 2_900.0
 """The timeout of a ping. A process with shorter pauses runs, but lacks CPU time."""
@@ -84,7 +85,7 @@ def _paused(seen: Signals, member: Member) -> Finding:
         cause="down",
         node=name,
         summary=f"it {'is' if lasts else 'was'} paused{'' if is_known else ', or hangs'}",
-        text=f"{why}. It did not respond for at least {duration(silence_ms)}.",
+        text=f"{why}. It did not respond for at least {format_measured(silence_ms)}.",
         evidence={"silence_ms": silence_ms},
         details={"kind": "paused"},
         next=step,
@@ -99,7 +100,7 @@ def _starting(seen: Signals, member: Member) -> Finding:
         cause="down",
         node=name,
         summary="it has not started yet",
-        text=f"It is a member, but did not serve for {duration(1e3 * member.seconds)}.",
+        text=f"It is a member, but did not serve for {format_measured(1e3 * member.seconds)}.",
         evidence={"down_s": member.seconds},
         details={"kind": "starting"},
         next=f"start {name}, or read its log" if measured.is_external else own_step,

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from conclave.cluster.diagnosis.sample import Measurements
 from conclave.cluster.model.diagnosis import Cause, CauseKind
+from conclave.wording import format_measured, listed
 
 OUTAGE_MS: Final = 10_000.0
 """The weight of a cause that stops a member or all writes."""
@@ -62,32 +63,14 @@ def moving_leader(measured: Measurements, node: str | None) -> str:
     return f". Until then, let another member lead: {how}"
 
 
-def listed(names: Sequence[str]) -> str:
-    """Such as `n1, n2 and n3`."""
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
-
-
-def duration(ms: float) -> str:
-    if ms >= 120_000:
-        return f"{ms / 60_000:.0f} min" if ms < 7_200_000 else f"{ms / 3_600_000:.0f} h"
-    return f"{ms / 1e3:.1f} s" if ms >= 1_000 else f"{ms:.0f} ms" if ms >= 1 else "under 1 ms"
-
-
-def size(count: float) -> str:
-    for unit, scale in (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)):
-        if count >= scale:
-            return f"{count / scale:.1f} {unit}"
-    return f"{count:.0f} bytes"
-
-
 def percent(fraction: float) -> str:
     return f"{100 * fraction:.0f} %"
 
 
 def beside(values_ms: Mapping[str, float]) -> str:
-    """The same signal of other members, such as ` (n1 and n3: up to 2 ms)`."""
+    """The same signal of other members, such as ` (n1 and n3: up to 2.0 ms)`."""
     if not values_ms:
         return ""
-    worst = duration(max(values_ms.values()))
-    bound = "up to " if len(values_ms) > 1 and worst[0].isdigit() else ""
+    worst = format_measured(max(values_ms.values()))
+    bound = "up to " if len(values_ms) > 1 else ""
     return f" ({listed(list(values_ms))}: {bound}{worst})"

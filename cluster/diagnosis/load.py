@@ -9,8 +9,9 @@ from collections.abc import Iterator, Sequence
 from statistics import median_low
 from typing import Any, Final
 
-from conclave.cluster.diagnosis.finding import Finding, duration, percent, size
+from conclave.cluster.diagnosis.finding import Finding, percent
 from conclave.cluster.diagnosis.signals import Member, Signals, total
+from conclave.wording import format_measured, format_size
 
 HEAVY_REQUESTS: Final = 600.0
 HEAVY_EVENTS: Final = 3_000.0
@@ -77,10 +78,10 @@ def _overload(seen: Signals, members: list[Member], busiest: Member, delay_ms: f
     received = sum(each.rate(lambda sample: sample.received_bytes) for each in members)
     details: dict[str, Any] = {"request": _main_request(busiest)}
     text = (
-        f"Each second, clients send {requests:.0f} requests with {size(received)}, and get "
-        f"{size(sent)}{f' with {events:.0f} watch events' if events >= 1 else ''}. "
+        f"Each second, clients send {requests:.0f} requests with {format_size(received)}, and get "
+        f"{format_size(sent)}{f' with {events:.0f} watch events' if events >= 1 else ''}. "
         f"{busiest.name} uses {percent(busiest.cpu)} of a core, and other requests wait "
-        f"{duration(delay_ms)}."
+        f"{format_measured(delay_ms)}."
     )
     step = f"find the clients of {busiest.name}, for example with ss -tp, and slow them down"
     for caller in seen.measured.callers.get(busiest.name, [])[:1]:
@@ -138,7 +139,7 @@ def _defragmentation(member: Member) -> Finding:
         cause="load",
         node=member.name,
         summary="it is being defragmented",
-        text=f"It rewrites its database. Other requests wait {duration(wait_ms)}.",
+        text=f"It rewrites its database. Other requests wait {format_measured(wait_ms)}.",
         evidence={"wait_ms": wait_ms, "database_bytes": member.last.database_bytes},
         details={"request": "Defragment"},
         next="wait until that ends. Defragment one member at a time, and the leader last",

@@ -22,14 +22,13 @@ from conclave.cluster.diagnosis.finding import (
     OUTAGE_MS,
     Finding,
     beside,
-    duration,
     found_at,
-    listed,
     moving_leader,
     percent,
 )
 from conclave.cluster.diagnosis.sample import Sample
 from conclave.cluster.diagnosis.signals import Member, Signals, lacks_contact
+from conclave.wording import format_measured, listed
 
 DELAY_MS: Final = 12.0
 """The least unexplained delay of a slow link."""
@@ -218,10 +217,11 @@ def _finding(seen: Signals, node: str, leader: str, slow: list[Link], links: lis
         text = f"{percent(worst.unanswered)} of the heartbeats to {member.name} get no response."
         evidence["unanswered_percent"] = 100 * worst.unanswered
     elif all_ms[0] >= median(all_ms) / STEADY and all_ms[0] >= DELAY_MS / 2:
-        kind, text = "delay", f"{what} take {duration(median(all_ms))}{beside(others)}."
+        kind, text = "delay", f"{what} take {format_measured(median(all_ms))}{beside(others)}."
     else:
         kind = "loss" if all_ms[0] < DELAY_MS and all_ms[-1] >= RETRANSMISSION_MS else "uneven"
-        text = f"{what} take {duration(all_ms[0])} at best, but up to {duration(all_ms[-1])}."
+        least, most = format_measured(all_ms[0]), format_measured(all_ms[-1])
+        text = f"{what} take {least} at best, but up to {most}."
         evidence["late_percent"] = 100 * late
     if others:
         evidence["other_median_ms"] = max(others.values())

@@ -5,18 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from conclave.cluster.diagnosis.finding import (
-    OUTAGE_MS,
-    Finding,
-    command,
-    duration,
-    listed,
-    percent,
-    size,
-)
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, percent
 from conclave.cluster.diagnosis.sample import Measurements, MemberSample
 from conclave.cluster.diagnosis.signals import Member, Signals
 from conclave.cluster.model.hints import DEFRAG, FREE_SPACE_HINT, LARGER_QUOTA, for_cluster
+from conclave.wording import format_duration, format_size, listed
 
 NEARLY_FULL: Final = 0.8
 HALF_FULL: Final = 0.5
@@ -53,7 +46,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         "growth_bytes_per_s": growth,
     }
     text = (
-        f"The database of {member.name} has {size(last.database_bytes)}, "
+        f"The database of {member.name} has {format_size(last.database_bytes)}, "
         f"{percent(_fullness(last))} of the quota."
     )
     if has_alarm:
@@ -62,7 +55,8 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         text += " It did not grow meanwhile."
     else:
         evidence["quota_reached_in_s"] = left_s
-        text += f" It grows by {size(growth)} a second, and is full in {duration(1e3 * left_s)}."
+        left = format_duration(1e3 * left_s)
+        text += f" It grows by {format_size(growth)} a second, and is full in {left}."
     if has_alarm and _fullness(last) < NEARLY_FULL:
         contents, details = (
             "It stays until it is disarmed, although there is room.",
@@ -87,23 +81,27 @@ def _contents(
     """Which of the keys, their history and the free pages is the largest part."""
     keyspace, used = measured.keyspace, last.in_use_bytes or last.database_bytes
     if last.database_bytes > 2 * used:
-        text = f"{size(last.database_bytes - used)} of it are free, but not returned yet."
+        text = f"{format_size(last.database_bytes - used)} of it are free, but not returned yet."
         return text, {"kind": "fragmentation"}
     if keyspace is None:
         return "Its keys were not read.", {}
     history = max(0.0, used - STORED_PER_BYTE * keyspace.bytes - STORED_PER_KEY * keyspace.keys)
     evidence.update(keys_count=keyspace.keys, keys_bytes=keyspace.bytes, history_bytes=history)
     holders = "1 key holds" if keyspace.keys == 1 else f"{keyspace.keys} keys hold"
-    keys = f"{holders} {'about ' * keyspace.is_estimate}{size(keyspace.bytes)}"
+    keys = f"{holders} {'about ' * keyspace.is_estimate}{format_size(keyspace.bytes)}"
     details: dict[str, Any] = {"prefixes": keyspace.prefixes}
     if history > used / 3:
         if keyspace.revisions is not None and keyspace.revisions <= 1:
             text = f"{keys}. The rest was compacted, but is not returned yet."
             return text, {"kind": "fragmentation", **details}
         count = f" from {keyspace.revisions} revisions" if keyspace.revisions else ""
-        text = f"{keys}. At least {size(history)} are history{count}, which was not compacted."
+        text = (
+            f"{keys}. At least {format_size(history)} are history{count}, which was not compacted."
+        )
         return text, {"kind": "history", **details}
-    largest = [f"{size(n)} in {name!r}" for name, n in keyspace.prefixes.items()][:PREFIXES_MAX]
+    largest = [f"{format_size(n)} in {name!r}" for name, n in keyspace.prefixes.items()][
+        :PREFIXES_MAX
+    ]
     return f"{keys}{': ' * bool(largest)}{listed(largest)}.", {"kind": "keys", **details}
 
 

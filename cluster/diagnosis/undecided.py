@@ -6,10 +6,11 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.cluster.diagnosis.cpu import ALL_STALL_MS, stalls
-from conclave.cluster.diagnosis.finding import Finding, command, duration, found_at, listed
+from conclave.cluster.diagnosis.finding import Finding, command, found_at
 from conclave.cluster.diagnosis.network import STALLS
 from conclave.cluster.diagnosis.signals import Member, Signals, lacks_contact
 from conclave.cluster.model.diagnosis import CauseKind
+from conclave.wording import format_measured, listed
 
 SLOW_READS_MS: Final = 50.0
 OWN_LATENESS_MS: Final = 10.0
@@ -54,7 +55,7 @@ def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
     if uneven := [each.name for each in well if _has_uneven_link(each) and not each.processes]:
         yield f"short delays at {listed(uneven)}: the link from the observer is too uneven"
     if seen.own_lateness_ms >= OWN_LATENESS_MS:
-        yield f"short delays: the observer itself was {duration(seen.own_lateness_ms)} late"
+        yield f"short delays: the observer itself was {format_measured(seen.own_lateness_ms)} late"
     if not findings and seen.is_machine_busy:
         yield "delays inside the clients: the CPUs of this machine were busy"
     if not findings and len({each.leader for each in seen.samples} - {None}) > 1:
@@ -106,7 +107,7 @@ def _unreachable(seen: Signals) -> Finding:
 def _paused(seen: Signals, member: Member) -> Finding:
     return _finding(
         member.name,
-        f"it did not respond for {duration(member.silence_ms)}",
+        f"it did not respond for {format_measured(member.silence_ms)}",
         "Its process was paused, its disk stalled, or the link from the observer failed.",
         f"read the log of {member.name}, or run {command(seen.measured, 'diagnose')} meanwhile",
         ["cpu", "disk"],
@@ -131,8 +132,8 @@ def _slow_reads(seen: Signals, members: Sequence[Member]) -> Finding:
     return _finding(
         None,
         f"reads at {listed([each.name for each in members])} are slow",
-        f"They take {duration(worst.wait_ms(worst.reads_ms))} on average, and up to "
-        f"{duration(max(worst.reads_ms))}.",
+        f"They take {format_measured(worst.wait_ms(worst.reads_ms))} on average, and up to "
+        f"{format_measured(max(worst.reads_ms))}.",
         f"add an endpoint for {listed(hidden)}"
         if hidden
         else f"observe for longer: {command(seen.measured, 'diagnose --for 1m')}",
@@ -159,8 +160,8 @@ def _late(members: Sequence[Member]) -> Finding:
     return _finding(
         member.name if len(members) == 1 else None,
         "its responses are late" if len(members) == 1 else f"{listed(names)} respond late",
-        f"Requests that need no other member wait {duration(member.stall_ms)}. The process, its "
-        "network or only the link from the observer may be slow.",
+        f"Requests that need no other member wait {format_measured(member.stall_ms)}. "
+        "The process, its network or only the link from the observer may be slow.",
         f"look at the threads of {member.name} with top -H while it lasts"
         if member.processes
         else f"run the diagnosis on the machine of {member.name}",

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from functools import cache, partial
-from math import ceil
 from pathlib import Path
 from shlex import quote
 
@@ -17,6 +16,7 @@ from conclave.cluster.directories.known_clusters import known_clusters
 from conclave.cluster.model.errors import Conflict
 from conclave.progress import Step, also_listening
 from conclave.store.space import free_bytes, reserve_on
+from conclave.wording import format_needed
 
 
 class DiskLow(Conflict):
@@ -46,9 +46,11 @@ def check_room(
     free = free_bytes(directory)
     if free >= needed_bytes + reserve:
         return
-    needs = [f"about {_mib(needed_bytes)} for {what}"] * bool(needed_bytes)
-    needs += [f"{_mib(reserve)} for the running nodes"] * bool(reserve)
-    lacking = _mib(needed_bytes + later_bytes + reserve - free) if needed_bytes else "more space"
+    needs = [f"about {format_needed(needed_bytes)} for {what}"] * bool(needed_bytes)
+    needs += [f"{format_needed(reserve)} for the running nodes"] * bool(reserve)
+    lacking = (
+        format_needed(needed_bytes + later_bytes + reserve - free) if needed_bytes else "more space"
+    )
     raise DiskLow(
         f"there is not enough space for {what} in {directory}",
         hint=f"free {lacking} there (df -h {quote(str(directory))}), then run the command again",
@@ -82,7 +84,3 @@ def stopping_at_reserve(
             check_room(what, directory, needed, reserve(), later_bytes(step.total))
 
     return also_listening(check)
-
-
-def _mib(size_bytes: int) -> str:
-    return f"{ceil(size_bytes / (1 << 20))} MiB"

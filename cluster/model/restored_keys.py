@@ -77,8 +77,3 @@ class RestoredKeys(TypedDict):
     """The command that takes the restore back; null = nothing was written."""
     warnings: list[str]
     ms: float
-
-
-def count_of_keys(count: int) -> str:
-    """`1 key`, `2 keys`."""
-    return f"{count} key{'' if count == 1 else 's'}"

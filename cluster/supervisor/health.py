@@ -16,7 +16,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations
 
-from conclave.cluster.diagnosis.finding import duration, listed
 from conclave.cluster.diagnosis.sample import FullPort
 from conclave.cluster.model.document import (
     HEALTH_SCHEMA,
@@ -30,6 +29,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster, free_connections_hint
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
+from conclave.wording import format_measured, listed
 
 STILL_SERVING: frozenset[ReasonCode] = frozenset(
     {"late", "behind", "cut", "connection-limit", "alarm", "unseen", "unfinished", "backup-overdue"}
@@ -210,7 +210,9 @@ def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
     if (backups := cluster.backups) is None or not backups["overdue"]:
         return
     age_ms, error = backups["age_ms"], backups["error"]
-    last = "none has succeeded yet" if age_ms is None else f"the last is {duration(age_ms)} old"
+    last = (
+        "none has succeeded yet" if age_ms is None else f"the last is {format_measured(age_ms)} old"
+    )
     text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
     hint = backups["hint"] or for_cluster(cluster.name, "conclave logs supervisor")
     yield {**_cluster_reason("backup-overdue", text), "hint": hint}

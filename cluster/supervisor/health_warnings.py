@@ -15,7 +15,7 @@ from math import ceil
 from shlex import quote
 from typing import Final, NamedTuple
 
-from conclave.cluster.diagnosis.finding import listed, percent, size
+from conclave.cluster.diagnosis.finding import percent
 from conclave.cluster.diagnosis.space import HALF_FULL, NEARLY_FULL
 from conclave.cluster.model.document import (
     HealthDocument,
@@ -25,6 +25,7 @@ from conclave.cluster.model.document import (
 )
 from conclave.cluster.model.expiry import Expiry
 from conclave.cluster.model.hints import DEFRAG, for_cluster
+from conclave.wording import format_size, listed
 
 LOW_FRACTION: Final = 0.1
 LOW_BYTES_MAX: Final = 10 << 30
@@ -114,9 +115,9 @@ def _of_disk(disk: Disk) -> Iterator[HealthWarning]:
     member = disk.nodes[0] if len(disk.nodes) == 1 else None
     if disk.lacks_space:
         full = percent(1 - disk.free_bytes / disk.total_bytes)
-        text = f"{subject} is {full} full: {size(disk.free_bytes)} are left"
+        text = f"{subject} is {full} full: {format_size(disk.free_bytes)} are left"
         if disk.free_bytes < disk.needed_bytes:
-            text += f", and maintenance may need {size(disk.needed_bytes)}"
+            text += f", and maintenance may need {format_size(disk.needed_bytes)}"
         yield _warning("disk-low", member, text, f"free some space (df -h {path})")
     elif disk.lacks_inodes:
         text = f"{subject} has only {disk.free_inodes} of {disk.total_inodes} inodes left"
@@ -129,10 +130,12 @@ def _of_quota(outlook: Outlook) -> Iterator[HealthWarning]:
     if not near:
         return
     member, total, in_use, quota = max(near, key=lambda e: e.total_bytes / e.quota_bytes)
-    text = f"the database of {member} has {size(total)}, {percent(total / quota)} of the quota"
+    text = (
+        f"the database of {member} has {format_size(total)}, {percent(total / quota)} of the quota"
+    )
     is_fragmented = all(0 < each.in_use_bytes < HALF_FULL * each.quota_bytes for each in near)
     if is_fragmented:
-        text += f"; {size(total - in_use)} of it are unused"
+        text += f"; {format_size(total - in_use)} of it are unused"
     hint = _quota_hint(outlook, quota, is_fragmented=is_fragmented)
     yield _warning("quota-near", member, text, for_cluster(outlook.name, hint))
 

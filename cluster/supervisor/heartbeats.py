@@ -13,6 +13,7 @@ from typing import Final
 
 from conclave.cluster.model.document import HealthDocument, HealthReason, ReasonCode
 from conclave.node.metrics.heartbeat_log import SentHeartbeat
+from conclave.wording import format_measured
 
 PERIOD_NS: Final = 3_000_000_000
 """A quiet leader sends 15 heartbeats in this time. Fewer would often miss a loss of 30%."""
@@ -46,13 +47,15 @@ class Heartbeats:
         """How the link exceeds a limit; "" = it does not."""
         if self.probe_ms is not None and self.probe_ms > limit_ms:
             source = ", by etcd's average over the last minutes" if self.doubt else ""
-            return f"a round trip takes {_duration(self.probe_ms)}{source}"
+            return f"a round trip takes {format_measured(self.probe_ms)}{source}"
         overdue_ns = [ns for ns in self.waiting_ns if ns > limit_ms * 1e6]
         slow_ns = [ns for _, ns in self.answered if ns > limit_ms * 1e6] + overdue_ns
         total = len(self.answered) + self.unanswered + len(overdue_ns)
         parts = []
         if len(slow_ns) >= SLOW_MIN:
-            parts.append(f"{len(slow_ns)} of {total} took up to {_duration(max(slow_ns) / 1e6)}")
+            parts.append(
+                f"{len(slow_ns)} of {total} took up to {format_measured(max(slow_ns) / 1e6)}"
+            )
         if self.unanswered:
             parts.append(f"{self.unanswered} of {total} went unanswered")
         return ", ".join(parts)
@@ -119,7 +122,3 @@ def apply_limit(
 def _reason(leader: str, name: str, code: ReasonCode, text: str) -> HealthReason:
     link = f"{leader}-{name}"
     return {"member": name, "code": code, "text": f"heartbeats on link {link} {text}", "link": link}
-
-
-def _duration(ms: float) -> str:
-    return f"{ms:.0f} ms" if ms >= 10 else f"{ms:.2f} ms"

@@ -20,6 +20,7 @@ from conclave.node.errors import ConfigError
 from conclave.store.bolt.reader import newest_meta
 from conclave.store.errors import Damaged
 from conclave.store.space import RESERVE_BYTES_MIN, free_bytes
+from conclave.wording import format_needed
 
 GZIP: Final = b"\x1f\x8b"
 GZIP_ERRORS: Final = (gzip.BadGzipFile, EOFError, zlib.error)
@@ -92,7 +93,7 @@ def check_room(name: str, directory: Path | None, needed_bytes: int) -> None:
     """Raise `NoCopy` if the directory of a copy has less space."""
     with _copying(name, directory):
         if (free := free_bytes(directory or Path(gettempdir()))) < needed_bytes:
-            text = f"{free >> 20} MiB are free, but {-(-needed_bytes >> 20)} MiB are needed"
+            text = f"{free >> 20} MiB are free, but {format_needed(needed_bytes)} are needed"
             raise OSError(errno.ENOSPC, text)
 
 

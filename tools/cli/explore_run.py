@@ -30,7 +30,6 @@ from conclave.tools.explore.backend.choose import backend_for
 from conclave.tools.explore.backend.workspace import Workspace, open_workspace
 from conclave.tools.explore.model.properties import NONE
 from conclave.tools.explore.model.scenario import Scenario, Source
-from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.plan.choice import Choice, read_choice, with_properties
 from conclave.tools.explore.plan.scenario import with_entries, with_texts
 from conclave.tools.explore.report.document import Finding, SearchReport
@@ -56,6 +55,7 @@ from conclave.tools.scenario.run.secret import naming_variables, secrets_of
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import counted
 
 SOURCES: Final[Mapping[str, Source]] = {".json": "json", ".toml": "toml"}
 LONG_REST_MS: Final = 60_000

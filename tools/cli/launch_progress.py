@@ -25,6 +25,7 @@ from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.reach_view import RESTRICT_ACCOUNTS, open_to_accounts, reach_lines
 from conclave.tools.terminal.view.table import printable
 from conclave.transport.local_socket import why_accounts_are_unknown
+from conclave.wording import counted
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -75,8 +76,7 @@ class Launch:
             case "zygote":
                 return "supervisor started"
             case "nodes":
-                noun = "node" if len(self.node_ms) == 1 else "nodes"
-                return f"{len(self.node_ms)} {noun} serving"
+                return f"{counted(len(self.node_ms), 'node')} serving"
             case "leader":
                 return f"leader {progress['node']} elected, term {progress['term']}"
             case "write":
@@ -100,7 +100,7 @@ def phase_line(label: str, ms: float, detail: str, paint: Paint) -> str:
 def ready_lines(launch: Launch, status: StatusDocument, paint: Paint = PLAIN) -> list[str]:
     """The last lines of `up`: where the data is, and commands to try."""
     count = len(status["nodes"])
-    nodes = f"{count} node" if count == 1 else f"{count} nodes"
+    nodes = counted(count, "node")
     if "etcd_version" in status:
         nodes += f" of etcd {printable(status['etcd_version'])}"
     place = tilde(status["directory"])

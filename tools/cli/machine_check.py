@@ -46,12 +46,12 @@ from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
 from conclave.store.space import size_of_tree
 from conclave.tools.cli.launch_progress import find_program
 from conclave.tools.kube.stand_in import namespaces
-from conclave.tools.settings.quantity import format_bytes
 from conclave.tools.terminal.view.reach_view import OPEN_TO, RESTRICT_ACCOUNTS, open_to_accounts
 from conclave.tools.version import DISTRIBUTION
 from conclave.transport.local_socket import why_accounts_are_unknown
 from conclave.transport.shared_memory.region import reserve
 from conclave.transport.shared_memory.ring import RING_BYTES
+from conclave.wording import format_bytes
 
 Level = Literal["ok", "warn", "fail"]
 PYTHON_MIN = (3, 11)

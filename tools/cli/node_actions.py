@@ -19,10 +19,10 @@ from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.settings.click_types import whole_duration
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import format_duration
 
 
 def joined(words: Sequence[str]) -> tuple[str, ...]:

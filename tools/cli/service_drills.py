@@ -27,10 +27,10 @@ from conclave.tools.drill.run.weakness import find_weaknesses, subject_of
 from conclave.tools.report.word import short
 from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.scenario.run.consent import Consent
-from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.view.colour import Paint
 from conclave.tools.terminal.view.titled_table import titled_table
+from conclave.wording import format_measured
 
 SCHEMA = "conclave/drill-service.v1"
 REASON_MAX = 90

@@ -44,8 +44,8 @@ from conclave.tools.scenario.plan.drill import Abort, Drill
 from conclave.tools.scenario.plan.step import Heal, Resume, Start
 from conclave.tools.scenario.plan.validate import validate_drill
 from conclave.tools.scenario.plan.variable import as_written
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.table import columns, printable
+from conclave.wording import format_duration
 
 UNDO_ALL = (Resume(), Heal(), Start())
 Control = AbstractContextManager[tuple[ClusterClient, Path]]

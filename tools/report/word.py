@@ -8,6 +8,7 @@ from typing import Final, TypeVar
 
 from conclave.tools.terminal.view.status_view import number
 from conclave.tools.terminal.view.table import inert, printable
+from conclave.wording import noun_for
 
 T = TypeVar("T")
 NONE: Final = "-"
@@ -52,10 +53,5 @@ def first(items: Sequence[T], count_max: int, where: str) -> tuple[Sequence[T], 
 
 
 def plural(count: int, noun: str) -> str:
-    """Return a count with its noun: `1 fault`, `5 faults`."""
-    return f"{number(count)} {noun}" + ("" if count == 1 else "s")
-
-
-def listed(words: Sequence[str], conjunction: str) -> str:
-    """Return one or more words as in a sentence: `a, b and c`."""
-    return f" {conjunction} ".join(filter(None, (", ".join(words[:-1]), words[-1])))
+    """Return a count with its noun, and its digits in groups like those of a report's tables."""
+    return f"{number(count)} {noun_for(count, noun)}"

@@ -1,4 +1,4 @@
-"""Parses and formats quantities: `250ms`, `1m30s`, `64KiB`, `5%`, `400/s`.
+"""Parses quantities: `250ms`, `1m30s`, `64KiB`, `5%`, `400/s`.
 
 Durations and sizes need a unit, because 5 could be seconds or milliseconds. Parsed values are
 milliseconds, bytes, shares from 0 to 1, and numbers per second.
@@ -22,7 +22,7 @@ BYTES: Mapping[str, int] = {
     "GiB": 1 << 30,
 }
 SIZE_MAX = 1 << 60
-# The patterns are compiled on first use: most commands only format quantities.
+# The patterns are compiled on first use: most commands parse no quantity.
 SIZE = rf"({NUMBER})\s*(B|kB|MB|GB|KiB|MiB|GiB)"
 SHARE = rf"({NUMBER})\s*%"
 BITS = rf"({NUMBER})\s*([kmg])bit"
@@ -58,54 +58,6 @@ def parse_size(text: str) -> int:
     if count > SIZE_MAX:
         raise ValueError(f"size {text[:20]!r} is too large: the maximum is 2^60 bytes")
     return round(count)
-
-
-def format_duration(milliseconds: float) -> str:
-    """A duration in at most two units: `8 ms`, `12s`, `4m12s`, `3h05m`, `2d4h`."""
-    if milliseconds < 1_000:
-        return f"{milliseconds:.0f} ms"
-    seconds = int(milliseconds // 1_000)
-    if seconds < 60:
-        return f"{seconds}s"
-    minutes, seconds = divmod(seconds, 60)
-    if minutes < 60:
-        return f"{minutes}m{seconds:02d}s"
-    hours, minutes = divmod(minutes, 60)
-    if hours < 24:
-        return f"{hours}h{minutes:02d}m"
-    days, hours = divmod(hours, 24)
-    return f"{days}d{hours}h"
-
-
-def format_measured(milliseconds: float | None) -> str:
-    """A measured duration with three digits: `4.2 ms`, `231 ms`, `2.41 s`, `31.2 s`, `5m12s`; `-`
-    if it is not known."""
-    if milliseconds is None:
-        return "-"
-    if milliseconds == 0:
-        return "0 ms"
-    if milliseconds < 0:
-        return f"-{format_measured(-milliseconds)}"
-    if milliseconds < 999.5:
-        return f"{milliseconds:.{1 if milliseconds < 9.95 else 0}f} ms"
-    seconds = milliseconds / 1e3
-    if seconds < 99.95:
-        return f"{seconds:.{2 if seconds < 9.995 else 1}f} s"
-    return format_duration(1e3 * round(seconds))
-
-
-def format_offset(milliseconds: float) -> str:
-    """A measured time after or before a moment: `+231 ms`, `-20 ms`."""
-    return ("" if milliseconds < 0 else "+") + format_measured(milliseconds)
-
-
-def format_bytes(count: float) -> str:
-    """A size in a binary unit: `61M`, `1.4G`."""
-    for unit in ("B", "K", "M"):
-        if count < 1024:
-            return f"{count:.0f}{unit}"
-        count /= 1024
-    return f"{count:.1f}G"
 
 
 def parse_share(text: str) -> float:

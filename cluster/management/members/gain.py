@@ -20,7 +20,6 @@ from contextlib import suppress
 from math import floor
 from typing import Final
 
-from conclave.cluster.diagnosis.finding import size
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.commands import Result
 from conclave.cluster.management.members.requests import Requests
@@ -28,6 +27,7 @@ from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
+from conclave.wording import format_size
 
 CURRENT_S_MAX: Final = 60.0
 """The longest wait for a node's current sizes."""
@@ -62,7 +62,7 @@ class Gain:
         while (free := max(0, total - in_use)) < self._free_min * total and in_use:
             if is_current:
                 self._skipped[node.name] = (
-                    f"{floor(100 * free / total)}% of {size(total)} is unused, "
+                    f"{floor(100 * free / total)}% of {format_size(total)} is unused, "
                     f"less than {100 * self._free_min:g}%"
                 )
                 return True

@@ -28,6 +28,7 @@ from conclave.cluster.operations.backups.record import (
     writer_id,
 )
 from conclave.cluster.settings.config import load
+from conclave.wording import counted
 
 DAMAGED: Final = "damaged or changed"
 EARLIER_HISTORY: Final = "from before a restore or a recovery"
@@ -235,7 +236,7 @@ def age_text(snapshot: ListedSnapshot) -> str:
         return f"the backup is of {snapshot['time']}"
     seconds = int(age / 1e3)
     unit, size = next((each for each in UNITS if seconds >= 2 * each[1]), ("second", 1))
-    return f"the backup is {seconds // size} {unit}{'' if seconds == 1 else 's'} old"
+    return f"the backup is {counted(seconds // size, unit)} old"
 
 
 def age_ms(time: str) -> float | None:

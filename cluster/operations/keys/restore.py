@@ -34,7 +34,6 @@ from conclave.cluster.model.restored_keys import (
     ListedKey,
     RestoredKeys,
     RevisionAt,
-    count_of_keys,
 )
 from conclave.cluster.operations.keys import backup_choice
 from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, listed
@@ -43,6 +42,7 @@ from conclave.cluster.operations.keys.request import Request, joined
 from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot
 from conclave.cluster.operations.keys.writer import Limits, Writer, is_out_of_space, operations_max
 from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.wording import counted
 
 OTHERS_WROTE: Final = (
     "other clients wrote during the restore, and the undo also takes back their changes to these "
@@ -211,11 +211,11 @@ class KeyRestore:
             raise self._stopped_by(error) from error
         report = self.report()
         if report["conflicts"]:
-            text = f"{count_of_keys(report['conflicts'])} changed after the plan was made"
+            text = f"{counted(report['conflicts'], 'key')} changed after the plan was made"
             hint = f"{self._request.command()}  # plans to overwrite those changes"
             raise PartlyDone(f"{text}, and kept the new state", hint=hint, data={**report})
         if report["too_large"]:
-            text = f"the cluster refuses {count_of_keys(report['too_large'])} as too large"
+            text = f"the cluster refuses {counted(report['too_large'], 'key')} as too large"
             text += "; each write needs room for a guard against concurrent changes"
             hint = f"raise its --max-request-bytes, then {self.completion()}"
             raise PartlyDone(text, hint=hint, data={**report})
@@ -228,7 +228,7 @@ class KeyRestore:
     def _stopped_by(self, error: ClientError | ClusterError) -> ClusterError:
         report = self.report()
         written, total = sum(report[name] for name in WRITTEN), self._plan.to_write.counts.total()
-        text = f"the restore stopped after {written} of {count_of_keys(total)}: {error}"
+        text = f"the restore stopped after {written} of {counted(total, 'key')}: {error}"
         data: dict[str, Any] = {**report}
         hint = f"to complete it: {self.completion()}"
         if is_out_of_space(error):

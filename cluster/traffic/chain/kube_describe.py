@@ -25,6 +25,7 @@ from conclave.cluster.traffic.kubernetes.objects import Event, Summary, encoding
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
 from conclave.cluster.traffic.kubernetes.status import Response
 from conclave.transport.http1 import REASONS
+from conclave.wording import counted
 
 PATCH_BYTES_MAX: Final = 96
 PATCH_TYPES: Final = {
@@ -63,8 +64,7 @@ def describe_response(request: ApiRequest, found: Summary) -> str:
     """Return the words of a response that is not an error."""
     words = [_version(found)]
     if found.items is not None:
-        items = f"{found.items} item{'s' * (found.items != 1)}"
-        words = [items, "more follow" * found.continues, *words]
+        words = [counted(found.items, "item"), "more follow" * found.continues, *words]
     elif request.verb == "create" and not request.subresource:
         words.insert(0, f"created {found.name}".strip())
     elif request.verb == "delete":

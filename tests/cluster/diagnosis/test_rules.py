@@ -245,7 +245,7 @@ def test_busy_machine_with_fast_members_may_still_delay_its_clients():
 def test_slow_leader_is_told_to_hand_over_in_its_own_cluster():
     (cause,) = causes(UNWELL["disk n1 slow"][0])
 
-    assert cause["text"].startswith("Syncs take 183 ms (n2 and n3: up to 2 ms).")
+    assert cause["text"].startswith("Syncs take 183 ms (n2 and n3: up to 2.0 ms).")
     assert cause["next"].endswith("conclave transfer -c demo")
 
 

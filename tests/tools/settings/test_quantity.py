@@ -10,8 +10,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from conclave.tools.settings.quantity import (
-    format_bytes,
-    format_duration,
     parse_duration,
     parse_rate,
     parse_share,
@@ -55,18 +53,6 @@ def test_refusal_shows_the_form(parse: Parse, hint: str, texts: list[str]) -> No
     for text in texts:
         with pytest.raises(ValueError, match=hint):
             parse(text)
-
-
-def test_format_duration_uses_two_units_at_most() -> None:
-    shown = [format_duration(ms) for ms in (8.4, 999, 59_999, 252_000, 11_100_000, 187_200_000)]
-
-    assert shown == ["8 ms", "999 ms", "59s", "4m12s", "3h05m", "2d4h"]
-
-
-def test_format_bytes_uses_the_largest_unit() -> None:
-    assert [format_bytes(size) for size in (0, 1023, 61 << 20, 1536 << 20)] == (
-        ["0B", "1023B", "61M", "1.5G"]
-    )
 
 
 @given(st.text(max_size=12))

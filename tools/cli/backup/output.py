@@ -12,11 +12,11 @@ from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.settings.quantity import format_bytes
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.event_view import parse_time
 from conclave.tools.terminal.view.table import columns, printable
+from conclave.wording import counted, format_bytes, noun_for
 
 if TYPE_CHECKING:
     from conclave.cluster.operations.stores.drive import Driver
@@ -27,7 +27,7 @@ LIST_HEADINGS = ("TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "FILE")
 
 def contents_text(revision: int, keys: int, size_bytes: int) -> str:
     """`revision 7, 5 keys, 52K`."""
-    return f"revision {revision}, {keys} key{'' if keys == 1 else 's'}, {format_bytes(size_bytes)}"
+    return f"revision {revision}, {counted(keys, 'key')}, {format_bytes(size_bytes)}"
 
 
 def list_lines(found: SnapshotList) -> list[str]:
@@ -89,7 +89,7 @@ def result_lines(cluster: str, result: Replaced) -> list[str]:
     """The new data, and the place of the old."""
     verb = "recovered" if result["operation"] == "recover" else "restored"
     contents = contents_text(result["revision"], result["keys"], result["bytes"])
-    nodes = f"node{'s' if len(result['nodes']) > 1 else ''} {' '.join(result['nodes'])}"
+    nodes = f"{noun_for(len(result['nodes']), 'node')} {' '.join(result['nodes'])}"
     lines = [f"{cluster} {verb} from {result['source']}", f"  {nodes}, {contents}"]
     if result["bumped_to"]:
         lines.append(f"  the revision is now {result['bumped_to']}, and the history is compacted")

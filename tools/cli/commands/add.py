@@ -9,9 +9,9 @@ from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.member_changes import changing, root_option
 from conclave.tools.cli.node_actions import member_timeout_option
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import format_duration
 
 
 @click.command("add", cls=Command)

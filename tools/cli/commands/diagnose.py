@@ -20,9 +20,9 @@ from conclave.tools.cli.quick.source import source_of
 from conclave.tools.cli.recorded import paths_of
 from conclave.tools.diagnosis.file import check_report, write_report
 from conclave.tools.settings.click_types import PathType, duration
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.diagnosis_view import diagnosis_lines
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import format_duration
 
 FOR_MS: Final = 10_000
 FOR_MS_MIN: Final = 1_000

@@ -39,10 +39,10 @@ from conclave.tools.cli.options.consent_options import (
 from conclave.tools.cli.options.tls_options import client_tls_options
 from conclave.tools.cli.options.user_options import user_options
 from conclave.tools.settings.click_types import PathType, duration
-from conclave.tools.settings.quantity import format_bytes, format_duration
 from conclave.tools.terminal.view.status_view import NONE
 from conclave.tools.terminal.view.table import columns, printable
 from conclave.tools.terminal.view.titled_table import titled_table
+from conclave.wording import format_bytes, format_duration
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -16,11 +16,11 @@ from conclave.cluster.settings.config import load
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.launch_progress import tilde
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.health_view import state_text
 from conclave.tools.terminal.view.status_view import NONE
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.titled_table import titled_table
+from conclave.wording import format_duration
 
 STATE_COLOURS = {"running": "green", "stale": "yellow", "stopped": "dim"}
 ANSWER_MS = 1_000

@@ -10,7 +10,7 @@ from conclave.tools.cli.framework.completion import complete_node
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.cli.member_changes import changing, root_option
 from conclave.tools.settings.click_types import duration
-from conclave.tools.settings.quantity import format_duration
+from conclave.wording import format_duration
 
 
 @click.command("transfer", cls=Command)

@@ -34,6 +34,7 @@ from conclave.tools.own_program import conclave_command
 from conclave.tools.settings.cluster_options.backups import chosen_backups
 from conclave.tools.terminal.view.health_view import health_lines
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import counted
 
 
 class Connection:
@@ -158,7 +159,7 @@ class Connection:
 def connected_lines(session: Session, status: StatusDocument) -> list[str]:
     """The output after a connection."""
     name, count = status["cluster"], len(status["nodes"])
-    members = "1 member" if count == 1 else f"{count} members"
+    members = counted(count, "member")
     rights = "maintenance allowed" if status["connection"]["maintenance"] else "observation only"
     steps = " · ".join(f"conclave {each} -c {name}" for each in ("status", "health", "down"))
     return [

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from conclave.tools.drill.report.document import Report, Window
+from conclave.wording import counted
 
 LOAD_MAX: Final = 4.0
 """Running processes for each processor. Above this, members wait for cpus."""
@@ -28,8 +29,7 @@ def busy_machine(environment: Mapping[str, Any]) -> str:
     cpus, late_ms = environment.get("processors") or 1, environment["probe_late_p99_ms"]
     load = environment["load_peak"]
     if load > LOAD_MAX * cpus:
-        several = "" if cpus == 1 else "s"
-        return f"the machine was too busy: load {load:.0f} on {cpus} CPU{several}"
+        return f"the machine was too busy: load {load:.0f} on {counted(cpus, 'CPU')}"
     if late_ms > LATE_MAX_MS:
         return f"the machine was too busy: clients waited {late_ms:.0f} ms for a CPU"
     return ""

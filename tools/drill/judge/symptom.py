@@ -26,7 +26,7 @@ from conclave.tools.drill.report.document import (
 )
 from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
 from conclave.tools.scenario.measure.span import ServiceSpan
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 
 FAILED_MAX: Final = 0.1
 """Allowed fraction of failed requests. A client that keeps asking a hung member of three fails a

@@ -27,7 +27,7 @@ from conclave.tools.drill.library.weakness import (
 )
 from conclave.tools.drill.report.document import Injection, Outcome, Report
 from conclave.tools.scenario.plan.validate import TOLERANT_SIZE
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 
 LEASE_MS_MAX: Final = 60_000.0
 """A drill waits for a longer lease only on request."""

@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 
 from conclave.cluster.model.document import StatusDocument
-from conclave.tools.settings.quantity import format_bytes
+from conclave.wording import format_bytes
 
 Footprint = Mapping[str, float]
 """Name → value. Names of sizes end in `_bytes`; all other values are counts."""

@@ -20,8 +20,8 @@ from conclave.tools.scenario.errors import ExecFailed, StepFailed
 from conclave.tools.scenario.plan.drill import Abort
 from conclave.tools.scenario.plan.variable import as_written, for_shell, variables_in
 from conclave.tools.scenario.run.execute import execute
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.settings.shell_command import shell_command
+from conclave.wording import format_duration
 
 POLL_S: Final = 0.25
 

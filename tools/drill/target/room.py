@@ -15,7 +15,7 @@ from conclave.tools.drill.run.script import Script
 from conclave.tools.drill.target.survey import LiveMember
 from conclave.tools.scenario.plan.drill import Drill, Workload
 from conclave.tools.scenario.plan.step import longest_ms
-from conclave.tools.settings.quantity import format_bytes
+from conclave.wording import format_bytes
 
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
 REVISION_BYTES: Final = 128

@@ -20,7 +20,8 @@ from conclave.tools.drill.report.document import (
 )
 from conclave.tools.drill.view.story import BROKEN, KEPT, RESULTS
 from conclave.tools.report.verdict import Tone
-from conclave.tools.report.word import listed, plural
+from conclave.tools.report.word import plural
+from conclave.wording import listed
 
 OK: Final = RESULTS["ok"]
 VIOLATED: Final = RESULTS["violated"]
@@ -90,7 +91,7 @@ def _untested(report: Report) -> Iterator[str]:
             "stale data": service.stale_max_ms is not None,
         }
         if missing := [name for name, done in tested.items() if not done]:
-            yield f"{listed(missing, 'and')} of {service.name}"
+            yield f"{listed(missing)} of {service.name}"
 
 
 def has_acked_writes(service: ServiceResult) -> bool:

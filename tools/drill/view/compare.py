@@ -25,9 +25,9 @@ from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.figure import count_text
 from conclave.tools.drill.view.story import outcome_name
 from conclave.tools.report.word import NONE, plural
-from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import columns, printable
+from conclave.wording import format_measured
 
 COMPARISON_SCHEMA: Final = "conclave/drill-comparison.v1"
 SEED: Final = 1
@@ -293,11 +293,9 @@ def side_line(letter: str, side: Side) -> str:
     """Return a line such as `A  leader-kill (etcd)  5 reports: passed 5  workload: lost 0 …`."""
     outcomes = ", ".join(f"{outcome_name(name)} {count}" for name, count in side.outcomes.items())
     outcomes += f", {plural(side.warnings, 'warning')}" if side.warnings else ""
-    noun = "report" if side.reports == 1 else "reports"
+    reports = plural(side.reports, "report")
     counts = f"workload: lost {side.lost}  duplicated {side.duplicated}  stale {side.stale}"
-    return printable(
-        f"{letter}  {side.name} ({side.engine})  {side.reports} {noun}: {outcomes}  {counts}"
-    )
+    return printable(f"{letter}  {side.name} ({side.engine})  {reports}: {outcomes}  {counts}")
 
 
 def change_row(change: Change, paint: Paint) -> list[str]:

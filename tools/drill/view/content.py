@@ -62,9 +62,9 @@ from conclave.tools.drill.view.story import Fault, faults, leader_loss_note, ton
 from conclave.tools.drill.view.target import target_blocks
 from conclave.tools.drill.view.trace import summary_log_lines, trace_blocks
 from conclave.tools.report.verdict import Highlight, Tone, Verdict
-from conclave.tools.report.word import NONE, listed, plural
-from conclave.tools.settings.quantity import format_measured, format_offset
+from conclave.tools.report.word import NONE, plural
 from conclave.tools.terminal.view.status_view import number
+from conclave.wording import format_measured, format_offset, listed
 
 BROKEN: Final = Tone("", "✗", "red")
 """The state of a count that should be 0."""

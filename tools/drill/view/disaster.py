@@ -8,7 +8,7 @@ from conclave.tools.drill.report.document import Disaster, Report
 from conclave.tools.drill.view.block import Block, Column, Depth, Lines, Note, Row, Table
 from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.report.word import NONE, plural
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 
 
 def disaster_blocks(report: Report) -> list[Block]:

@@ -9,7 +9,7 @@ from conclave.tools.drill.report.document import BudgetLine, Failover, Report, w
 from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.story import Spread, spread
 from conclave.tools.report.word import NONE
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 
 FAST_MS: Final = 100.0
 """A report mentions the latency above which an answer counts as an outage only if it is higher."""

@@ -9,8 +9,8 @@ from conclave.tools.drill.report.document import Report, ServiceOutage, ServiceR
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, faults
 from conclave.tools.report.word import NONE, clipped
-from conclave.tools.settings.quantity import format_measured, format_offset
 from conclave.tools.terminal.view.table import ESCAPE
+from conclave.wording import format_measured, format_offset
 
 OUTAGES_MAX: Final = 10
 """Shown for each service, the longest."""

@@ -10,10 +10,10 @@ from conclave.tools.drill.report.document import Injection, Report, ServiceOutag
 from conclave.tools.drill.view.block import Item, Items, Note
 from conclave.tools.drill.view.claim import has_acked_writes
 from conclave.tools.report.verdict import Highlight
-from conclave.tools.report.word import listed, plural, short
+from conclave.tools.report.word import plural, short
 from conclave.tools.scenario.measure.span import ServiceSpan
-from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.status_view import number
+from conclave.wording import format_measured, listed
 
 NOT_TESTED: Final = "not tested"
 SPANS: Final[Mapping[str, str]] = {
@@ -128,8 +128,8 @@ def _effects(report: Report, fault: Injection) -> str:
         subject = short(service.name, TEXT_MAX)
         if longest:
             said = [f"{name} for {format_measured(ms)}" for name, ms in longest.items()]
-            sentences.append(f"{subject} {listed(said, 'and')}")
+            sentences.append(f"{subject} {listed(said)}")
         if lasting := [name for name in dict.fromkeys(earlier) if name not in longest]:
-            still = f"still {listed(lasting, 'and')}".replace("still was", "was still")
+            still = f"still {listed(lasting)}".replace("still was", "was still")
             sentences.append(f"{subject} {still}")
     return "; ".join(sentences[: 2 * SERVICES_MAX])

@@ -20,7 +20,7 @@ from conclave.tools.drill.report.document import (
     gaps_of,
 )
 from conclave.tools.report.verdict import Tone
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 
 OUTCOMES: Final[Mapping[str, Tone]] = {
     "passed": Tone("PASSED", "✓", "green"),

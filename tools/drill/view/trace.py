@@ -8,9 +8,9 @@ from typing import Final
 from conclave.tools.drill.report.document import Report, ServiceFinding, ServiceResult, TraceRow
 from conclave.tools.drill.view.block import Block, Depth, Lanes, Note
 from conclave.tools.drill.view.service_summary import SPANS
-from conclave.tools.report.word import listed, plural
-from conclave.tools.settings.quantity import format_measured
+from conclave.tools.report.word import plural
 from conclave.tools.terminal.view.trace_view import SLOW_MS
+from conclave.wording import format_measured, listed
 
 SUMMARY_MAX: Final = 3
 """Findings that the terminal shows: the first one of each kind."""
@@ -72,7 +72,7 @@ def _remarks(service: ServiceResult) -> Iterator[str]:
             " endpoints from ETCDCTL_ENDPOINTS, or does not connect to etcd directly."
         )
     if trace.untraced:
-        names = listed(trace.untraced, "and") if trace.traced else service.name
+        names = listed(trace.untraced) if trace.traced else service.name
         yield f"The requests of {names} were not traced. To trace them: {trace.hint}"
 
 

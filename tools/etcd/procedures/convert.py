@@ -43,6 +43,7 @@ from conclave.tools.etcd.procedures.replacement import (
     finish_directory,
     temporary,
 )
+from conclave.wording import counted
 
 COMMAND: Final = "conclave-etcd convert"
 WHAT: Final = "the conversion"
@@ -150,7 +151,7 @@ def main(arguments: Sequence[str]) -> int:
         return 1
     finally:
         os.umask(mask)
-    sys.stdout.write(f"Converted {keys} {'key' if keys == 1 else 'keys'} at revision {revision}.\n")
+    sys.stdout.write(f"Converted {counted(keys, 'key')} at revision {revision}.\n")
     for etcd, target in zip(members, given.to, strict=True):
         flag = shlex.join(["--data-dir", str(target)])
         sys.stdout.write(f"Start the member of {etcd.directory} with {flag}\n")

@@ -35,6 +35,7 @@ from conclave.store.space import free_bytes, reserve_for
 from conclave.tools.etcd.data_directory import DataDirectory, Record
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import ClusterIdentity
+from conclave.wording import format_needed
 
 FOUNDING: Final = Position(FOUNDING_INDEX, FOUNDING_TERM)
 GUARD: Final = "snap"
@@ -58,8 +59,8 @@ def check_room(what: str, directory: Path, store_bytes: int, copies: int = 1) ->
     if free < needed:
         raise Refused(
             f"there is not enough space for {what} in {directory}: {free >> 20} MiB are left, "
-            f"but it needs about {-(-needed >> 20)} MiB",
-            f"free {-((free - needed) >> 20)} MiB there (df -h {quote(str(directory))}), "
+            f"but it needs about {format_needed(needed)}",
+            f"free {format_needed(needed - free)} there (df -h {quote(str(directory))}), "
             "then try again",
         )
 

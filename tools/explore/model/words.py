@@ -1,4 +1,4 @@
-"""Counts and lists in the sentences of a search."""
+"""Lists in the sentences of a search."""
 
 from __future__ import annotations
 
@@ -7,11 +7,6 @@ from typing import Final
 
 LISTED_MAX: Final = 5
 """Items of one kind that a sentence or the summary names. The JSON and HTML reports have all."""
-
-
-def counted(number: int, noun: str) -> str:
-    """Return `1 run` or `2 runs`."""
-    return f"1 {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def first_few(texts: Sequence[str], most: int = LISTED_MAX) -> list[str]:

@@ -31,6 +31,7 @@ from conclave.tools.explore.plan.order import most_promising_first
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.points import SeenPoint
 from conclave.tools.explore.plan.selector import Name, Selector, read_selection
+from conclave.wording import listed
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -114,7 +115,7 @@ class Choice:
             if obstacle := FAULTS[name].obstacle(scenario):
                 raise BadRequest(
                     f"the fault '{name}' {obstacle}",
-                    hint=f"choose from {', '.join(supported[:-1])} and {supported[-1]}",
+                    hint=f"choose from {listed(supported)}",
                 )
         usual = self.usual or (FAULTS if is_all else named) or DEFAULT_FAULTS
         of_runs = {fault for fault, _ in self.only}

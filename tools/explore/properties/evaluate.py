@@ -12,13 +12,14 @@ from dataclasses import replace
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.properties import Remark, Selection
 from conclave.tools.explore.model.result import Symptom
-from conclave.tools.explore.model.words import counted, first_few
+from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.objects.importance import by_importance
 from conclave.tools.explore.objects.whole import whole_text
 from conclave.tools.explore.properties.cases import Case
 from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.scenario.secret.hiding import Hide, hidden_texts
+from conclave.wording import counted
 
 
 def checked(case: Case, seen: Observation, selection: Selection) -> Observation:

@@ -27,7 +27,7 @@ from conclave.tools.explore.model.result import (
     RunResult,
 )
 from conclave.tools.explore.model.waits import SETTLE_S
-from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
+from conclave.tools.explore.model.words import LISTED_MAX, first_few
 from conclave.tools.explore.objects.compare import Difference
 from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.choice import Choice
@@ -41,7 +41,7 @@ from conclave.tools.explore.run.kinds import FaultRun, Reference, RetryTest, Run
 from conclave.tools.explore.verdict.task import Task, open_leads
 from conclave.tools.kube.errors import NOT_READY
 from conclave.tools.scenario.run.secret import secrets_of
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import counted, format_measured
 
 AS_TEST: Final = "if the command is a test, run it with --test (test in a file or in pytest)"
 EXPLAINED: Final = ", but also if the controller is down during both steps; this is not a finding"

@@ -12,13 +12,14 @@ from msgspec.structs import replace
 
 from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.model.result import Inconclusive, NothingToTest
-from conclave.tools.explore.model.words import counted, first_few
+from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.report.document import EXIT_CODES, RunRow, SearchOutcome, SearchReport
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.tally import Tally
 from conclave.tools.explore.report.view.extent import change_text
 from conclave.tools.explore.report.view.reasons import reason_text
 from conclave.tools.explore.verdict.rule import RunVerdict
+from conclave.wording import counted
 
 LIST: Final = "conclave explore --list"
 """A hint. The command line completes it with the scenario."""

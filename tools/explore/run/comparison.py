@@ -31,7 +31,7 @@ from conclave.tools.explore.model.result import (
 )
 from conclave.tools.explore.model.timeline import Phase
 from conclave.tools.explore.model.waits import FAULT_QUIET_S, LEARN_QUIET_S, SHORT_WAIT_S
-from conclave.tools.explore.model.words import counted, first_few
+from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.objects.compare import ABSENT, Difference
 from conclave.tools.explore.objects.health import Health
 from conclave.tools.explore.objects.history import has_template_with
@@ -61,6 +61,7 @@ from conclave.tools.explore.run.steps import Steps
 from conclave.tools.explore.run.stuck.observer import Observer
 from conclave.tools.scenario.run.secret import secrets_of
 from conclave.tools.scenario.secret.hiding import Hide, Secrets, hidden_texts
+from conclave.wording import counted
 
 DETAIL_LINES: Final = 8
 SHORT_FACTS_MAX: Final = 100

@@ -13,7 +13,7 @@ from conclave.tools.scenario.measure.leaders import (
     silent_leader,
 )
 from conclave.tools.scenario.plan.service import ServicePlan
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 
 
 class Leaders:

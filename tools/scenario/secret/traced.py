@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from conclave.cluster.model.trace import FORBIDDEN, KUBERNETES, LACKS_RULE, Record, Value
 from conclave.cluster.traffic.chain.kube_describe import NEVER_QUOTE
 from conclave.tools.scenario.secret.hiding import HIDDEN
+from conclave.wording import counted
 
 HASH_BYTES: Final = 4
 QUOTATION: Final = re.compile('".*', re.DOTALL)
@@ -42,7 +43,7 @@ def without_values(record: Record, key: bytes, own_numbers: Container[int] = ())
         if own and value.text == f'"{own[0]}"':
             return value.text
         digest = blake2b(value.digest.encode(), key=key, digest_size=HASH_BYTES).hexdigest()
-        size = f"{value.size} byte{'s' * (value.size != 1)}"
+        size = counted(value.size, "byte")
         return f"({size}, hash {digest}{''.join(f', has {each}' for each in own)})"
 
     sent = [(each.text, label(each)) for each in record.request_values]

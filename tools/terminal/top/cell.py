@@ -11,7 +11,6 @@ from itertools import pairwise
 from rich.text import Text
 
 from conclave.cluster.model.document import Event, NodeDocument, Sample, StatusDocument
-from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.terminal.view.event_view import colour_of, facts_of, parse_time
 from conclave.tools.terminal.view.health_view import (
     HEALTH_COLOURS,
@@ -23,6 +22,7 @@ from conclave.tools.terminal.view.health_view import (
 )
 from conclave.tools.terminal.view.status_view import NONE, index, number
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import format_bytes, format_duration, format_measured
 
 NODE_COLUMNS = ("NODE", "ROLE", "STATE", "HEALTH", "APPLIED", "LAG", "WRITE p99", "CPU", "RSS")
 SHOWN_S = 60

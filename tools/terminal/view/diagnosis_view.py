@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.event_view import parse_time
 from conclave.tools.terminal.view.health_view import HEALTH_COLOURS
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import format_duration
 
 if TYPE_CHECKING:
     from conclave.cluster.model.diagnosis import Cause, DiagnosisDocument, Incident

@@ -10,11 +10,11 @@ from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 
 from conclave.cluster.model.document import EVENT_SNAPSHOT, Event, Reign
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.status_view import NONE, number
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.titled_table import titled_table
+from conclave.wording import format_duration
 
 KNOWN_FIELDS = frozenset({"seq", "ts", "t_ms", "type", "node", "request"})
 YEARS = (1970, 9999)

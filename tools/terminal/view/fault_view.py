@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.titled_table import titled_table
+from conclave.wording import format_duration
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import FaultDocument, FaultsChanged, StatusDocument

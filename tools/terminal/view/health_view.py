@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import noun_for
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import HealthDocument, HealthReason, HealthWarning, Quorum
@@ -68,7 +69,7 @@ def verdict(health: HealthDocument) -> str:
         return state
     if "refusal" in health:
         return f"{state}, {printable(health['refusal'])}"
-    return f"{state}, tolerates {count or 'no'} failure{'' if count == 1 else 's'}"
+    return f"{state}, tolerates {count or 'no'} {noun_for(count, 'failure')}"
 
 
 def painted_verdict(health: HealthDocument, paint: Paint) -> str:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from conclave.tools.settings.quantity import format_duration
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import flowing, printable
+from conclave.wording import format_duration
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import LeaderDocument

@@ -6,14 +6,9 @@ from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 
-from conclave.cluster.model.restored_keys import (
-    WRITTEN,
-    KeyOutcome,
-    ListedKey,
-    RestoredKeys,
-    count_of_keys,
-)
+from conclave.cluster.model.restored_keys import WRITTEN, KeyOutcome, ListedKey, RestoredKeys
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import counted
 
 VERBS: Mapping[KeyOutcome, str] = {"created": "create", "changed": "change", "deleted": "delete"}
 LEFT_OUT: Mapping[KeyOutcome, str] = {
@@ -35,7 +30,9 @@ def source_text(report: RestoredKeys) -> str:
 
 def writes_text(plan: RestoredKeys) -> str:
     """`create 2 keys, delete 1 key`."""
-    return ", ".join(f"{VERBS[each]} {count_of_keys(plan[each])}" for each in WRITTEN if plan[each])
+    return ", ".join(
+        f"{VERBS[each]} {counted(plan[each], 'key')}" for each in WRITTEN if plan[each]
+    )
 
 
 def plan_lines(plan: RestoredKeys, all_keys: Iterable[ListedKey] | None = None) -> Iterator[str]:
@@ -66,7 +63,7 @@ def plan_lines(plan: RestoredKeys, all_keys: Iterable[ListedKey] | None = None) 
 def result_lines(report: RestoredKeys, plan: RestoredKeys) -> Iterator[str]:
     """What was written, what has turned out differently from the plan, and the undo."""
     done = ", ".join(f"{report[each]} {each}" for each in WRITTEN if report[each])
-    written = count_of_keys(sum(report[each] for each in WRITTEN))
+    written = counted(sum(report[each] for each in WRITTEN), "key")
     yield f"Restored {written} to {source_text(report)}{f': {done}' if done else ''}."
     is_new = report["expired"] > plan["expired"]
     yield from _left_out(report, {**FAILED, **({"expired": LEFT_OUT["expired"]} if is_new else {})})
@@ -79,7 +76,7 @@ def _why_nothing(plan: RestoredKeys) -> str:
         return f"the keys that differ from {source_text(plan)} cannot be restored"
     if count := plan["unchanged"]:
         return (
-            f"{count_of_keys(count)} already {'match' if count > 1 else 'matches'} "
+            f"{counted(count, 'key')} already {'match' if count > 1 else 'matches'} "
             + source_text(plan)
         )
     return f"no such key exists at {source_text(plan)}"
@@ -89,7 +86,7 @@ def _left_out(report: RestoredKeys, reasons: Mapping[KeyOutcome, str]) -> Iterat
     for outcome, reason in reasons.items():
         if count := report[outcome]:
             names = [_name(each) for each in report["keys"] if each["outcome"] == outcome]
-            yield f"{count_of_keys(count)} {reason}:"
+            yield f"{counted(count, 'key')} {reason}:"
             yield from (f"  {name}" for name in names)
             if count > len(names):
                 yield f"  and {count - len(names)} more"

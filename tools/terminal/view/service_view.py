@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from itertools import compress
 from typing import TYPE_CHECKING
 
-from conclave.tools.settings.quantity import format_bytes, format_duration
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.titled_table import titled_table
+from conclave.wording import format_bytes, format_duration
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import Exit, ServiceDocument

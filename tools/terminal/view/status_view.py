@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
 from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster, free_space_hint
-from conclave.tools.settings.quantity import format_bytes, format_duration, format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
 from conclave.tools.terminal.view.health_view import (
@@ -26,6 +25,7 @@ from conclave.tools.terminal.view.reach_view import reach_lines
 from conclave.tools.terminal.view.service_view import service_lines
 from conclave.tools.terminal.view.table import flowing, printable, wrap
 from conclave.tools.terminal.view.titled_table import titled_table
+from conclave.wording import counted, format_bytes, format_duration, format_measured
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import LinkDocument, NodeDocument, StatusDocument
@@ -128,10 +128,10 @@ def with_faults(node: NodeDocument, injected: list[str]) -> NodeDocument:
 
 def headline_parts(document: StatusDocument, paint: Paint) -> list[str]:
     """The first line: the health and the state of the cluster."""
-    state, quorum, elections = document["state"], document["quorum"], document["elections"]
-    noun = "election" if elections == 1 else "elections"
+    state, quorum = document["state"], document["quorum"]
+    elections = counted(document["elections"], "election")
     past = [
-        f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections} {noun})",
+        f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections})",
         f"uptime {format_duration(document['uptime_ms'])}",
     ]
     is_single_look = "connection" in document and not document["directory"]

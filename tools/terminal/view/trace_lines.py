@@ -16,7 +16,6 @@ from msgspec.structs import asdict, replace
 
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.model.trace import DROPPED, KEEP_ALIVE, Record
-from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.event_view import local_clock
 from conclave.tools.terminal.view.table import GAP, printable
@@ -32,6 +31,7 @@ from conclave.tools.terminal.view.trace_view import (
     subject_of,
     summary,
 )
+from conclave.wording import format_measured
 
 SCHEMA: Final = "conclave/trace.v1"
 TIME_MS_MAX: Final = 1e14

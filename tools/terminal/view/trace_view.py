@@ -26,7 +26,7 @@ from conclave.cluster.model.trace import (
     PROGRESS,
     Record,
 )
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 
 SLOW_MS: Final = 500.0
 """A successful request that took longer has its own row."""

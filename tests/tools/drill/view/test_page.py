@@ -11,7 +11,7 @@ import pytest
 
 from conclave.tools.drill.report.document import FAILOVER, Report
 from conclave.tools.drill.view.page import html_page
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 from tests.support import drill_report
 
 REPORTS = (

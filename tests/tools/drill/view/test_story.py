@@ -18,7 +18,7 @@ from conclave.tools.drill.view.content import fault_blocks, fault_row
 from conclave.tools.drill.view.event import thinned
 from conclave.tools.drill.view.story import bars, course, faults, leaderships, marks
 from conclave.tools.report.word import short
-from conclave.tools.settings.quantity import format_measured
+from conclave.wording import format_measured
 from tests.support.drill_report import against_etcd, leader_kill, void
 
 

@@ -12,7 +12,7 @@ from typing import Final
 from conclave.cluster.host.log_errors import error_excerpt, without_fields
 from conclave.cluster.model.trace import CUT
 from conclave.tools.explore.model.records import grouped, without_numbers
-from conclave.tools.explore.model.words import LISTED_MAX, counted
+from conclave.tools.explore.model.words import LISTED_MAX
 from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
 from conclave.tools.explore.report.logs import LOG_LINES, detail_and_errors
@@ -35,6 +35,7 @@ from conclave.tools.explore.report.view.text import (
 )
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import GAP, printable, width
+from conclave.wording import counted
 
 NOTES_MAX: Final = 8
 COLOURS: Final = {

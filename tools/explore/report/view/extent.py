@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from conclave.tools.explore.faults.table import FaultName
-from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.plan.order import FIRST_PASS_FAULTS
 from conclave.tools.explore.report.document import CoveredRuns, RunRow, SearchReport
+from conclave.wording import counted
 
 NOTHING_TRIED: Final = "no field and no fault was tried"
 

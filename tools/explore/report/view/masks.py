@@ -7,9 +7,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.tools.explore.model.records import grouped
-from conclave.tools.explore.model.words import counted, first_few
+from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.objects.expected import Mask
 from conclave.tools.terminal.view.table import printable
+from conclave.wording import counted
 
 CERTIFICATE: Final = re.compile(r"(?:caBundle|[Cc]ert(?:ificate)?|\.(?:crt|key|pem|p12|jks))\]?$")
 """Each run has a new certificate, and many fields contain a copy of it."""

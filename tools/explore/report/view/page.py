@@ -52,9 +52,9 @@ from conclave.tools.report.markup import Html, details, element, join, note, sec
 from conclave.tools.report.page import badge, header, tiles, whole_page
 from conclave.tools.report.verdict import Highlight, Tone, Verdict
 from conclave.tools.report.word import clipped, plural
-from conclave.tools.settings.quantity import format_measured
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.trace_view import Repeated, folded, summary
+from conclave.wording import format_measured
 
 SEARCH_TONES: Final[Mapping[SearchOutcome, Tone]] = {
     "passed": Tone("NO FINDING", "✓", "green"),

@@ -9,13 +9,14 @@ from typing import Final
 
 from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.model.records import grouped
-from conclave.tools.explore.model.words import counted, first_few
+from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.properties.table import BY_NAME
 from conclave.tools.explore.properties.updates import Updates
 from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.view.extent import about
 from conclave.tools.explore.report.view.reasons import waited_text
+from conclave.wording import counted
 
 WORDS: Final[Mapping[str, str]] = {
     "failed": "failed",

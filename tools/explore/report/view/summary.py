@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.properties.updates import Updates
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.view.extent import NOTHING_TRIED, untouched_parts
@@ -14,6 +13,7 @@ from conclave.tools.explore.report.view.fit import clipped, columns_of
 from conclave.tools.explore.report.view.progress import stuck_clause
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, width, wrap
+from conclave.wording import counted
 
 LINES_MAX: Final = 6
 MORE: Final = "more in -v"

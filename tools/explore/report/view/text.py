@@ -18,7 +18,7 @@ from conclave.cluster.host.stack_trace import GAP, log_excerpt
 from conclave.tools.explore.model.panic import Panic
 from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.model.result import RunOutcome
-from conclave.tools.explore.model.words import LISTED_MAX, counted, first_few
+from conclave.tools.explore.model.words import LISTED_MAX, first_few
 from conclave.tools.explore.properties.alive import Alive
 from conclave.tools.explore.report.document import ExcerptLine, Finding, SearchReport
 from conclave.tools.explore.report.finding import EXITS, STARTS
@@ -38,6 +38,7 @@ from conclave.tools.explore.report.view.reasons import waited_text
 from conclave.tools.scenario.plan.drill import AcceptEntry
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable, row_lines
+from conclave.wording import counted, noun_for
 
 WORDS: Final = {
     "suspect": "SUSPECT",
@@ -219,7 +220,7 @@ def panic_lines(
 def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
     """Yield the entries that would accept the findings, and the results of the existing entries."""
     if entries := [entry for each in report.findings for entry in each.accept]:
-        noun = "findings" if len(report.findings) > 1 else "finding"
+        noun = noun_for(len(report.findings), "finding")
         begin = f"To accept the {noun}, add this, with your reason,"
         yield from _entry_lines(report, entries, begin)
     if entries := [entry for row in report.runs for entry in row.accept]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from conclave.tools.explore.model.records import resource_of
-from conclave.tools.explore.model.words import counted
 from conclave.tools.explore.run.stuck.facts import StepEnd
 from conclave.tools.kube.api import condition_status
+from conclave.wording import counted
 
 NAMED_MAX: Final = 2
 
