@@ -103,9 +103,11 @@ from conclave.cluster.settings.tls import Credentials, prepare
 from conclave.cluster.settings.variables import kube_variables
 from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.frame_totals import FrameTotals
+from conclave.cluster.supervisor.health_monitor import Concerns
+from conclave.cluster.supervisor.health_warnings import Certificate
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.status import status_document
-from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.supervisor.trend import EVERY_S, Trend
 from conclave.cluster.traffic.taps import Taps
@@ -115,6 +117,7 @@ from conclave.progress import Step, listening, throttled
 from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
+    from conclave.cluster.engine.external.tracker import Tracker
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
@@ -166,18 +169,20 @@ class Daemon:
         self._conclave = program.conclave
         self._forker = Forker(zygote, program.enter, self._log_zygote)
         self._shared_faults = DocumentWriter(self._registry.faults_path)
-        self.supervisor = Supervisor(
-            config,
-            self._registry.rows(),
-            self.events,
-            self._fork,
-            self._commit_probe_write,
-            self._publish_faults,
+        # The parts that the hooks call need the supervisor, so they are built after it.
+        hooks = Hooks(
+            fork=self._fork,
+            probe=self._commit_probe_write,
+            post_faults=self._publish_faults,
+            check_supported=engine.check_supported,
+            service_pid=lambda name: self._services.process_of(name),
+            await_stores=lambda: self._seeding.complete(),
+            on_spawned=lambda node: engine.on_spawned(node, self._registry.page_path(node.name)),
+            on_removed=lambda node: controller.retirement.retire(node),
+            concerns=self._concerns,
         )
-        self.supervisor.faults.check_supported = engine.check_supported
-        self.supervisor.on_spawned = lambda node: engine.on_spawned(
-            node, self._registry.page_path(node.name)
-        )
+        self.supervisor = Supervisor(config, self._registry.rows(), self.events, hooks, engine.view)
+        self._tracker = engine.tracker(self.supervisor)
         self._taps = Taps(
             self.supervisor,
             engine,
@@ -200,7 +205,7 @@ class Daemon:
         )
         ServiceRelay(self._services, self.supervisor.faults, config.host)
         self._commands = Commands(self.supervisor, self._services, SystemRandom(), engine)
-        ClusterCommands(self._commands, self)
+        ClusterCommands(self._commands, self, self._tracker)
         ProcessCommands(self._commands, self)
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
@@ -224,23 +229,18 @@ class Daemon:
         self._backups = BackupSchedule(
             self.supervisor, paths.data, requests, worker, engine.await_login
         )
-        if config.is_connected:
-            self._connect_engine()
+        if self._tracker is not None:
+            self._permit_maintenance(self._tracker)
         self._seeding = Seeding(config, replacement, worker)
-        self.supervisor.await_stores = self._seeding.complete
         reconfiguration = Reconfiguration(
             self._commands, self._registry, paths, requests, self._turns
         )
         self._turns.reconcilers += [replacement, controller, reconfiguration]
-        self.supervisor.health.unfinished = lambda: [each.text for each in self._turns.unfinished()]
-        self.supervisor.health.backups = self._backups.document
         self._certificates: ConnectionCheck | None = None
         if credentials is not None and not config.target:
             from conclave.cluster.settings import connection_check  # loads cryptography
 
-            check = self._certificates = connection_check.ConnectionCheck(credentials, config)
-            self.supervisor.health.certificates = lambda: check.reasons(time.time())
-            self.supervisor.health.expiring = lambda now_s: check.expiries.expiring(config, now_s)
+            self._certificates = connection_check.ConnectionCheck(credentials, config)
         self._commands.register(token=self._own_credential, history=self._history)
         self._meter = Meter()
         self._orphans = Orphans()
@@ -252,14 +252,15 @@ class Daemon:
         self.failure = ""
         """Why the cluster ends, if no command stopped it."""
 
-    def _connect_engine(self) -> None:
-        """Let the members of an external etcd take the place of own nodes."""
+    def _permit_maintenance(self, tracker: Tracker) -> None:
+        """Use the stricter commands of a connected cluster."""
         from conclave.cluster.engine.external.engine import ConnectedEngine  # few clusters need it
         from conclave.cluster.management.members.maintenance import ConnectedMaintenance
 
         assert isinstance(self._engine, ConnectedEngine)
-        self._engine.observe(self.supervisor)
-        ConnectedMaintenance(self._commands, self._engine, self._requests, self._forker.fork)
+        ConnectedMaintenance(
+            self._commands, self._engine, tracker, self._requests, self._forker.fork
+        )
 
     # Start and stop.
 
@@ -306,6 +307,8 @@ class Daemon:
             asyncio.create_task(dashboard.reopen()),
             asyncio.create_task(linked.keep_linked()),
         ]
+        if self._tracker is not None:
+            helpers.append(asyncio.create_task(self._tracker.run()))
         for helper in helpers:
             helper.add_done_callback(_report_task_error)
         await self._stopped.wait()
@@ -321,8 +324,8 @@ class Daemon:
         self.events.close()
 
     async def _start_and_reconcile(self, progress: ProgressPipe, launched_at: float) -> None:
-        if (remote := self.supervisor.health.remote) is not None:  # there is nothing to start
-            await remote.refresh()
+        if self._tracker is not None:  # there is nothing to start
+            await self._tracker.refresh()
             self.supervisor.health.record(not self.supervisor.closing)
             progress.report("ready", (time.monotonic() - launched_at) * 1e3, status=self.status())
             progress.close()
@@ -530,6 +533,8 @@ class Daemon:
         if backups := self._backups.document():
             document["backups"] = backups
         document["groups"] = self._services.group_documents()
+        if self._tracker is not None:
+            document = self._tracker.status(document)
         return self._taps.for_programs(self._engine.for_programs(document))
 
     def health(self) -> HealthDocument:
@@ -674,6 +679,16 @@ class Daemon:
         await asyncio.to_thread(request, leader.direct_endpoint, to.member_id, timeout_ms / 1e3)
 
     # Parts.
+
+    def _concerns(self) -> Concerns:
+        check, now_s = self._certificates, time.time()
+        expiring = check.expiries.expiring(self._config, now_s) if check else []
+        return Concerns(
+            unfinished=[each.text for each in self._turns.unfinished()],
+            access=check.reasons(now_s) if check else [],
+            backups=self._backups.document(),
+            certificates=[Certificate(*each) for each in expiring],
+        )
 
     def _publish_faults(self, document: bytes) -> None:
         self._shared_faults.post(document)

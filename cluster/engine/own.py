@@ -26,6 +26,9 @@ from conclave.transport.tls import ServerFiles
 
 if TYPE_CHECKING:
     from conclave.cluster.client.permission import Permission
+    from conclave.cluster.engine.external.tracker import Tracker
+    from conclave.cluster.supervisor.health_monitor import RemoteView
+    from conclave.cluster.supervisor.supervisor import Supervisor
 
 TOKEN_BYTES = 32
 Fork: TypeAlias = Callable[[str, bytes], Awaitable[ForkedChild]]
@@ -49,6 +52,15 @@ class Engine(Protocol):
     leader_leaves_last: bool
     """Stop the leader last when all nodes stop. Otherwise it would try to transfer leadership to
     nodes that also stop."""
+
+    @property
+    def view(self) -> RemoteView | None:
+        """The verdicts on a connected cluster; None = the supervisor runs the members."""
+        return None
+
+    def tracker(self, supervisor: Supervisor) -> Tracker | None:
+        """Create the part that fills a supervisor's table from `view`; None = there is no view."""
+        return None
 
     def draw(self, names: tuple[str, ...]) -> Identity:
         """Choose the cluster ID and the member IDs of a new cluster."""

@@ -36,7 +36,6 @@ from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import NODE_NAME
 from conclave.node.faults.schema import (
     CLIENTS,
-    DOWN,
     FAULTS_MAX,
     AnyFault,
     ClockFault,
@@ -89,6 +88,8 @@ class ActiveFaults:
     Args:
         post: publishes the shared document to the nodes.
         counted: returns the hits of each fault, by ID.
+        check_supported: raises BadRequest for a fault that the engine does not support.
+        service_pid: returns the pid for `LinkFault.service`, by the name of the service.
     """
 
     def __init__(
@@ -96,19 +97,19 @@ class ActiveFaults:
         events: EventLog,
         post: Callable[[bytes], object],
         counted: Callable[[], Mapping[int, int]],
+        check_supported: Callable[[InjectedFault], object],
+        service_pid: Callable[[str], int],
     ) -> None:
         self._events = events
         self._post = post
         self._counted = counted
+        self._check_supported = check_supported
+        self._service_pid = service_pid
         self._entries: dict[int, ActiveFault] = {}
         self._last_id = 0
         self._past_hits = 0
         self._own_hits = Counter[int]()
         """Hits that no member counts: those between services, and those in the proxy."""
-        self.check_supported: Callable[[InjectedFault], object] = lambda _: None
-        """Raises BadRequest for a fault that the engine does not support."""
-        self.process_of: Callable[[str], int] = lambda _: DOWN
-        """Returns the pid for `LinkFault.service`."""
 
     def __iter__(self) -> Iterator[ActiveFault]:
         return iter(tuple(self._entries.values()))
@@ -132,7 +133,7 @@ class ActiveFaults:
         """
         for _, fault in wanted:
             if not isinstance(fault, PartFault):  # no member is involved
-                self.check_supported(fault)
+                self._check_supported(fault)
         if len(self._entries) + len(wanted) > FAULTS_MAX:
             raise Conflict(
                 f"too many faults: {len(wanted)} requested, {len(self._entries)} active, the "
@@ -269,7 +270,7 @@ class ActiveFaults:
                 case CpuFault() | PauseFault() | PartFault():
                     continue
                 case LinkFault() as fault if entry.service:
-                    pid = self.process_of(entry.service)
+                    pid = self._service_pid(entry.service)
                     faults.append(msgspec.structs.replace(fault, service=pid))
                 case fault:
                     faults.append(fault)

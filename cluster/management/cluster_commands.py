@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.condition import (
@@ -25,6 +25,9 @@ from conclave.cluster.supervisor.health import of_members
 from conclave.cluster.supervisor.health_warnings import strictly
 from conclave.cluster.supervisor.status import leader_document
 from conclave.cluster.supervisor.table import Node
+
+if TYPE_CHECKING:
+    from conclave.cluster.engine.external.tracker import Tracker
 
 RETRY_S = 0.05
 CONFIRMATION_MS_MAX = 5_000.0
@@ -57,7 +60,11 @@ class DaemonPort(Protocol):
 class ClusterCommands:
     """Registers the commands."""
 
-    def __init__(self, commands: Commands, daemon: DaemonPort) -> None:
+    def __init__(
+        self, commands: Commands, daemon: DaemonPort, tracker: Tracker | None = None
+    ) -> None:
+        """`tracker` is that of a connected cluster."""
+        self._tracker = tracker
         self._commands = commands
         self._supervisor = commands.supervisor
         self._daemon = daemon
@@ -85,8 +92,8 @@ class ClusterCommands:
 
     async def _health(self, params: Health) -> Result:
         since_ns = time.monotonic_ns()
-        if (remote := self._supervisor.health.remote) is not None:
-            await remote.refresh()
+        if self._tracker is not None:
+            await self._tracker.refresh()
         await self._supervisor.health.measure_disks()
         health = await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
         health = self._daemon.explained(health)
@@ -120,8 +127,8 @@ class ClusterCommands:
         raise Degraded("there is no leader right now", hint="conclave wait leader")
 
     async def _is_confirmed(self, leader: str, timeout_ms: float) -> bool:
-        if (remote := self._supervisor.health.remote) is not None:
-            return await remote.confirms_leader(timeout_ms)
+        if self._tracker is not None:
+            return await self._tracker.confirms_leader(timeout_ms)
         nodes = self._supervisor.nodes
         # The endpoint of an external member is not known, but a follower's read needs it too.
         asked = nodes.get(leader) or next((n for n in nodes.serving if not n.learner), None)

@@ -30,7 +30,7 @@ def basic_sample(
     members, pids = {}, []
     for node in supervisor.nodes:
         codes = {each["code"] for each in health["reasons"] if each["member"] == node.name}
-        page, is_remote = node.page.status(), supervisor.health.remote is not None
+        page, is_remote = node.page.status(), supervisor.config.is_connected
         member = members[node.name] = MemberSample(
             presence=_presence(node, codes, is_remote),
             is_learner=node.learner,

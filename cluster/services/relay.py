@@ -112,7 +112,7 @@ class ServiceRelay:
 
     def _has_opened(self, name: str, connection: RelayedConnection) -> bool:
         if name not in self._sockets:
-            self._sockets[name] = sockets_of(self._faults.process_of(name))
+            self._sockets[name] = sockets_of(self._services.process_of(name))
         assert connection.dialler.transport is not None
         with suppress(OSError):  # the kernel does not answer
             return other_end(connection.dialler.transport) in self._sockets[name]

@@ -133,7 +133,6 @@ class Services(Processes[Service]):
             self._rows, events, self.environment, lambda name: size_of(self.log(name)), connect
         )
         self._ports = PortClaims(folder.name)
-        faults.process_of = self._process_of
         events.follow(faults.on_event)
         events.follow(Throttle(self._rows.get, faults.cpu_share).on_event)
 
@@ -204,7 +203,7 @@ class Services(Processes[Service]):
     def _tracing(self, names: Iterable[str]) -> dict[str, bool]:
         return {"trace": True} if any(map(self.is_traced, names)) else {}
 
-    def _process_of(self, name: str) -> int:
+    def process_of(self, name: str) -> int:
         """The pid by which nodes attribute connections to a service: that of an ancestor of all its
         processes, or of a container's first process."""
         service = self._rows.get(name)

@@ -11,16 +11,15 @@ import asyncio
 import time
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import combinations
 from math import inf
 from typing import Any, Protocol
 
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import BackupsDocument, HealthDocument, HealthReason
-from conclave.cluster.model.expiry import Expiry
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge, of_members
@@ -45,6 +44,18 @@ Links = Mapping[int, Mapping[int, LinkFigures]]
 """The links on the page of each node, by the IDs of the node and of its peer."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Concerns:
+    """The input of the health that does not come from the members."""
+
+    unfinished: Sequence[str] = ()
+    access: Sequence[HealthReason] = ()
+    backups: BackupsDocument | None = None
+    """These three are as in `ClusterFacts`."""
+    certificates: Sequence[Certificate] = ()
+    """Those that expire soon."""
+
+
 class RemoteView(Protocol):
     """What is known about a connected cluster, besides its pages (`cluster.engine.external`)."""
 
@@ -56,12 +67,6 @@ class RemoteView(Protocol):
 
     def heartbeats(self, leader: str, name: str) -> Heartbeats:
         """The recent round trips between two members."""
-
-    async def refresh(self) -> None:
-        """Wait for new evidence about each member."""
-
-    async def confirms_leader(self, timeout_ms: float) -> bool:
-        """Whether a majority confirms a leader now."""
 
 
 class LogGrowth:
@@ -101,8 +106,12 @@ class HealthMonitor:
         readiness: Readiness,
         events: EventLog,
         slowest_clock_rate: Callable[[], float],
+        concerns: Callable[[], Concerns],
+        remote: RemoteView | None,
     ) -> None:
         self.use(config)
+        self._concerns = concerns
+        self._remote = remote
         self._slowest_clock_rate = slowest_clock_rate
         self._nodes = nodes
         self._readiness = readiness
@@ -111,15 +120,6 @@ class HealthMonitor:
         self._committed = LogGrowth(self.limits.behind_ms / 20)
         self._recording = False
         self._recorded: object = None
-        self.unfinished: Callable[[], list[str]] = list
-        """Returns `ClusterFacts.unfinished`."""
-        self.certificates: Callable[[], list[HealthReason]] = list
-        """Returns `ClusterFacts.access`."""
-        self.expiring: Callable[[float], list[tuple[Expiry, str]]] = lambda _: []
-        """Returns `Expiries.expiring` at a time."""
-        self.backups: Callable[[], BackupsDocument | None] = lambda: None
-        """Returns `ClusterFacts.backups`."""
-        self.remote: RemoteView | None = None
         self._disks = Disks()
         self._sizes: dict[str, tuple[float, int, int]] = {}
         """By node, the monotonic time and the arguments of the last `note_sizes`."""
@@ -142,9 +142,10 @@ class HealthMonitor:
 
     def look(self) -> HealthDocument:
         """Return the present health, and append an event if it has changed."""
-        facts = self._facts()
-        health = judge(self.remote.complete(facts) if self.remote else facts, self.limits)
-        health["warnings"] = warnings_of(self._outlook(facts))
+        concerns = self._concerns()
+        facts = self._facts(concerns)
+        health = judge(self._remote.complete(facts) if self._remote else facts, self.limits)
+        health["warnings"] = warnings_of(self._outlook(facts, concerns))
         reasons = health["reasons"]
         essence = health["state"], health["may_fail"], [(r["member"], r["code"]) for r in reasons]
         if self._recording and essence != self._recorded:
@@ -197,8 +198,8 @@ class HealthMonitor:
         }
 
     def _heartbeats_to(self, leader: Node, member: int, node: Node | None) -> Heartbeats:
-        if self.remote is not None and node is not None:
-            return self.remote.heartbeats(leader.name, node.name)
+        if self._remote is not None and node is not None:
+            return self._remote.heartbeats(leader.name, node.name)
         now_ns = time.monotonic_ns()
         led_ms = self._events.now_ms() - self._readiness.election["t_ms"]
         page = node.page.status() if node else None
@@ -243,28 +244,27 @@ class HealthMonitor:
                 async with asyncio.timeout(max(left_ms, limit_ms / 4) / 1e3):
                     await news.wait()
 
-    def _outlook(self, facts: ClusterFacts) -> Outlook:
-        now_s = time.time()
+    def _outlook(self, facts: ClusterFacts, concerns: Concerns) -> Outlook:
         outlook = Outlook(
             name=self._config.name,
-            now_s=now_s,
+            now_s=time.time(),
             disks=self._disks.latest(),
             databases=[
                 Database(node.name, totals.database_bytes, totals.in_use_bytes, totals.quota_bytes)
                 for node in self._nodes.serving
                 if (totals := node.page.totals())
             ],
-            certificates=[Certificate(*each) for each in self.expiring(now_s)],
+            certificates=concerns.certificates,
             is_external=bool(self._config.target),
             allows_maintenance=not self._config.target,
         )
-        outlook = self.remote.outlook(outlook) if self.remote else outlook
+        outlook = self._remote.outlook(outlook) if self._remote else outlook
         running = (each for each in facts.members if each.process is State.RUNNING)
         is_full = any("NOSPACE" in each.alarms for each in running)  # that is a reason
         databases = () if is_full else outlook.databases
         return replace(outlook, databases=[self._with_noted_sizes(each) for each in databases])
 
-    def _facts(self) -> ClusterFacts:
+    def _facts(self, concerns: Concerns) -> ClusterFacts:
         nodes, leadership, now_ns = self._nodes, self._readiness.leadership, time.monotonic_ns()
         pages = {node.name: node.page.status() for node in nodes}
         leader, leader_page = nodes.get(leadership.leader), pages.get(leadership.leader or "")
@@ -291,9 +291,9 @@ class HealthMonitor:
             leader_committed=self._readiness.ready_term == leadership.term,
             stalled_ms=stalled_ms,
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
-            unfinished=self.unfinished(),
-            access=self.certificates(),
-            backups=self.backups(),
+            unfinished=concerns.unfinished,
+            access=concerns.access,
+            backups=concerns.backups,
             runs_etcd=self._config.engine == "etcd",
         )
 

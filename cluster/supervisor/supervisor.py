@@ -18,10 +18,12 @@ import signal
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from conclave.cluster.faults.active import ActiveFaults
+from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import OWN
@@ -38,10 +40,11 @@ from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.exit_cause import NOTHING, cause_of
 from conclave.cluster.supervisor.health import obstacles
-from conclave.cluster.supervisor.health_monitor import HealthMonitor
+from conclave.cluster.supervisor.health_monitor import Concerns, HealthMonitor, RemoteView
 from conclave.cluster.supervisor.memory import MemoryKills
 from conclave.cluster.supervisor.readiness import Probe, Readiness
 from conclave.cluster.supervisor.table import Node, Table
+from conclave.node.faults.schema import DOWN
 
 TICK_S = 0.05
 QUIET_TICK_S = 1.0
@@ -53,12 +56,27 @@ END_MS = 10_000
 LAG_WINDOW_TICKS = 20
 OUTSIDE_START_MS = 90_000
 """Extra start time for a member that others run, for its start command and a large database."""
-Fork = Callable[[str], Awaitable[ForkedChild]]
-"""Fork the named node from the zygote, the process that has the nodes' modules loaded.
 
-Raises:
-    StartFailed: the zygote failed.
-"""
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Hooks:
+    """The calls from the supervisor to the layers above it. The defaults are for a supervisor
+    without an engine, services or operations."""
+
+    fork: Callable[[str], Awaitable[ForkedChild]]
+    """Fork the named node from the zygote. Raises `StartFailed` if the zygote failed."""
+    probe: Probe
+    post_faults: Callable[[bytes], object] = lambda _: None
+    check_supported: Callable[[InjectedFault], object] = lambda _: None
+    service_pid: Callable[[str], int] = lambda _: DOWN
+    """These three are the arguments of `ActiveFaults`."""
+    await_stores: Callable[[], Awaitable[None]] | None = None
+    """Wait until a cluster that starts from a snapshot has its stores."""
+    on_spawned: Callable[[Node], object] = lambda _: None
+    """Called for each new process of a target's member."""
+    on_removed: Callable[[Node], object] = lambda _: None
+    """Called when a node was removed from the cluster, by conclave or by etcdctl."""
+    concerns: Callable[[], Concerns] = Concerns
 
 
 class Supervisor(Processes[Node]):
@@ -72,32 +90,37 @@ class Supervisor(Processes[Node]):
         config: ClusterConfig,
         nodes: Iterable[Node],
         events: EventLog,
-        fork: Fork,
-        probe: Probe,
-        post_faults: Callable[[bytes], object],
+        hooks: Hooks,
+        remote: RemoteView | None = None,
     ) -> None:
+        """`remote` is the view of a connected cluster; None = the cluster is not one."""
         super().__init__(events)
         self.config = config
         self.nodes = Table(nodes)
-        self._post_faults = post_faults
-        self.faults = ActiveFaults(events, self._publish_faults, self.nodes.fault_hits)
-        self.readiness = Readiness(self.nodes, events, self.faults, probe, self._spawn)
+        self._hooks = hooks
+        self.faults = ActiveFaults(
+            events,
+            self._publish_faults,
+            self.nodes.fault_hits,
+            hooks.check_supported,
+            hooks.service_pid,
+        )
+        self.readiness = Readiness(self.nodes, events, self.faults, hooks.probe, self._spawn)
         self.health = HealthMonitor(
-            config, self.nodes, self.readiness, events, self.faults.slowest_clock_rate
+            config,
+            self.nodes,
+            self.readiness,
+            events,
+            self.faults.slowest_clock_rate,
+            hooks.concerns,
+            remote,
         )
         self.loop_lag_ms = 0.0
-        self._fork_node = fork
         self.changed_at = 0
         """The log index of the last known membership change."""
         self.stores_in_use = False
         """A recovery or a restore reads or moves the stores, so no node may start."""
-        self.await_stores: Callable[[], Awaitable[None]] | None = None
-        """Waits until a cluster that starts from a snapshot has its stores."""
         self._memory = MemoryKills()
-        self.on_removed: Callable[[Node], object] = lambda _: None
-        """Called when a node was removed from the cluster, by conclave or by etcdctl."""
-        self.on_spawned: Callable[[Node], object] = lambda _: None
-        """Called for each new process of a member that others run."""
         events.follow(Throttle(self.nodes.get, self.faults.cpu_share).on_event)
 
     def use(self, config: ClusterConfig) -> None:
@@ -106,7 +129,7 @@ class Supervisor(Processes[Node]):
         self.health.use(config)
 
     def _publish_faults(self, document: bytes) -> None:
-        self._post_faults(document)
+        self._hooks.post_faults(document)
         for node in self.nodes:
             if node.child is not None:
                 node.child.notify()
@@ -150,7 +173,7 @@ class Supervisor(Processes[Node]):
             node.learner = False
             self.readiness.update_quorum()
         if node is not None and kind == "member.removed":
-            self.on_removed(node)
+            self._hooks.on_removed(node)
 
     def rewind(self, changed_at: int) -> None:
         """Forget terms and log indices, because all members start again with an earlier state.
@@ -164,8 +187,8 @@ class Supervisor(Processes[Node]):
     # Processes.
 
     async def start(self, process: Node) -> None:
-        if self.await_stores is not None:
-            await self.await_stores()
+        if self._hooks.await_stores is not None:
+            await self._hooks.await_stores()
         if self.stores_in_use:
             raise Conflict(
                 "a recovery or a restore is unfinished",
@@ -240,7 +263,7 @@ class Supervisor(Processes[Node]):
         return process.start_wait_ms + OUTSIDE_START_MS if process.outside else usual_ms
 
     async def _fork(self, process: Node) -> ForkedChild:
-        return await self._fork_node(process.name)
+        return await self._hooks.fork(process.name)
 
     def _changed(self, process: Node, change: str, facts: dict[str, Any]) -> None:
         node, cause = process, ""
@@ -287,7 +310,7 @@ class Supervisor(Processes[Node]):
                 return  # already recorded by `stop`
             case "spawned" if node.outside:
                 node.program = report["pid"]
-                self.on_spawned(node)
+                self._hooks.on_spawned(node)
             case "ended" if node.outside:
                 node.exit_status, node.exit_message = report["status"], str(report["reason"])
             case "refused" | "quarantined" | "storage_failed" | "invariant" | "removed":
@@ -304,7 +327,7 @@ class Supervisor(Processes[Node]):
         node.exit_message = with_limit(str(report.get("reason", "")))
         self.events.append(f"node.{kind}", node.name, **report)
         if kind == "removed":
-            self.on_removed(node)
+            self._hooks.on_removed(node)
 
     def _exit(self, process: Node, status: int) -> Exit:
         if not process.expected_exit:

@@ -40,7 +40,7 @@ from conclave.cluster.services.services import Services
 from conclave.cluster.settings.config import ClusterConfig, Identity, load, paths_of, save
 from conclave.cluster.settings.reach import LOCAL
 from conclave.cluster.supervisor.leadership import reigns
-from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.traffic.taps import Taps
 from conclave.node.access.audience import EVERYONE
@@ -295,7 +295,8 @@ class DaemonPort:
         async def probe(_: str) -> float:
             return 0.0
 
-        supervisor = Supervisor(ClusterConfig(), nodes, self.events, fork, probe, lambda _: None)
+        hooks = Hooks(fork=fork, probe=probe, service_pid=lambda name: services.process_of(name))
+        supervisor = Supervisor(ClusterConfig(), nodes, self.events, hooks)
         paths = paths_of(ClusterConfig(directory=str(scratch("services"))))
         services = Services(
             paths.data,

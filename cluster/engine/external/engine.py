@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from typing import Final, Generic, TypeVar
 
 import msgspec
@@ -20,11 +20,11 @@ import msgspec
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
 from conclave.cluster.engine.external.login import TIMEOUT_S
 from conclave.cluster.engine.external.monitor import BATCH_S, Monitor
+from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.external.view import View
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
-from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.zygote import ForkedChild
@@ -99,17 +99,19 @@ class ExternalEngine(Engine, Generic[C]):
 class ConnectedEngine(ExternalEngine[ExternalCluster]):
     """The engine of `conclave connect`."""
 
-    view: View
-
     def __init__(self, config: ClusterConfig, paths: ClusterPaths, *_: object) -> None:
         super().__init__(described_in(config), paths)
         self._name = config.name
         self._monitor = Monitor(self._cluster, self._secrets.password)
+        self._view = View(self._monitor, config.name)
         self._login_end_s = time.monotonic() + TIMEOUT_S
 
-    def observe(self, supervisor: Supervisor) -> None:
-        """Become the source of a supervisor's nodes."""
-        self.view = View(self._monitor, supervisor)
+    @property
+    def view(self) -> View:
+        return self._view
+
+    def tracker(self, supervisor: Supervisor) -> Tracker:
+        return Tracker(self.view, supervisor, self._store_members)
 
     def draw(self, names: tuple[str, ...]) -> Identity:
         """No member is the supervisor's own. The description lists them."""
@@ -158,17 +160,11 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
             else f"{again} --target FILE --allow-maintenance",
         )
 
-    def for_programs(self, status: StatusDocument) -> StatusDocument:
-        return self.view.status(status)
-
     async def work(self, fork: Fork, faults_path: str) -> None:
-        """Observe the cluster until cancelled."""
-        with closing(self.view):
-            await self._monitor.run(self._update)
+        """No additional processes. A `Tracker` polls the members."""
 
-    def _update(self) -> None:
+    def _store_members(self) -> None:
         """Store the members, so that the next supervisor does not need the user's endpoints."""
-        self.view.update()
         if (now := self.view.description()) != self._cluster and self._paths.config.exists():
             with suppress(OSError):  # the next update tries again
                 save(self._paths.config, now.config(self._name), self.draw(()))

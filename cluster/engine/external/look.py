@@ -16,7 +16,8 @@ from typing import Final, NoReturn, TypeVar
 from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.monitor import Monitor
 from conclave.cluster.engine.external.route import Foreign, Route
-from conclave.cluster.engine.external.view import REFRESH_MS, View
+from conclave.cluster.engine.external.tracker import REFRESH_MS, Tracker
+from conclave.cluster.engine.external.view import View
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import HealthDocument, LeaderDocument, StatusDocument
 from conclave.cluster.model.errors import (
@@ -29,7 +30,7 @@ from conclave.cluster.model.errors import (
 )
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.status import leader_document, status_document
-from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
 
 NAME: Final = "etcd"
 """The name of the cluster in the results."""
@@ -50,8 +51,10 @@ class Look:
     def __init__(self, cluster: ExternalCluster, password: str, events: EventLog) -> None:
         self._began_s = time.monotonic()
         self._monitor = Monitor(cluster, password)
-        self.supervisor = Supervisor(cluster.config(NAME), (), events, _never, _never, len)
-        self.view = View(self._monitor, self.supervisor)
+        self.view = View(self._monitor, NAME)
+        hooks = Hooks(fork=_never, probe=_never)
+        self.supervisor = Supervisor(cluster.config(NAME), (), events, hooks, self.view)
+        self.tracker = Tracker(self.view, self.supervisor)
 
     @property
     def cluster(self) -> ExternalCluster:
@@ -65,7 +68,7 @@ class Look:
         credentials, nowhere = self._monitor.cluster.credentials(), ClusterPaths(Path(), Path())
         tls = credentials.document() if credentials else None
         status = status_document(self.supervisor, nowhere, None, {}, time.monotonic_ns(), tls)
-        return self.view.status({**status, "directory": ""})
+        return self.tracker.status({**status, "directory": ""})
 
     async def health(self, limit_ms: float | None = None) -> HealthDocument:
         with suppress(WaitTimeout):  # before etcd 3.6, only the metrics have the quota
@@ -112,8 +115,8 @@ class Look:
             with suppress(WaitTimeout):
                 tried = self._monitor.has_tried_members
                 await self.supervisor.until(tried, ENDPOINTS_S * 1e3, "members")
-            self.view.update()
-            await self.view.refresh(self._began_s)
+            self.tracker.update()
+            await self.tracker.refresh(self._began_s)
             self._check_access()
 
     def _has_tried_all(self) -> bool:
@@ -158,13 +161,13 @@ def look(cluster: ExternalCluster, password: str, ask: Callable[[Look], Awaitabl
 
     async def observe(events: EventLog) -> T:
         found = Look(cluster, password, events)
-        polling = asyncio.create_task(found.view.monitor.run(found.view.update))
+        polling = asyncio.create_task(found.tracker.run())
         try:
             await found.settle()
             return await ask(found)
         finally:
             polling.cancel()
-            with closing(found.view), suppress(asyncio.CancelledError):
+            with suppress(asyncio.CancelledError):
                 await polling
 
     with closing(EventLog(Path(os.devnull), time.time, time.monotonic)) as events:

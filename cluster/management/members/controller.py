@@ -73,7 +73,7 @@ class Controller:
         self._registry = registry
         self._paths = paths
         self._requests = requests
-        self._retirement = Retirement(supervisor, registry)
+        self.retirement = Retirement(supervisor, registry)
         self.changes = Changes(paths)
         self._inherited = self.changes.by_node
         """The changes of an earlier supervisor that this one has not tried yet."""
@@ -106,7 +106,7 @@ class Controller:
         self._supervisor.nodes.take_members(members)
         for node in self._supervisor.nodes:
             if node.member_id not in members:
-                await self._retirement.retire(node)
+                await self.retirement.retire(node)
 
     async def observe(self, name: str, deadline: Deadline, call_s: float = CALL_S) -> Actual:
         """Ask the leader for the members, and add what the supervisor knows of a node."""
@@ -216,7 +216,7 @@ class Controller:
                     await self._remove(change.old_id, node, deadline)
                     del members[change.old_id]
                 case Step.RETIRE if node is not None:
-                    await self._retirement.retire(node)
+                    await self.retirement.retire(node)
                 case Step.RETIRE:
                     self._registry.remove(name)
                 case Step.JOIN if not joins:

@@ -22,6 +22,7 @@ from conclave.cluster.client.patience import IDLE_MS
 from conclave.cluster.engine.external.engine import ConnectedEngine
 from conclave.cluster.engine.external.evidence import Member
 from conclave.cluster.engine.external.route import POLL_S
+from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.own import Fork
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.ownership import make_folder
@@ -67,11 +68,17 @@ class ConnectedMaintenance:
     """Replaces the usual handlers of these commands."""
 
     def __init__(
-        self, commands: Commands, engine: ConnectedEngine, requests: Requests, fork: Fork
+        self,
+        commands: Commands,
+        engine: ConnectedEngine,
+        tracker: Tracker,
+        requests: Requests,
+        fork: Fork,
     ) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
         self._engine = engine
+        self._tracker = tracker
         self._requests = requests
         self._fork = fork
         self._turns = Turns()
@@ -86,7 +93,7 @@ class ConnectedMaintenance:
         self, name: str, handle: Callable[[Any], Awaitable[Result]], params: api.Params
     ) -> Result:
         async def work() -> Result:
-            await self._engine.view.refresh()
+            await self._tracker.refresh()
             return await handle(params)
 
         return await self._turns.run(name, work)
@@ -202,7 +209,7 @@ class ConnectedMaintenance:
                 await attendant.obeyed()
         except ClusterError as error:
             failure, error.hint = error, WRONG_MEMBER
-            await view.refresh()
+            await self._tracker.refresh()
         if hit := others.down(or_silent=failure is not None):
             failure = failure or ClusterError("it was restarted", hint=WRONG_MEMBER)
             results = await asyncio.gather(*map(self._start_again, hit))

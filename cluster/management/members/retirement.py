@@ -27,7 +27,6 @@ class Retirement:
         self._supervisor = supervisor
         self._registry = registry
         self._leaving: dict[int, asyncio.Task[None]] = {}
-        supervisor.on_removed = self.retire
 
     def retire(self, node: Node) -> asyncio.Task[None]:
         """Stop and unregister a removed node, once."""

@@ -50,7 +50,7 @@ class Sampler:
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._is_etcd = supervisor.config.engine == "etcd"
-        self._is_connected = supervisor.health.remote is not None
+        self._is_connected = supervisor.config.is_connected
         self._machine = Machine()
         self._taken: deque[Timed] = deque(maxlen=SAMPLES_MAX)
         self._ended_s: float = 0.0

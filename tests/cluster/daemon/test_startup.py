@@ -13,7 +13,7 @@ from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.settings.config import ClusterConfig
-from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.node.metrics.status_page import StatusPageReader, create_page
 from tests.support.cluster_status import status_of
@@ -36,7 +36,9 @@ def test_startup_fails_when_no_node_can_be_forked(tmp_path: Path) -> None:
         create_page(str(tmp_path / "page"))
         page = StatusPageReader(str(tmp_path / "page"))
         nodes = [Node(name="n1", member_id=1, endpoint="", page=page)]
-        supervisor = Supervisor(ClusterConfig(nodes=1), nodes, events, fork, probe, lambda _: None)
+        supervisor = Supervisor(
+            ClusterConfig(nodes=1), nodes, events, Hooks(fork=fork, probe=probe)
+        )
         startup = Startup(
             supervisor, ProgressPipe(None), tmp_path.joinpath, time.monotonic(), missing
         )

@@ -16,6 +16,7 @@ from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.node.faults.schema import (
     CLIENTS,
+    DOWN,
     FAULTS_MAX,
     ClockFault,
     DiskFault,
@@ -37,7 +38,9 @@ class Harness:
         self.events = EventLog(directory / "events.jsonl", time.time, lambda: self.clock())
         self.documents: list[FaultSet] = []
         self.counted = Counter[int]()
-        self.faults = ActiveFaults(self.events, self.post, lambda: self.counted)
+        self.faults = ActiveFaults(
+            self.events, self.post, lambda: self.counted, lambda _: None, lambda _: DOWN
+        )
 
     def post(self, document: bytes) -> None:
         self.documents.append(decode_faults(document))
