@@ -143,7 +143,7 @@ differential: .venv/installed
 
 ## drills: Run 24 short drills, and keep those that do not pass [RUNS SEED]
 drills: .venv/installed
-	$(MODULE) conclave.tools.drill.run.gate \
+	$(MODULE) tests.drills \
 		$(if $(RUNS),--runs $(RUNS)) $(if $(SEED),--seed $(SEED))
 
 ## busy-kills: Check that drills report each of 200 elections on busy CPUs [RUNS]
@@ -178,18 +178,18 @@ fuzz: .venv/installed
 ##@ Measure
 .PHONY: bench bench-size bench-commands bench-proxy bench-transparency bench-explore soak
 
-MEASURE = $(MODULE) conclave.tools.bench.interpreter
+MEASURE = $(MODULE) tests.bench.interpreter
 BENCH_HEAVY = $(MEASURE) tests.bench.heavy_requests $(ETCD:%=--etcd %)
 SIZE_OPTIONS = $(ETCD:%=--etcd %) $(BENCHMARK:%=--benchmark %) $(KEYS:%=--keys %)
 BENCH_SIZE = $(MEASURE) tests.bench.whole_store $(SIZE_OPTIONS) && \
 	$(MEASURE) tests.bench.data_size $(SIZE_OPTIONS)
 BENCH_COMMANDS = $(MODULE) tests.bench.commands $(BASELINE:%=--baseline %)
-BENCH_PROXY = $(MEASURE) conclave.tools.bench.proxy $(MINUTES:%=--minutes %)
-BENCH_EXPLORE = $(MEASURE) conclave.tools.bench.explore
+BENCH_PROXY = $(MEASURE) tests.bench.proxy $(MINUTES:%=--minutes %)
+BENCH_EXPLORE = $(MEASURE) tests.bench.explore.one_run
 
 ## bench: Compare with a real etcd, and run most other benchmarks [ETCD KEEP]
 bench: compile
-	$(MEASURE) conclave.tools.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP))
+	$(MEASURE) tests.bench.compare $(ETCD:%=--etcd %) $(if $(KEEP),--keep $(KEEP))
 	$(MEASURE) tests.bench.leader_loss $(ETCD:%=--etcd %)
 	$(BENCH_HEAVY)
 	$(BENCH_SIZE)
@@ -216,15 +216,15 @@ bench-transparency: compile
 ## bench-explore: Measure searches [BASELINE SEARCHES MODES]
 bench-explore: compile
 	$(BENCH_EXPLORE)
-	$(MODULE) tests.bench.searches $(BASELINE:%=--baseline %) \
+	$(MODULE) tests.bench.explore.searches $(BASELINE:%=--baseline %) \
 		$(SEARCHES:%=--search %) $(MODES:%=--mode %)
 	$(MAKE) -C tests/languages controller-runtime
-	$(MODULE) tests.bench.first_pass $(BASELINE:%=--baseline %)
-	$(MODULE) tests.bench.fields $(BASELINE:%=--baseline %)
+	$(MODULE) tests.bench.explore.first_pass $(BASELINE:%=--baseline %)
+	$(MODULE) tests.bench.explore.fields $(BASELINE:%=--baseline %)
 
 ## soak: Check that memory levels off in an hour of light load [MINUTES RATE]
 soak: compile
-	$(MODULE) conclave.tools.bench.endure --soak $(RATE) \
+	$(MODULE) tests.bench.endure --soak $(RATE) \
 		--seconds $$((60 * $(or $(MINUTES),60)))
 
 ##@ Generate

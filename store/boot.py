@@ -35,13 +35,12 @@ from conclave.store.leveldb import LevelDBEngine, describe_failure
 from conclave.store.log import DurableLog, LogImage
 from conclave.store.mark import Mark, MarkFigures
 from conclave.store.medium import FileMedium, Medium
-from conclave.store.memory import MemoryEngine
 from conclave.store.overlay import StateView
 from conclave.store.record import Floor, HardState, Head, Meta, Position
-from conclave.store.rewrite import ImmediateRewriter, ThreadRewriter
+from conclave.store.rewrite import Rewriter, ThreadRewriter
 from conclave.store.room import Room
 from conclave.store.sweep import Sweep
-from conclave.store.writer import SteppedWriter, Writer
+from conclave.store.writer import BatchWriter, Writer
 
 EngineT = TypeVar("EngineT", bound=Engine)
 
@@ -53,17 +52,25 @@ BEGINNING = Position(0, 0)
 
 
 @dataclass(frozen=True, slots=True)
-class Store:
-    """An open, verified store and its parts."""
+class StoreParts:
+    """The parts of an open, verified store on any medium."""
 
-    directory: DataDirectory
     engine: Engine
     mark: Mark
     log: DurableLog
     image: LogImage
     view: StateView
+    writer: BatchWriter
+    rewriter: Rewriter
+
+
+@dataclass(frozen=True, slots=True)
+class Store(StoreParts):
+    """A store in a data directory, with its threads."""
+
     writer: Writer
     rewriter: ThreadRewriter
+    directory: DataDirectory
     room: Room
 
     def close(self) -> None:
@@ -109,9 +116,11 @@ def open_store(
     directory.acquire()
     try:
         first = (
-            None if first_conf is None else _First(first_conf, first_position, first_state, donor)
+            None
+            if first_conf is None
+            else FirstContent(first_conf, first_position, first_state, donor)
         )
-        trusted = _open_verified(FileMedium(directory), cluster_id, member_id, config, first)
+        trusted = open_verified(FileMedium(directory), cluster_id, member_id, config, first)
     except BaseException:
         directory.release()
         raise
@@ -122,48 +131,11 @@ def open_store(
     writer = Writer(trusted.committer(), BatchValidator(image, config), config, end)
     view = StateView(engine, image.generation)
     rewriter = ThreadRewriter(engine, end)
-    return Store(directory, engine, mark, log, image, view, writer, rewriter, engine.room)
+    return Store(engine, mark, log, image, view, writer, rewriter, directory, engine.room)
 
 
 @dataclass(frozen=True, slots=True)
-class MemoryStore:
-    """The parts of a store in memory, for tests and the simulator. The caller steps the writer."""
-
-    engine: MemoryEngine
-    mark: Mark
-    log: DurableLog
-    image: LogImage
-    view: StateView
-    writer: SteppedWriter
-    rewriter: ImmediateRewriter
-
-
-def open_memory_store(
-    engine: MemoryEngine,
-    cluster_id: int,
-    member_id: int,
-    config: StoreConfig,
-    *,
-    first_conf: bytes = b"",
-    first_position: Position = BEGINNING,
-    donor: Donor[MemoryEngine] | None = None,
-) -> MemoryStore:
-    """Open the content of `engine`, or create it. Opening it again simulates a restart.
-
-    Raises:
-        Quarantined: the data cannot be trusted, by the rules for a data directory.
-    """
-    first = _First(first_conf, first_position, None, donor)
-    trusted = _open_verified(engine, cluster_id, member_id, config, first)
-    image = trusted.image
-    writer = SteppedWriter(trusted.committer(), BatchValidator(image, config))
-    view = StateView(engine, image.generation)
-    rewriter = ImmediateRewriter(engine)
-    return MemoryStore(engine, trusted.mark, trusted.log, image, view, writer, rewriter)
-
-
-@dataclass(frozen=True, slots=True)
-class _First(Generic[EngineT]):
+class FirstContent(Generic[EngineT]):
     """The content of a store at its first start. See `open_store`."""
 
     conf: bytes
@@ -173,7 +145,7 @@ class _First(Generic[EngineT]):
 
 
 @dataclass(frozen=True, slots=True)
-class _Verified(Generic[EngineT]):
+class Verified(Generic[EngineT]):
     """An open database that has passed all checks."""
 
     engine: EngineT
@@ -187,13 +159,13 @@ class _Verified(Generic[EngineT]):
         return Committer(self.engine, self.mark, self.image, self.sweep)
 
 
-def _open_verified(
+def open_verified(
     medium: Medium[EngineT],
     cluster_id: int,
     member_id: int,
     config: StoreConfig,
-    first: _First[EngineT] | None,
-) -> _Verified[EngineT]:
+    first: FirstContent[EngineT] | None,
+) -> Verified[EngineT]:
     """Open or create the database on the medium, and verify it. See `open_store` for the errors."""
     mark = _open_mark(medium, member_id, may_create=first is not None)
     engine = _open_engine(medium, mark, cluster_id, member_id, config, first)
@@ -210,7 +182,7 @@ def _open_verified(
     except BaseException:
         engine.close()
         raise
-    return _Verified(engine, mark, log, image, sweep)
+    return Verified(engine, mark, log, image, sweep)
 
 
 def _raise_format(engine: Engine, meta: Meta) -> None:
@@ -255,7 +227,7 @@ def _open_engine(
     cluster_id: int,
     member_id: int,
     config: StoreConfig,
-    first: _First[EngineT] | None,
+    first: FirstContent[EngineT] | None,
 ) -> EngineT:
     """Open the database, or create it while the mark is at 0: nothing was acknowledged by then, so
     the remains of an interrupted start may be replaced."""

@@ -4,7 +4,7 @@ Keys sort as unsigned bytes, and ranges are half-open. An engine offers reads, a
 and consistent snapshots. There are no unsynced writes: a later synced write would not cover them if
 LevelDB has changed to a new log file in between.
 
-`store.leveldb` implements it on disk, `store.memory` for tests and the simulator.
+`store.leveldb` implements it on disk, and `tests.support.memory.engine` in memory.
 `tests/store/test_engine.py` tests both.
 
 Threads: one thread writes, any thread reads. Call `close` after all of them have finished.

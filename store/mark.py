@@ -75,7 +75,7 @@ class Mark:
     def create(cls, path: Path, uuid: bytes, member_id: int) -> "Mark":
         """Write and sync a mark with sequence 0. Replaces an existing one."""
         fresh = path.with_name(path.name + ".new")
-        fresh.write_bytes(_blank(uuid, member_id))
+        fresh.write_bytes(blank_slots(uuid, member_id))
         sync_path(fresh)
         fresh.rename(path)
         sync_path(path.parent)
@@ -122,24 +122,7 @@ class Mark:
         return _decode(bytes(self._slots[start : start + _SLOT.size + _CRC.size]))
 
 
-class MemoryMark(Mark):
-    """A mark in a buffer, which the caller keeps across simulated restarts."""
-
-    def __init__(self, slots: bytearray) -> None:
-        """Use a buffer from `blank`.
-
-        Raises:
-            Damaged: no slot is intact.
-        """
-        self._load_slots(slots, "the mark")
-
-    @staticmethod
-    def blank(uuid: bytes, member_id: int) -> bytearray:
-        """The slots of a mark with sequence 0."""
-        return bytearray(_blank(uuid, member_id))
-
-
-def _blank(uuid: bytes, member_id: int) -> bytes:
+def blank_slots(uuid: bytes, member_id: int) -> bytes:
     return _encode(MarkFigures(uuid, member_id, 0, 0, 0, 0, 0)).ljust(_FILE_BYTES, b"\0")
 
 

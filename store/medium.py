@@ -3,7 +3,7 @@
 The *mark* is a small file beside the database with the number of the last synced batch. A database
 that is behind its mark has lost writes.
 
-`FileMedium` is a LevelDB directory and a mark file. `store.memory.MemoryEngine` has both in memory.
+`FileMedium` is a LevelDB directory and a mark file. The simulator keeps both in memory.
 `store.boot` applies the same checks to both.
 """
 

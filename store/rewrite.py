@@ -51,7 +51,7 @@ class ThreadRewriter:
     def begin(self, ranges: Ranges = (), clean: Ranges = (), *, thorough: bool = True) -> Shortage:
         check(not self.busy, "a rewrite is already running")
         shortage: Shortage = []
-        work = partial(_rewrite, self._engine, ranges, clean, thorough=thorough)
+        work = partial(rewrite, self._engine, ranges, clean, thorough=thorough)
         self._thread = threading.Thread(
             target=self._run, args=(work, shortage), name="store-rewriter", daemon=True
         )
@@ -65,19 +65,7 @@ class ThreadRewriter:
             self._die(error)
 
 
-class ImmediateRewriter:
-    """Runs a rewrite within `begin`, for tests and the simulator."""
-
-    busy = False
-
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
-
-    def begin(self, ranges: Ranges = (), clean: Ranges = (), *, thorough: bool = True) -> Shortage:
-        return _rewrite(self._engine, ranges, clean, thorough=thorough)
-
-
-def _rewrite(engine: Engine, ranges: Ranges, clean: Ranges, *, thorough: bool) -> Shortage:
+def rewrite(engine: Engine, ranges: Ranges, clean: Ranges, *, thorough: bool) -> Shortage:
     try:
         for lo, hi in ranges:
             engine.compact(lo, hi)

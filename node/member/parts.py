@@ -51,7 +51,7 @@ from conclave.node.storage.size import DatabaseSize
 from conclave.node.storage.snapshots import Snapshots
 from conclave.node.storage.spool import Spool
 from conclave.node.watch import WatchHub
-from conclave.store.boot import MemoryStore, Store
+from conclave.store.boot import StoreParts
 from conclave.store.installer import Installer
 from conclave.transport.mesh.mesh import Channel, MeshPort
 
@@ -70,7 +70,7 @@ class Parts:
     def __init__(
         self,
         config: NodeConfig,
-        store: Store | MemoryStore,
+        store: StoreParts,
         mesh: MeshPort,
         links: LinkMeter,
         reporter: Reporter,

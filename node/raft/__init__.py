@@ -27,7 +27,7 @@ from conclave.node.raft.ready import (
     Role,
     SoftState,
 )
-from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM, MemoryStorage, Storage
+from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM, Storage
 
 __all__ = [
     "FOUNDING_INDEX",
@@ -40,7 +40,6 @@ __all__ = [
     "Entry",
     "EntryKind",
     "HardState",
-    "MemoryStorage",
     "Message",
     "Note",
     "NoteKind",

@@ -19,12 +19,12 @@ from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPSConnection
 from pathlib import Path
 
-from conclave.tools.bench.compare import paired_row, rendered
-from conclave.tools.bench.etcd import free_ports, newest_etcd
-from conclave.tools.bench.side import ConclaveSide, EtcdSide, Side
 from conclave.tools.kube.control_plane.arguments import arguments_of
 from conclave.tools.kube.control_plane.files import ADMIN, PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER
+from tests.bench.compare import paired_row, rendered
+from tests.bench.parts.side import ConclaveSide, EtcdSide, Side
+from tests.support.etcd_cluster import free_ports, newest_etcd
 from tests.support.kube_client import KubeClient
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"

@@ -24,12 +24,12 @@ import psutil
 
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
-from conclave.tools.bench.compare import paired_row, rendered
-from conclave.tools.bench.etcd import newest_etcd
-from conclave.tools.bench.scattered import load_scattered
-from conclave.tools.bench.side import ConclaveSide, EtcdSide
+from tests.bench.compare import paired_row, rendered
 from tests.bench.heavy_requests import status_of
 from tests.bench.load_generators import Load, run_benchmark, run_own
+from tests.bench.parts.scattered import load_scattered
+from tests.bench.parts.side import ConclaveSide, EtcdSide
+from tests.support.etcd_cluster import newest_etcd
 
 VALUE_BYTES = 256
 COMMAND_S = 1_800

@@ -22,10 +22,10 @@ import uvloop
 
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
-from conclave.tools.bench.compare import Row, paired_row, rendered
-from conclave.tools.bench.etcd import newest_etcd
-from conclave.tools.bench.side import ConclaveSide, EtcdSide, Side
+from tests.bench.compare import Row, paired_row, rendered
+from tests.bench.parts.side import ConclaveSide, EtcdSide, Side
 from tests.stalls.client import KV, Client, LoadFailed, Watchers
+from tests.support.etcd_cluster import newest_etcd
 from tests.support.large_requests import field, nested_txn
 
 SCHEMA: Final = "conclave/heavy-requests.v1"
@@ -134,7 +134,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--only", default="", help="run only loads whose title has this prefix")
     parser.add_argument(
-        "--etcd", action="append", default=[], help="etcd binary, as in tools.bench.compare"
+        "--etcd", action="append", default=[], help="etcd binary, as in tests.bench.compare"
     )
     parser.add_argument("--json", action="store_true")
     chosen = parser.parse_args(arguments)

@@ -17,8 +17,8 @@ from contextlib import ExitStack
 from statistics import median, quantiles
 from typing import Final
 
-from conclave.tools.bench.etcd import newest_etcd
-from conclave.tools.bench.side import NODES, ConclaveSide, EtcdSide, Side
+from tests.bench.parts.side import NODES, ConclaveSide, EtcdSide, Side
+from tests.support.etcd_cluster import newest_etcd
 
 SCHEMA: Final = "conclave/leader-loss.v1"
 FAST: Final = "conclave, fast"
@@ -65,7 +65,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--kills", type=int, default=20, help="number of leader kills per cluster")
     parser.add_argument("--nodes", type=int, default=NODES, help="number of members per cluster")
     parser.add_argument(
-        "--etcd", action="append", default=[], help="etcd binary, as in tools.bench.compare"
+        "--etcd", action="append", default=[], help="etcd binary, as in tests.bench.compare"
     )
     parser.add_argument("--json", action="store_true")
     chosen = parser.parse_args(arguments)

@@ -17,10 +17,10 @@ from functools import partial
 from statistics import median
 from typing import NamedTuple
 
-from conclave.tools.bench.etcd import newest_etcd
 from conclave.tools.bench.load import measure
 from conclave.tools.bench.plan import Plan, Workload
-from conclave.tools.bench.side import ConclaveSide, EtcdSide, Side
+from tests.bench.parts.side import ConclaveSide, EtcdSide, Side
+from tests.support.etcd_cluster import newest_etcd
 
 COMMANDS: dict[Workload, list[str]] = {
     "range": ["range", "absent"],

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.bench.etcd import EtcdCluster
+from tests.support.etcd_cluster import EtcdCluster
 from tests.support.judged_server import JudgedServer
 from tests.support.live_cluster import LiveCluster, running_cluster
 

@@ -9,8 +9,8 @@ import psutil
 import pytest
 
 from conclave.node.proto import kv, rpc
-from conclave.tools.bench.crowd import Crowd
 from conclave.transport.grpc import ClientEvent, MessageReceived
+from tests.bench.crowd import Crowd
 from tests.support.burst import put_all
 from tests.support.live_cluster import LiveCluster
 from tests.support.raw_client import RawClient

@@ -18,7 +18,6 @@ from urllib.error import HTTPError
 import pytest
 
 from conclave.node.client.etcd_client import ClientError, EtcdClient
-from conclave.tools.bench.etcd import free_ports
 from conclave.tools.etcd.program import run
 from conclave.tools.image import etcdctl as image_etcdctl
 from tests.support.certificates import ServerCertificates
@@ -33,6 +32,7 @@ from tests.support.dropin import (
     get,
     put,
 )
+from tests.support.etcd_cluster import free_ports
 from tests.support.etcdctl import Etcdctl
 from tests.support.polling import until
 

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from conclave.node.proto import rpc
-from conclave.tools.bench.etcd import free_ports
 from tests.support.dropin import (
     ETCD,
     TERMINATED,
@@ -21,6 +20,7 @@ from tests.support.dropin import (
     put,
     written,
 )
+from tests.support.etcd_cluster import free_ports
 from tests.support.polling import until
 
 BIG = 3 << 20

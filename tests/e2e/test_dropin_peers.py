@@ -13,11 +13,11 @@ import psutil
 import pytest
 
 from conclave.node.proto import rpc
-from conclave.tools.bench.etcd import free_ports
 from conclave.transport.mesh.mesh import MEMBER_LIST_QUERY
 from conclave.transport.mesh.zeromq import ask
 from tests.support.certificates import ServerCertificates
 from tests.support.dropin import TERMINATED, Fixture, Seat, Started, Trio, get, written
+from tests.support.etcd_cluster import free_ports
 from tests.support.installation import Installation, package_at
 from tests.support.other_host import ONLY_ROOT, OtherHost, own_network
 from tests.support.polling import until

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
 from conclave.node.storage.restore import seed
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -19,6 +18,7 @@ from tests.support.etcd_process import EtcdProcess, running_etcd
 from tests.support.etcdctl import Etcdctl
 from tests.support.etcdutl import etcdutl
 from tests.support.machine import answered
+from tests.support.memory.view import MemoryView
 
 pytestmark = pytest.mark.e2e
 

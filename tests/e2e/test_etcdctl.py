@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from conclave.tools.bench.etcd import EtcdCluster
+from tests.support.etcd_cluster import EtcdCluster
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
 from tests.support.tour import assert_reads_as_on_etcd, take_tour

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from conclave.tools.bench.etcd import EtcdCluster
+from tests.support.etcd_cluster import EtcdCluster
 from tests.support.live_cluster import LiveCluster
 from tests.support.tour import Recording, assert_reads_as_on_etcd
 

@@ -16,8 +16,8 @@ import pytest
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from conclave.store.directory import DataDirectory
-from conclave.tools.bench.etcd import EtcdCluster
 from conclave.tools.cli.framework.exit import Exit
+from tests.support.etcd_cluster import EtcdCluster
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
 from tests.support.ports import free_block

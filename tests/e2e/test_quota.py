@@ -16,8 +16,8 @@ import pytest
 
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
-from conclave.tools.bench.etcd import EtcdCluster
 from tests.e2e.conftest import ENGINES
+from tests.support.etcd_cluster import EtcdCluster
 from tests.support.etcdctl import Etcdctl
 from tests.support.live_cluster import LiveCluster
 

@@ -20,9 +20,9 @@ from conclave.store.bolt import BoltReader, BoltWriter
 from conclave.store.errors import Damaged, FormatTooNew
 from conclave.store.log import DurableLog, HardState, Meta, Position
 from conclave.store.mark import Mark
-from conclave.store.memory import MemoryEngine
 from conclave.store.record import Floor, Head
 from tests.fuzz.target import Tape, Target, block
+from tests.support.memory.engine import MemoryEngine
 from tests.support.store_parts import entry_value
 
 GUARD = 1

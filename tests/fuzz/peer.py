@@ -30,15 +30,7 @@ from conclave.node.metrics.status_page import (
 )
 from conclave.node.peers.messages import Call, LeaseAsk, LeaseReply, Parcel, Peers
 from conclave.node.peers.state_digest import StateDigest
-from conclave.node.raft import (
-    ConfState,
-    Core,
-    Entry,
-    EntryKind,
-    MemoryStorage,
-    RaftConfig,
-    SnapshotMeta,
-)
+from conclave.node.raft import ConfState, Core, Entry, EntryKind, RaftConfig, SnapshotMeta
 from conclave.node.raft.message import (
     Append,
     AppendReply,
@@ -57,10 +49,8 @@ from conclave.node.raft.message import (
     VoteReply,
 )
 from conclave.node.storage.snapshots import WINDOW, Chunk, ChunkReply, Snapshots, checksum_of
-from conclave.store.boot import open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.installer import Installer
-from conclave.store.memory import MemoryEngine
 from conclave.transport.mesh.frame import (
     HEADER_BYTES,
     Channel,
@@ -73,6 +63,9 @@ from conclave.transport.mesh.mesh import STRANGERS_MAX, Mesh, MeshConfig, Receiv
 from conclave.transport.shared_memory.ring import SLOTS, Descriptors, RingReader, RingWriter
 from tests.fuzz.disk import scratch
 from tests.fuzz.target import Tape, Target, block
+from tests.support.memory.engine import MemoryEngine
+from tests.support.memory.raft_storage import MemoryStorage
+from tests.support.memory.store import open_memory_store
 from tests.support.mesh_frame import encode
 from tests.support.store_parts import appended
 

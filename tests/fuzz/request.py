@@ -44,13 +44,13 @@ from conclave.node.machine.validate import (
     classify,
     is_read_only,
 )
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
 from conclave.transport.grpc import CallEnded, GrpcClient, UnaryReply
 from tests.fuzz.peer import steps
 from tests.fuzz.supervisor import Recorder, run
 from tests.fuzz.target import Tape, Target, block
 from tests.support.api_member import ApiMember
+from tests.support.memory.view import MemoryView
 
 OPERATIONS_MAX = 128
 TURNS = 12

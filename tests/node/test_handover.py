@@ -18,8 +18,8 @@ from conclave.node.machine.errors import LeaderFailed, Refusal, Timeout
 from conclave.node.proto import kv, rpc
 from conclave.node.raft.ready import Role
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Packet
 from tests.support.member_cluster import TICKS, Call, MemberCluster, Node, Put
+from tests.support.memory.mesh import Packet
 
 ELECTION_SECONDS = 2 * TICKS.election * TICKS.tick_ms / 1000
 """The longest election timeout."""

@@ -11,7 +11,7 @@ from typing import NoReturn
 
 from conclave.store import record
 from conclave.store.engine import Operation
-from conclave.store.memory import MemoryEngineFailed, MemorySnapshot
+from tests.support.memory.engine import MemoryEngineFailed, MemorySnapshot
 
 STAGES = ("before_write", "before_sync", "before_mark", "in_mark", "before_send")
 KINDS = ("chunk", "flip", "sweep", "floor", "conf", "applied", "entries")

@@ -16,15 +16,14 @@ from typing import TYPE_CHECKING
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.raft.message import Entry
 from conclave.node.storage.first_copy import donor_for
-from conclave.store.boot import MemoryStore
 from conclave.store.donor import Donor
 from conclave.store.errors import DiskFailed, Quarantined
-from conclave.store.writer import SteppedWriter
 from tests.simulator.churn import add, ask
 from tests.simulator.disk_fault import STAGES, Fault, MachineDied
 from tests.simulator.observer import Observer, fail
 from tests.simulator.simulated_disk import SimulatedDisk
 from tests.support.member_cluster import Node
+from tests.support.memory.store import MemoryStore, SteppedWriter
 
 if TYPE_CHECKING:
     from tests.simulator.world import World

@@ -16,9 +16,9 @@ import msgspec
 
 from conclave.node.peers.messages import Parcel
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import MemoryNetwork, Packet
 from tests.simulator.plan import Weather
 from tests.simulator.trace import Trace
+from tests.support.memory.mesh import MemoryNetwork, Packet
 
 CALM = Weather()
 TOLD = 0.5

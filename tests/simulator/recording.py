@@ -16,11 +16,11 @@ from conclave.node.raft.errors import LogError
 from conclave.node.raft.ready import Role
 from conclave.tools.drill.report.replay import Message, NodeState, Replay, Step, encode
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Packet
 from tests.simulator.network import describe_message
 from tests.simulator.observer import Observer
 from tests.simulator.world import World
 from tests.support.member_cluster import Node
+from tests.support.memory.mesh import Packet
 
 ENTRIES_SHOWN = 12
 STEPS_MAX = 100_000

@@ -31,8 +31,7 @@ from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation
 from conclave.store.errors import Damaged, DiskFailed
-from conclave.store.mark import Mark, MarkFigures, MemoryMark
-from conclave.store.memory import MemoryEngine, MemoryEngineFailed, MemorySnapshot
+from conclave.store.mark import Mark, MarkFigures
 from tests.simulator.disk_fault import (
     CRASH_MARKS,
     KINDS,
@@ -44,6 +43,7 @@ from tests.simulator.disk_fault import (
     kinds_of,
     readable,
 )
+from tests.support.memory.engine import MemoryEngine, MemoryEngineFailed, MemoryMark, MemorySnapshot
 
 WRITES_REMEMBERED = 32
 """Number of writes that can be undone."""

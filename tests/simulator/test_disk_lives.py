@@ -10,12 +10,12 @@ from random import Random
 
 import pytest
 
-from conclave.store.boot import MemoryStore, open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.errors import DiskFailed, Quarantined
 from tests.simulator.disk_fault import KINDS, STAGES, Fault, MachineDied
 from tests.simulator.simulated_disk import SimulatedDisk
 from tests.store.crash.script import Content, Performer, content_of, script
+from tests.support.memory.store import MemoryStore, open_memory_store
 from tests.support.store_parts import CLUSTER, CONF, MEMBER
 
 CONFIG = StoreConfig(sweep_records=3, tail_bytes_max=100_000)

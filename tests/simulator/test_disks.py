@@ -7,14 +7,14 @@ from random import Random
 import pytest
 
 from conclave.store import record
-from conclave.store.boot import MemoryStore, open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.errors import DiskFailed, Quarantined
 from conclave.store.installer import Installer
 from conclave.store.log import Batch, HardState, LogEntry, Position
-from conclave.store.mark import MemoryMark
 from tests.simulator.disk_fault import Fault, MachineDied, WriteFailed
 from tests.simulator.simulated_disk import SimulatedDisk
+from tests.support.memory.engine import MemoryMark
+from tests.support.memory.store import MemoryStore, open_memory_store
 
 CONFIG = StoreConfig(sweep_records=3, tail_bytes_max=100_000)
 

@@ -18,7 +18,6 @@ from random import Random
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.quorum import majority
 from conclave.node.storage.disk import decode_conf
-from conclave.store.boot import MemoryStore
 from conclave.store.errors import DiskFailed, Quarantined
 from tests.simulator.calm import Calm
 from tests.simulator.churn import confs_of, update_members
@@ -30,6 +29,7 @@ from tests.simulator.observer import Observer, SimulationFailed, fail
 from tests.simulator.plan import PACE, Plan
 from tests.simulator.trace import Trace
 from tests.support.member_cluster import MemberCluster, Node
+from tests.support.memory.store import MemoryStore
 
 __all__ = ["Observer", "SimulationFailed", "World", "fail"]
 

@@ -4,12 +4,12 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.store import record
-from conclave.store.boot import MemoryStore, open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation
 from conclave.store.errors import InvariantViolated, QueueFull
 from conclave.store.log import Batch, HardState, Position
-from conclave.store.memory import MemoryEngine
+from tests.support.memory.engine import MemoryEngine
+from tests.support.memory.store import MemoryStore, open_memory_store
 from tests.support.store_parts import MEMBER, appended, entries
 
 

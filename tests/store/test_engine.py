@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Engine, Operation
 from conclave.store.leveldb import LevelDBEngine, pause_after
-from conclave.store.memory import MemoryEngine, MemoryEngineFailed
+from tests.support.memory.engine import MemoryEngine, MemoryEngineFailed
 from tests.support.small_disk import leave_free, run_on_small_disk
 
 

@@ -4,12 +4,12 @@ state."""
 import pytest
 
 from conclave.store import record
-from conclave.store.boot import MemoryStore, open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.errors import InvariantViolated
 from conclave.store.installer import Installer
 from conclave.store.log import Batch, HardState, Position
-from conclave.store.memory import MemoryEngine
+from tests.support.memory.engine import MemoryEngine
+from tests.support.memory.store import MemoryStore, open_memory_store
 from tests.support.store_parts import MEMBER, appended, entries
 
 OLD = {b"key %02d" % number: b"old" for number in range(30)}

@@ -5,13 +5,13 @@ from collections.abc import Callable
 import pytest
 
 from conclave.store import record
-from conclave.store.boot import MemoryStore, open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation
 from conclave.store.errors import Damaged
 from conclave.store.log import Batch, DurableLog, HardState, Position
-from conclave.store.memory import MemoryEngine
 from conclave.store.record import Floor, Head
+from tests.support.memory.engine import MemoryEngine
+from tests.support.memory.store import MemoryStore, open_memory_store
 from tests.support.store_parts import appended, entries, entry_value
 
 SIZE = len(entries(1, 2)[0].data)

@@ -8,14 +8,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from conclave.store.boot import MemoryStore, open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Engine, Operation
 from conclave.store.errors import InvariantViolated
 from conclave.store.leveldb import LevelDBEngine
 from conclave.store.log import Batch, HardState, Position
-from conclave.store.memory import MemoryEngine
 from conclave.store.overlay import SCAN_KEYS, StateView
+from tests.support.memory.engine import MemoryEngine
+from tests.support.memory.store import MemoryStore, open_memory_store
 from tests.support.store_parts import MEMBER, appended, entries
 
 

@@ -17,11 +17,12 @@ from conclave.store.engine import Engine
 from conclave.store.errors import InvariantViolated, StillRead
 from conclave.store.leveldb import LevelDBEngine
 from conclave.store.log import Batch
-from conclave.store.memory import MemoryEngine, MemoryEngineFailed
 from conclave.store.record import HardState
-from conclave.store.rewrite import EVERYTHING, ImmediateRewriter, ThreadRewriter
+from conclave.store.rewrite import EVERYTHING, ThreadRewriter
 from conclave.store.room import NoRoom
 from conclave.store.space import free_bytes
+from tests.support.memory.engine import MemoryEngine, MemoryEngineFailed
+from tests.support.memory.store import ImmediateRewriter
 from tests.support.small_disk import leave_free, run_on_small_disk
 
 DEADLINE_S = 60.0

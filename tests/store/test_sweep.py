@@ -3,9 +3,9 @@
 from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation
-from conclave.store.memory import MemoryEngine
 from conclave.store.record import Floor, Position
 from conclave.store.sweep import Sweep
+from tests.support.memory.engine import MemoryEngine
 
 
 def engine_with(entries: range, generations: dict[int, int]) -> MemoryEngine:

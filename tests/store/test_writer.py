@@ -10,16 +10,17 @@ from pathlib import Path
 import pytest
 
 from conclave.store import record
-from conclave.store.boot import first_records, open_memory_store
+from conclave.store.boot import first_records
 from conclave.store.commit import BatchValidator, Committer
 from conclave.store.config import StoreConfig
 from conclave.store.engine import Operation
 from conclave.store.errors import InvariantViolated
 from conclave.store.log import Batch, DurableLog, Position
-from conclave.store.memory import MemoryEngine
 from conclave.store.record import Floor, Meta
 from conclave.store.sweep import Sweep
 from conclave.store.writer import Writer
+from tests.support.memory.engine import MemoryEngine
+from tests.support.memory.store import open_memory_store
 from tests.support.store_parts import (
     CLUSTER,
     CONF,

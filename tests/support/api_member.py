@@ -33,7 +33,6 @@ from conclave.node.machine.envelope import RequestKind, unpack
 from conclave.node.machine.errors import BadLeaderTransferee, NoLeader
 from conclave.node.machine.export import Origin
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.view import MemoryView
 from conclave.node.metrics.status import (
     Alarm,
     Durations,
@@ -53,6 +52,7 @@ from conclave.node.storage.spool import Spool
 from conclave.node.watch import WatchHub
 from conclave.transport.tcp_socket import bind_shared
 from conclave.transport.tls import ServerFiles
+from tests.support.memory.view import MemoryView
 
 T = TypeVar("T")
 

@@ -8,11 +8,11 @@ from conclave.node.corruption.running_digest import RunningDigest
 from conclave.node.machine.answer import Event, Operation
 from conclave.node.machine.envelope import RequestKind, pack
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.view import MemoryView
 from conclave.node.member.applier import Applier
 from conclave.node.proto import rpc
 from conclave.node.raft.message import ConfChange, ConfState, Entry, EntryKind
 from tests.support.member_cluster import MemberCluster
+from tests.support.memory.view import MemoryView
 
 
 class Bench:

@@ -28,12 +28,13 @@ from conclave.node.raft.message import ConfState
 from conclave.node.raft.ready import Role
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
 from conclave.node.storage.disk import encode_conf
-from conclave.store.boot import BEGINNING, MemoryStore, open_memory_store
+from conclave.store.boot import BEGINNING
 from conclave.store.record import Position
-from conclave.transport.mesh.memory import MemoryMesh
 from conclave.transport.mesh.mesh import MeshConfig
 from tests.support.calls import Call, Outcome, Put, Watching
 from tests.support.journal import Journal, RoundTripRecord
+from tests.support.memory.mesh import MemoryMesh
+from tests.support.memory.store import MemoryStore, open_memory_store
 
 if TYPE_CHECKING:
     from tests.support.member_cluster import MemberCluster

@@ -13,7 +13,7 @@ from typing import Any
 
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
-from conclave.tools.bench.etcd import free_ports
+from tests.support.etcd_cluster import free_ports
 from tests.support.etcd_process import BINARY
 from tests.support.etcdctl import Etcdctl
 from tests.support.polling import until

@@ -13,7 +13,7 @@ import grpc  # type: ignore[import-untyped]
 from google.protobuf.message import Message
 
 from conclave.node.proto import rpc
-from conclave.tools.bench.etcd import EtcdCluster
+from tests.support.etcd_cluster import EtcdCluster
 from tests.support.polling import until
 
 M = TypeVar("M", bound=Message)

@@ -8,7 +8,7 @@ from time import sleep
 
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
-from conclave.tools.bench.etcd import EtcdCluster
+from tests.support.etcd_cluster import EtcdCluster
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
 from tests.support.polling import pauses
 

@@ -10,8 +10,8 @@ from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.moment import Reading
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
+from tests.support.memory.view import MemoryView
 
 
 class Replica:

@@ -19,13 +19,13 @@ from collections.abc import Callable, Iterator
 from conclave.node.config import Limits, MemberSpec, NodeConfig, Ticks
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.ready import Role
-from conclave.store.boot import MemoryStore
 from conclave.store.config import StoreConfig
-from conclave.store.memory import MemoryEngine
-from conclave.transport.mesh.memory import MemoryNetwork
 from tests.support.calls import Call, Outcome, Put, Watching
 from tests.support.cluster_node import CLUSTER_ID, Life, Node
 from tests.support.journal import Journal, RoundTripRecord
+from tests.support.memory.engine import MemoryEngine
+from tests.support.memory.mesh import MemoryNetwork
+from tests.support.memory.store import MemoryStore
 
 __all__ = [
     "CLUSTER_ID",

@@ -12,11 +12,9 @@ from typing import Protocol
 
 import pytest
 
-from conclave.tools.bench.etcd import free_ports
 from conclave.transport.claim import Claimed
 from conclave.transport.errors import InvariantViolated
 from conclave.transport.mesh.fault_mesh import FaultMesh
-from conclave.transport.mesh.memory import MemoryNetwork
 from conclave.transport.mesh.mesh import (
     FRAME_BYTES_MAX,
     Channel,
@@ -28,7 +26,9 @@ from conclave.transport.mesh.mesh import (
 )
 from conclave.transport.mesh.route import TcpRoutes, socket_target
 from conclave.transport.mesh.zeromq import Bound
+from tests.support.etcd_cluster import free_ports
 from tests.support.impairment import impaired
+from tests.support.memory.mesh import MemoryNetwork
 from tests.support.mesh_member import DEADLINE_S, receive_until
 
 CLUSTER = 7

@@ -1,1 +1,1 @@
-"""Load generators, and comparisons of conclave with a real etcd."""
+"""The load generator of `conclave bench`."""

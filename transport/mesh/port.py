@@ -2,8 +2,8 @@
 
 An *incarnation* is one process of a member, identified by a random number.
 
-`transport.mesh.mesh` implements it over sockets and shared memory, `transport.mesh.memory` within
-one process. `transport.mesh.fault_mesh` wraps either to inject faults.
+`transport.mesh.mesh` implements it over sockets and shared memory, and the simulator within one
+process. `transport.mesh.fault_mesh` wraps either to inject faults.
 """
 
 from __future__ import annotations

@@ -15,9 +15,9 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded
 from conclave.cluster.resources.ports import reserve
 from conclave.cluster.resources.served_nodes import ServedNodes
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity, load, save
-from conclave.tools.bench.etcd import free_ports
 from tests.cluster.resources.test_ports import HOST
 from tests.support.cluster_daemon import Daemon
+from tests.support.etcd_cluster import free_ports
 
 
 @pytest.mark.e2e

@@ -22,8 +22,8 @@ from conclave.cluster.resources.ports import (
     reserve_block,
 )
 from conclave.cluster.settings.config import ANY_PORTS
-from conclave.tools.bench.etcd import free_ports
 from conclave.transport.tcp_socket import bind_shared
+from tests.support.etcd_cluster import free_ports
 
 HOST = "127.0.0.1"
 

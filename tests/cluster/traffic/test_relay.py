@@ -14,7 +14,6 @@ import pytest
 
 from conclave.cluster.traffic.relay import Relay, Route, encode_routes
 from conclave.node.faults.schema import CLIENTS, LinkFault, encode_faults
-from conclave.tools.bench.etcd import free_ports
 from conclave.transport.local_socket import is_listening
 from conclave.transport.mesh.fault import Impairment
 from conclave.transport.shared_memory.document import (
@@ -22,6 +21,7 @@ from conclave.transport.shared_memory.document import (
     DocumentWriter,
     create_document,
 )
+from tests.support.etcd_cluster import free_ports
 
 DIALLER, MEMBER = 0xA, 0xB
 HEAD = f"GET /raft/stream HTTP/1.1\r\nX-Server-From: {DIALLER:x}\r\n\r\n".encode()

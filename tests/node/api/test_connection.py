@@ -17,13 +17,14 @@ from conclave.node.config import Limits
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.errors import Refusal
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.view import MemoryView, View
+from conclave.node.machine.view import View
 from conclave.node.proto import rpc
 from conclave.transport.grpc import CallEnded, ClientEvent, Status, UnaryReply
 from conclave.transport.http2.limits import Limits as Http2Limits
 from tests.support.api_client import ApiClient
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.certificates import ServerCertificates
+from tests.support.memory.view import MemoryView
 from tests.support.raw_client import RawClient
 
 RANGE = "/etcdserverpb.KV/Range"

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.bench.etcd import free_ports
 from conclave.transport.tls import ClientFiles, ServerFiles
 from conclave.transport.tls.context import client_context
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.certificates import ServerCertificates
+from tests.support.etcd_cluster import free_ports
 from tests.support.etcd_process import BINARY, START_SECONDS_MAX
 from tests.support.polling import until
 

@@ -12,8 +12,8 @@ import pytest
 
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.node.proto import rpc
-from conclave.tools.bench.etcd import EtcdCluster
 from conclave.transport.grpc import Status
+from tests.support.etcd_cluster import EtcdCluster
 
 FAST = ("--unsafe-no-fsync", "--heartbeat-interval=20", "--election-timeout=200")
 

@@ -23,8 +23,8 @@ from conclave.store import memory, record
 from conclave.store.engine import Operation
 from conclave.store.installer import Installer
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Packet
 from tests.support.member_cluster import MemberCluster, Node
+from tests.support.memory.mesh import Packet
 
 RARELY = Limits(corrupt_check_time_ms=3_600_000)
 OFTEN = Limits(corrupt_check_time_ms=1_000)

@@ -11,9 +11,9 @@ from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.record import INLINE_BYTES_MAX, NEAR_STEP
 from conclave.node.machine.steps import STEP_BYTES, STEP_KEYS
-from conclave.node.machine.view import MemoryView
 from conclave.node.machine.wire import field
 from conclave.node.proto import rpc
+from tests.support.memory.view import MemoryView
 
 UNUSED_BRANCH = rpc.TxnRequest(failure=[{"request_range": {"key": b"k"}}]).SerializeToString()
 

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from conclave.node.machine.change import Change
 from conclave.node.machine.keyspace import Keyspace
-from conclave.node.machine.view import MemoryView
+from tests.support.memory.view import MemoryView
 
 keys = st.binary(max_size=2)
 records = st.dictionaries(keys, st.binary(max_size=1), max_size=8)

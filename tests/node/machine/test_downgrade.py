@@ -17,9 +17,9 @@ from conclave.node.machine.errors import (
     WrongVersionFormat,
 )
 from conclave.node.machine.export import Origin, buckets
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
 from tests.support.machine import Replica
+from tests.support.memory.view import MemoryView
 
 ENABLE, CANCEL = rpc.DowngradeRequest.ENABLE, rpc.DowngradeRequest.CANCEL
 

@@ -16,10 +16,10 @@ from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.errors import Compacted
 from conclave.node.machine.machine import Machine
 from conclave.node.machine.moment import Reading
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import kv, rpc
 from conclave.tools.check.history import Compact, DeleteRange, KeyValue, Put
 from tests.support.machine import Replica, answered
+from tests.support.memory.view import MemoryView
 from tests.support.model_store import ModelStore
 
 KEYS = [b"a", b"b", b"b\0", b"c", b"\xff"]

@@ -23,9 +23,9 @@ from conclave.node.machine.errors import (
 )
 from conclave.node.machine.lease import Lease
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
 from tests.support.machine import Replica, answered
+from tests.support.memory.view import MemoryView
 
 KINDS: list[tuple[RequestKind, Message]] = [
     (RequestKind.PUT, rpc.PutRequest(key=b"a", value=b"1")),

@@ -10,9 +10,9 @@ from conclave.node.machine.errors import Compacted, FutureRevision
 from conclave.node.machine.paging import Page, Paging
 from conclave.node.machine.record import CURRENT
 from conclave.node.machine.steps import STEP_KEYS
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
 from tests.support.machine import Replica, answered
+from tests.support.memory.view import MemoryView
 
 KEYS = [b"a", b"a\0", b"b", b"c", b"c\0", b"d", b"\xff"]
 BOUNDS = [b"", b"\0", *KEYS]

@@ -16,10 +16,10 @@ from conclave.node.machine.machine import Machine
 from conclave.node.machine.record import COMPACT_PROGRESS, REVISION
 from conclave.node.machine.restore import records
 from conclave.node.machine.versions import SnapshotUnusable
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import auth, kv, rpc
 from tests.node.machine.test_export import with_users
 from tests.support.machine import Replica
+from tests.support.memory.view import MemoryView
 
 ORIGIN = Origin(index=7, term=3, voters=(1,), learners=(), version="3.6.0")
 KEYS = [b"a", b"b", b"c"]

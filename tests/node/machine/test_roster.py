@@ -13,8 +13,8 @@ from conclave.node.machine.errors import (
     TooManyLearners,
 )
 from conclave.node.machine.roster import Roster
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
+from tests.support.memory.view import MemoryView
 
 ADD, REMOVE, PROMOTE = (
     RequestKind.MEMBER_ADD,

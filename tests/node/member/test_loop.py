@@ -19,8 +19,8 @@ from conclave.node.raft.message import Entry
 from conclave.node.raft.ready import Role
 from conclave.store.config import StoreConfig
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Packet
 from tests.support.member_cluster import TICKS, Call, MemberCluster
+from tests.support.memory.mesh import Packet
 
 MIB = 1 << 20
 

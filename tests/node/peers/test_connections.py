@@ -6,8 +6,8 @@ from conclave.node.peers.addresses import AddressBook
 from conclave.node.peers.connections import REMOVAL_NOTICE_SECONDS, Connections
 from conclave.node.peers.messages import Call, LeaderAsk, LeaderReply, RemovalNotice
 from conclave.node.raft.message import ConfState
-from conclave.transport.mesh.memory import MemoryMesh, MemoryNetwork
 from conclave.transport.mesh.mesh import MeshConfig
+from tests.support.memory.mesh import MemoryMesh, MemoryNetwork
 
 PATIENCE = 2.0
 REMOVED = 8

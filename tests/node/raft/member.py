@@ -17,7 +17,6 @@ from conclave.node.raft import (
     Entry,
     EntryKind,
     HardState,
-    MemoryStorage,
     Message,
     PersistToken,
     RaftConfig,
@@ -25,6 +24,7 @@ from conclave.node.raft import (
     SnapshotMeta,
 )
 from conclave.node.raft.raft import Random
+from tests.support.memory.raft_storage import MemoryStorage
 
 
 class FixedRandom:

@@ -15,7 +15,6 @@ from conclave.node.raft import (
     Entry,
     EntryKind,
     HardState,
-    MemoryStorage,
     Message,
     NoteKind,
     PersistToken,
@@ -38,6 +37,7 @@ from conclave.node.raft.message import (
     VoteReply,
 )
 from tests.node.raft.member import FixedRandom, Member
+from tests.support.memory.raft_storage import MemoryStorage
 
 ONE = ConfState((1,))
 TWO = ConfState((1, 2))

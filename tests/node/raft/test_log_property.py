@@ -8,9 +8,10 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from conclave.node.raft import Entry, MemoryStorage
+from conclave.node.raft import Entry
 from conclave.node.raft.log import RaftLog
 from conclave.node.raft.ready import PersistToken
+from tests.support.memory.raft_storage import MemoryStorage
 
 appends = st.tuples(st.integers(0, 6), st.integers(0, 3), st.integers(1, 4))
 """(entries replaced, increase of the term, number of new entries)"""

@@ -11,17 +11,7 @@ from random import Random
 import pytest
 
 from conclave.node.errors import InvariantViolated
-from conclave.node.raft import (
-    ConfState,
-    Core,
-    Entry,
-    HardState,
-    MemoryStorage,
-    Message,
-    RaftConfig,
-    Ready,
-    Role,
-)
+from conclave.node.raft import ConfState, Core, Entry, HardState, Message, RaftConfig, Ready, Role
 from conclave.node.raft.log import RaftLog
 from conclave.node.raft.message import (
     Append,
@@ -36,6 +26,7 @@ from conclave.node.raft.message import (
     Vote,
     VoteReply,
 )
+from tests.support.memory.raft_storage import MemoryStorage
 
 ELECTION_TICKS = 10
 THREE = ConfState((1, 2, 3))

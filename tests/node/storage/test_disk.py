@@ -20,11 +20,11 @@ from conclave.node.raft.message import (
 from conclave.node.raft.ready import PersistToken, Ready
 from conclave.node.storage import disk as disk_module
 from conclave.node.storage.disk import Disk, encode_conf
-from conclave.store.boot import MemoryStore, open_memory_store
 from conclave.store.config import StoreConfig
 from conclave.store.installer import Installer
-from conclave.store.memory import MemoryEngine
 from conclave.store.record import Position
+from tests.support.memory.engine import MemoryEngine
+from tests.support.memory.store import MemoryStore, open_memory_store
 
 CONF = ConfState(voters=(1, 2, 3))
 OTHER_CONF = ConfState(voters=(1, 2), learners=(4,))

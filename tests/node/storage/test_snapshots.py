@@ -17,8 +17,8 @@ from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.log import DurableLog
 from conclave.transport.mesh.frame import Channel
-from conclave.transport.mesh.memory import Packet
 from tests.support.member_cluster import MemberCluster, Node
+from tests.support.memory.mesh import Packet
 
 LIMITS = Limits(snapshot_count=20, log_entries_kept=5, snapshot_chunk_bytes=200)
 COARSE: dict[str, Any] = {

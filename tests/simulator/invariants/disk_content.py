@@ -11,8 +11,8 @@ from struct import Struct
 from typing import NamedTuple
 
 from conclave.store import record
-from conclave.store.memory import MemoryEngine
 from tests.support.member_cluster import Node
+from tests.support.memory.engine import MemoryEngine
 
 _HEAD = Struct(">IQQQQQQ")
 _FLOOR = Struct(">IQQQ")

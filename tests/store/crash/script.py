@@ -10,13 +10,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from conclave.store.boot import MemoryStore, Store
+from conclave.store.boot import Store
 from conclave.store.engine import Operation
 from conclave.store.installer import Installer
 from conclave.store.log import Batch, HardState, LogEntry, Position
 from conclave.store.overlay import StateView
 from conclave.store.record import state_prefix
 from conclave.store.writer import BatchWriter
+from tests.support.memory.store import MemoryStore
 from tests.support.store_parts import CONF, MEMBER
 
 RIVAL = 0xB2

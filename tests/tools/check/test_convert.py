@@ -11,7 +11,6 @@ from conclave.node.machine import errors as refusals
 from conclave.node.machine.answer import Answer
 from conclave.node.machine.envelope import RequestKind
 from conclave.node.machine.machine import Machine
-from conclave.node.machine.view import MemoryView
 from conclave.node.proto import rpc
 from conclave.tools.check.convert import (
     message_of,
@@ -42,6 +41,7 @@ from conclave.tools.check.history import (
     WatchResponse,
 )
 from conclave.tools.check.model import strip
+from tests.support.memory.view import MemoryView
 from tests.support.model_store import ModelStore, Rejected
 
 KINDS = {

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.bench.etcd import free_ports
 from conclave.tools.etcd.flag import read
 from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.listeners import Listeners, bind
 from conclave.tools.etcd.settings import build_settings
 from conclave.tools.etcd.url import read_url, texts
+from tests.support.etcd_cluster import free_ports
 
 ANY = "http://127.0.0.1:0"
 

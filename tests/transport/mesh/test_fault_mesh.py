@@ -8,9 +8,9 @@ import pytest
 from conclave.transport.mesh.fault_mesh import HELD_MAX, FaultMesh
 from conclave.transport.mesh.frame import Channel, Rejection
 from conclave.transport.mesh.link_check import LINK_CHECK
-from conclave.transport.mesh.memory import MemoryMesh, MemoryNetwork
 from conclave.transport.mesh.mesh import MeshConfig
 from tests.support.impairment import Time, fault, impaired
+from tests.support.memory.mesh import MemoryMesh, MemoryNetwork
 
 APPEND, BULK, CONTROL = Channel.APPEND, Channel.BULK, Channel.CONTROL
 

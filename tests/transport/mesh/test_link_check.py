@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from conclave.transport.mesh.link_check import INTERVAL_NS, LINK_CHECK, LinkChecks
-from conclave.transport.mesh.memory import MemoryNetwork
 from conclave.transport.mesh.mesh import MeshConfig
+from tests.support.memory.mesh import MemoryNetwork
 
 SECOND = 1_000_000_000
 

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.bench.etcd import free_ports
 from conclave.transport.mesh.mesh import MEMBER_LIST_QUERY, Channel, Mesh, MeshConfig, Unsent
 from conclave.transport.mesh.route import TcpRoutes, UnixRoutes, loopback_address, socket_target
 from conclave.transport.mesh.zeromq import Bound, CannotListen, ask
+from tests.support.etcd_cluster import free_ports
 
 DEADLINE_S = 30.0
 

@@ -1,6 +1,6 @@
 """An operator that gives each warehouse a StatefulSet, a configuration file and a Service.
 
-It reads from caches, and reports the rollout. `tests/bench/fields.py` writes its large CRD.
+It reads from caches, and reports the rollout. `tests/bench/explore/fields.py` writes its large CRD.
 
 An argument such as `audit.limits.mode` plants a bug: the operator overlooks that field when it
 decides whether a child needs an update.

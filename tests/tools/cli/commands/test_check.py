@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.bench.etcd import free_ports
 from conclave.tools.cli.framework.exit import Exit
 from tests.support.command import RunConclave, document_of, error_of
+from tests.support.etcd_cluster import free_ports
 from tests.support.etcd_process import running_etcd
 
 

@@ -12,7 +12,6 @@ from time import monotonic, sleep
 import pytest
 
 from conclave.node.proto import rpc
-from conclave.tools.bench.etcd import free_ports
 from conclave.tools.check import History, Result, check_history, read_history, result_of
 from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.measure import samples_of, windows_of
@@ -21,6 +20,7 @@ from conclave.tools.drill.probe import Live, Probe, Recording
 from conclave.tools.drill.probe.message import AskLive, encode
 from conclave.tools.drill.report.document import FAILOVER
 from conclave.tools.scenario.plan.drill import Workload
+from tests.support.etcd_cluster import free_ports
 from tests.support.etcd_process import running_etcd
 from tests.support.live_cluster import DEADLINE_S, running_cluster
 from tests.support.process_end import wait_ended
