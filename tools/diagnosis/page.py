@@ -10,11 +10,12 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 import msgspec
+from markupsafe import Markup
 
 from conclave.cluster.diagnosis.sample import Sample
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, Cause, DiagnosisDocument, Incident
 from conclave.tools.diagnosis.timeline import Timeline
-from conclave.tools.report.markup import Html, details, element, join, note, section, table
+from conclave.tools.report.markup import details, element, join, note, section, table
 from conclave.tools.report.page import badge, whole_page
 from conclave.tools.report.verdict import Tone, Verdict
 from conclave.tools.report.word import NONE, clipped, first, plural
@@ -54,7 +55,7 @@ def _tone(document: DiagnosisDocument) -> Tone:
     return Tone("Undecided", "?", "yellow")
 
 
-def _header(found: Verdict, document: DiagnosisDocument) -> Html:
+def _header(found: Verdict, document: DiagnosisDocument) -> Markup:
     summaries = [cause["summary"] for cause in document["causes"][:CAUSES_MAX]]
     is_quiet = not summaries and not document["incidents"]
     source = "observed" if document["incidents"] is None else "the supervisor's records"
@@ -72,17 +73,17 @@ def _header(found: Verdict, document: DiagnosisDocument) -> Html:
     )
 
 
-def _items(texts: Sequence[str], **attributes: object) -> Html:
+def _items(texts: Sequence[str], **attributes: object) -> Markup:
     items = [element("li", clipped(text)) for text in texts]
-    return element("ul", *items, **attributes) if items else Html("")
+    return element("ul", *items, **attributes) if items else Markup()
 
 
-def _causes(causes: Sequence[Cause], *, with_evidence: bool) -> Html:
+def _causes(causes: Sequence[Cause], *, with_evidence: bool) -> Markup:
     chosen, more = first(causes, CAUSES_MAX, JSON)
     return join([*(_cause(each, with_evidence) for each in chosen), note(more)])
 
 
-def _cause(cause: Cause, with_evidence: bool) -> Html:
+def _cause(cause: Cause, with_evidence: bool) -> Markup:
     """Without `with_evidence`, the numbers are collapsed."""
     facts = {**cause["evidence"], **cause["details"]}
     rows = [(element("code", name), clipped(_fact(value))) for name, value in facts.items()]
@@ -108,9 +109,9 @@ def _fact(value: object) -> str:
     return NONE if value is None else str(value)
 
 
-def _timeline(samples: list[dict[str, Any]], mark: datetime | None = None) -> Html:
+def _timeline(samples: list[dict[str, Any]], mark: datetime | None = None) -> Markup:
     if not samples:
-        return Html("")
+        return Markup()
     try:
         decoded = msgspec.convert(samples, list[Sample])
     except msgspec.ValidationError:
@@ -123,7 +124,7 @@ def _timeline(samples: list[dict[str, Any]], mark: datetime | None = None) -> Ht
     return join([note(legend), timeline.html()])
 
 
-def _incidents(incidents: Sequence[Incident]) -> Html:
+def _incidents(incidents: Sequence[Incident]) -> Markup:
     """Return the latest incidents, the latest first."""
     chosen, more = first(incidents[::-1], INCIDENTS_MAX, JSON)
     drawn = [place for place, each in enumerate(chosen) if each["samples"]][:TIMELINES_MAX]
@@ -133,10 +134,10 @@ def _incidents(incidents: Sequence[Incident]) -> Html:
     return join([*parts, note(more)])
 
 
-def _incident(incident: Incident, is_drawn: bool, is_open: bool) -> Html:
+def _incident(incident: Incident, is_drawn: bool, is_open: bool) -> Markup:
     began = parse_time(incident["began"])
     facts = (_utc(began), length_of(incident["began"], incident["ended"]), incident["state"])
-    timeline = _timeline(incident["samples"], began) if is_drawn else Html("")
+    timeline = _timeline(incident["samples"], began) if is_drawn else Markup()
     return element(
         "article",
         element("h3", clipped(incident["summary"]), class_="finding"),
@@ -147,7 +148,7 @@ def _incident(incident: Incident, is_drawn: bool, is_open: bool) -> Html:
     )
 
 
-def _versions(document: DiagnosisDocument, versions: Mapping[str, object]) -> Html:
+def _versions(document: DiagnosisDocument, versions: Mapping[str, object]) -> Markup:
     members = [
         (each["name"], each["role"] or NONE, each["version"] or "unknown")
         for each in document["members"]
@@ -156,7 +157,7 @@ def _versions(document: DiagnosisDocument, versions: Mapping[str, object]) -> Ht
     return join([element("p", own), table("Members", ("member", "role", "version"), members)])
 
 
-def _settings(settings: Mapping[str, object]) -> Html:
+def _settings(settings: Mapping[str, object]) -> Markup:
     """Of `auth-token`, only the kind is shown: its options say where the private key is."""
     rows = [
         (name, str(value).partition(",")[0] if name == "auth-token" else value)

@@ -12,6 +12,7 @@ from itertools import cycle, groupby
 from math import ceil
 from typing import Final, NamedTuple
 
+from markupsafe import Markup
 from msgspec.structs import replace
 
 from conclave.cluster.diagnosis.sample import Durations, MemberSample, Sample
@@ -33,7 +34,7 @@ from conclave.tools.report.drawing import (
     round_step,
     svg,
 )
-from conclave.tools.report.markup import Html, element, join
+from conclave.tools.report.markup import element, join
 from conclave.tools.report.word import short
 
 HEIGHT: Final = 90
@@ -99,7 +100,7 @@ class Timeline:
         names = sorted({name for each in self._samples for name in each.members})
         self._strokes = dict(zip(names[:MEMBERS_MAX], cycle(STROKES)))
 
-    def html(self) -> Html:
+    def html(self) -> Markup:
         """Return each drawing in two widths. The style shows the one that fits the screen."""
         parts = [self._figure(LANES, self._lanes)]
         for signal in SIGNALS:
@@ -139,14 +140,17 @@ class Timeline:
             if text:
                 yield Bar(began_ms, self._ms(run[-1].at) - began_ms, text)
 
-    def _legend(self, name: str) -> Html:
+    def _legend(self, name: str) -> Markup:
         colour, dashes = self._strokes[name]
         sign = element("b", "━" if dashes == "none" else "╍", style=f"color:{COLOURS[colour]}")
         return element("span", sign, " ", short(name, 64))
 
     def _figure(
-        self, title: str, draw: Callable[[Pen], tuple[float, list[Html]]], names: Iterable[str] = ()
-    ) -> Html:
+        self,
+        title: str,
+        draw: Callable[[Pen], tuple[float, list[Markup]]],
+        names: Iterable[str] = (),
+    ) -> Markup:
         """The legend is not a part of the drawing, so that long names can wrap."""
         legend = map(self._legend, names)
         drawings = [element("div", element("h3", title), *legend, class_="caption")]
@@ -154,18 +158,18 @@ class Timeline:
             pen = Pen(self._ms(self._samples[-1].at), COLOURS, width)
             bottom, parts = draw(pen)
             parts += pen.seconds(0, bottom, self._marks_ms)
-            drawing = Html(svg(width, bottom + AXIS, title, parts, COLOURS))
+            drawing = svg(width, bottom + AXIS, title, parts, COLOURS)
             drawings.append(element("div", drawing, class_=f"plot {name}"))
         return join(drawings)
 
-    def _lanes(self, pen: Pen) -> tuple[float, list[Html]]:
+    def _lanes(self, pen: Pen) -> tuple[float, list[Markup]]:
         rows = self.lanes()
         parts = [part for place, row in enumerate(rows) for part in lane(pen, place * LANE, row)]
         # A gap separates two leaders, whose bars have the same colour.
         parts += [pen.area(pen.x(bar.began_ms), 0, 2, LANE, "paper") for bar in rows[0].bars[1:]]
         return LANE * len(rows), parts
 
-    def _plot(self, signal: Signal, lines: Lines, pen: Pen) -> tuple[float, list[Html]]:
+    def _plot(self, signal: Signal, lines: Lines, pen: Pen) -> tuple[float, list[Markup]]:
         bottom = MARGIN + HEIGHT
         known = [value for values in lines.values() for value in values if value is not None]
         if signal.unit == "ms":
@@ -219,7 +223,7 @@ def _absence(member: MemberSample | None) -> str | None:
 
 def _linear_scale(
     pen: Pen, bottom: float, highest: float, unit: str
-) -> tuple[Callable[[float], float], list[Html]]:
+) -> tuple[Callable[[float], float], list[Markup]]:
     """As `latency_scale`, for a scale that begins at 0."""
     factor = 1
     if unit == "B":

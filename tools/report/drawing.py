@@ -7,7 +7,9 @@ from itertools import pairwise
 from math import ceil, floor, log10
 from typing import Final, NamedTuple
 
-from conclave.tools.report.markup import Html, element, join
+from markupsafe import Markup
+
+from conclave.tools.report.markup import element, join
 from conclave.tools.terminal.view.table import printable
 
 Colours = Mapping[str, str]
@@ -85,34 +87,34 @@ class Pen:
 
     def text(
         self, x: float, y: float, words: str, anchor: str = "start", ink: str = "muted"
-    ) -> Html:
+    ) -> Markup:
         """Return a text whose baseline is at `y`."""
         shown = printable(words)
         return element(
             "text", shown, x=x, y=round(y, 1), text_anchor=anchor, style=self.style(fill=ink)
         )
 
-    def area(self, x: float, y: float, wide: float, high: float, colour: str) -> Html:
+    def area(self, x: float, y: float, wide: float, high: float, colour: str) -> Markup:
         """Return a filled rectangle."""
         size = {"width": round(wide, 1), "height": round(high, 1)}
         return element("rect", x=x, y=round(y, 1), **size, style=self.style(fill=colour))
 
     def line(
         self, ends: tuple[float, float, float, float], colour: str, dashes: str = "none"
-    ) -> Html:
+    ) -> Markup:
         """Return a thin line from (x, y) to (x, y)."""
         x1, y1, x2, y2 = (round(end, 1) for end in ends)
         style = f"{self.style(stroke=colour)};stroke-dasharray:{dashes}"
         return element("line", x1=x1, y1=y1, x2=x2, y2=y2, style=style)
 
-    def level(self, y: float, label: str) -> list[Html]:
+    def level(self, y: float, label: str) -> list[Markup]:
         """Return a horizontal line of a scale, with its label."""
         return [
             self.line((LEFT, y, self.right, y), "line"),
             self.text(LEFT - 8, y + 4, label, "end"),
         ]
 
-    def seconds(self, top: float, bottom: float, marks_ms: Sequence[float]) -> list[Html]:
+    def seconds(self, top: float, bottom: float, marks_ms: Sequence[float]) -> list[Markup]:
         """Return the time axis below a drawing, and a line at each mark."""
         step = round_step(self._duration_ms / 1e3 / ((self.right - LEFT) // TICK))
         count = floor(self._duration_ms / 1e3 / step + 1e-9)
@@ -126,9 +128,9 @@ class Pen:
             ),
         ]
 
-    def legend(self, y: float, entries: Sequence[tuple[str, str]]) -> list[Html]:
+    def legend(self, y: float, entries: Sequence[tuple[str, str]]) -> list[Markup]:
         """Return names with their colours, aligned to the right."""
-        found: list[Html] = []
+        found: list[Markup] = []
         x = float(self.right)
         for name, colour in reversed(entries):
             found.append(self.text(x, y, name, "end"))
@@ -151,7 +153,7 @@ def latency_text(milliseconds: float) -> str:
 
 def latency_scale(
     pen: Pen, bottom: float, height: float, known_ms: Sequence[float]
-) -> tuple[Callable[[float], float], list[Html]]:
+) -> tuple[Callable[[float], float], list[Markup]]:
     """Return the place of a latency on a logarithmic scale, and the lines and labels of that."""
     known = [max(each, LATENCY_MIN_MS) for each in known_ms]
     low, high = floor(log10(min(known, default=1.0))), ceil(log10(max(known, default=1.0)))
@@ -165,7 +167,7 @@ def latency_scale(
     return y, [part for each in levels for part in pen.level(y(each), latency_text(each))]
 
 
-def lane(pen: Pen, y: float, row: Lane) -> list[Html]:
+def lane(pen: Pen, y: float, row: Lane) -> list[Markup]:
     """Return the name of a lane, its longest bars, and the texts that fit into them."""
     parts = [pen.text(LEFT - 8, y + LANE / 2 + 4, row.name[:NAME_MAX], "end")]
     labels = LABELS_MAX
@@ -188,7 +190,7 @@ def path_through(points: Sequence[tuple[float, float] | None]) -> str:
     return "".join(steps)
 
 
-def svg(width: int, height: float, title: str, parts: Sequence[Html], colours: Colours) -> str:
+def svg(width: int, height: float, title: str, parts: Sequence[Markup], colours: Colours) -> Markup:
     """Return a whole drawing."""
     paper = element("rect", width="100%", height="100%", style=f"fill:{colours['paper']}")
     return element(

@@ -12,7 +12,9 @@ from collections.abc import Sequence
 from importlib.resources import files
 from typing import Final
 
-from conclave.tools.report.markup import Html, element, note
+from markupsafe import Markup
+
+from conclave.tools.report.markup import element, note
 from conclave.tools.report.verdict import Highlight, Tone, Verdict
 from conclave.tools.report.word import clipped, first
 
@@ -21,9 +23,9 @@ FINDINGS_MAX: Final = 20
 
 def whole_page(
     found: Verdict,
-    top: Html,
+    top: Markup,
     links: Sequence[tuple[str, str]],
-    content: Html,
+    content: Markup,
     json: str,
     schema: str,
 ) -> str:
@@ -35,7 +37,7 @@ def whole_page(
     """
     anchors = (element("a", text, href=f"#{name}") for name, text in links)
     body = [
-        Html('<a class="skip" href="#content">Skip to the report</a>'),
+        Markup('<a class="skip" href="#content">Skip to the report</a>'),
         top,
         element("nav", *anchors, aria_label="Report sections"),
         element("main", content, id="content"),
@@ -44,28 +46,29 @@ def whole_page(
     return f"<!doctype html>\n{element('html', head(found), element('body', *body), lang='en')}\n"
 
 
-def head(found: Verdict) -> Html:
+def head(found: Verdict) -> Markup:
     """Return title, style, script, and the policy that allows only this script."""
-    style, script = Html(asset("page.css")), asset("page.js")
+    style, script = asset("page.css"), asset("page.js")
     digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
     policy = f"default-src 'none'; style-src 'unsafe-inline'; script-src 'sha256-{digest}'"
     return element(
         "head",
-        Html('<meta charset="utf-8">'),
-        Html('<meta name="viewport" content="width=device-width, initial-scale=1">'),
-        Html(f'<meta http-equiv="Content-Security-Policy" content="{policy}">'),
+        Markup('<meta charset="utf-8">'),
+        Markup('<meta name="viewport" content="width=device-width, initial-scale=1">'),
+        Markup(f'<meta http-equiv="Content-Security-Policy" content="{policy}">'),  # noqa: S704
         element("title", f"{clipped(found.name, 80)}: {found.tone.word.lower()}"),
         element("style", style),
-        element("script", Html(script), type="module"),
+        element("script", script, type="module"),
     )
 
 
-def asset(name: str) -> str:
+def asset(name: str) -> Markup:
     """Return the content of a file in this folder."""
-    return files("conclave.tools.report").joinpath(name).read_text(encoding="utf-8")
+    text = files("conclave.tools.report").joinpath(name).read_text(encoding="utf-8")
+    return Markup(text)  # noqa: S704  it is our own
 
 
-def header(found: Verdict, began: str, exit_code: int) -> Html:
+def header(found: Verdict, began: str, exit_code: int) -> Markup:
     """Return the outcome with its reasons, and the data of the run."""
     began = began.replace("T", " ").partition(".")[0].removesuffix("Z") + " UTC"
     facts = (*found.facts, began, f"exit code {exit_code}")
@@ -86,12 +89,12 @@ def header(found: Verdict, began: str, exit_code: int) -> Html:
     )
 
 
-def tiles(found: Verdict) -> Html:
+def tiles(found: Verdict) -> Markup:
     """Return the most important results as large figures."""
     return element("ul", *map(tile, found.highlights), class_="tiles")
 
 
-def tile(shown: Highlight) -> Html:
+def tile(shown: Highlight) -> Markup:
     """Return a large figure with its label above and an explanation below."""
     return element(
         "li",
@@ -101,7 +104,7 @@ def tile(shown: Highlight) -> Html:
     )
 
 
-def badge(state: Tone) -> Html:
+def badge(state: Tone) -> Markup:
     """Return a state with its symbol, word and colour."""
     glyph = element("span", state.glyph, aria_hidden="true")
     return element("span", glyph, f" {state.word}", class_=f"badge {state.colour}")

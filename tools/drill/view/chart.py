@@ -17,6 +17,8 @@ from collections.abc import Sequence
 from math import floor
 from typing import Final
 
+from markupsafe import Markup
+
 from conclave.tools.drill.report.document import FAILOVER, Report
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, Stretch, course, faults, leaderships, moment
@@ -39,7 +41,7 @@ from conclave.tools.report.drawing import (
     round_step,
     svg,
 )
-from conclave.tools.report.markup import Html, element
+from conclave.tools.report.markup import element
 from conclave.tools.report.word import short
 
 LOAD: Final = 110
@@ -49,7 +51,7 @@ CLIENTS_MAX: Final = 12
 LOOPBACK: Final = "127.0.0.1"
 
 
-def service_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> str:
+def service_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> Markup:
     """Return the faults above what they have done to services."""
     pen, rows = Pen(report.duration_ms, colours, width), service_lanes(report)
     parts = [part for place, row in enumerate(rows) for part in lane(pen, place * LANE, row)]
@@ -86,7 +88,7 @@ def service_strips(report: Report, cells: int) -> list[tuple[str, str]]:
     return [(short(row.name, NAME_MAX), strip(row.bars)) for row in service_lanes(report)]
 
 
-def timeline_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> str:
+def timeline_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> Markup:
     """Return faults, leaders, campaigns and outages above the load, on one time axis."""
     pen, rows = Pen(report.duration_ms, colours, width), lanes(report)
     top = LANE * len(rows) + LEGEND
@@ -98,7 +100,7 @@ def timeline_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH)
     return svg(width, top + LOAD + AXIS, title, parts, colours)
 
 
-def latency_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> str:
+def latency_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> Markup:
     """Return p50 and p99 over the run, on a logarithmic scale."""
     pen, intervals = Pen(report.duration_ms, colours, width), course(report, POINTS_MAX)
     lines = (
@@ -172,13 +174,13 @@ def _fault_bar(report: Report, place: int, fault: Fault) -> Bar:
     return Bar(began, (report.duration_ms if ended is None else ended) - began, str(place))
 
 
-def _load(pen: Pen, top: float, intervals: Sequence[Stretch]) -> list[Html]:
+def _load(pen: Pen, top: float, intervals: Sequence[Stretch]) -> list[Markup]:
     """Return the failures above the answers, as two filled steps."""
     acked = [one.per_second(one.acked) for one in intervals]
     asked = [one.per_second(one.acked + one.failed) for one in intervals]
     highest = max(asked, default=0.0) or 1.0
     step = round_step(highest / 3)
-    parts: list[Html] = []
+    parts: list[Markup] = []
     for place in range(1, floor(highest / step + 1e-9) + 1):
         level = top + LOAD * (1 - place * step / highest)
         parts += pen.level(level, f"{place * step:g}")

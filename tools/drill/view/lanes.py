@@ -6,10 +6,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from markupsafe import Markup
+
 from conclave.tools.drill.report.document import ServiceFinding, TraceRow
 from conclave.tools.drill.view.block import Lanes
 from conclave.tools.drill.view.trace import gist, is_problem, left_out_text, moment, row_text
-from conclave.tools.report.markup import Html, details, element, join, note
+from conclave.tools.report.markup import details, element, join, note
 from conclave.tools.report.word import clipped, plural
 from conclave.tools.terminal.view.table import printable
 
@@ -19,7 +21,7 @@ LANES_MAX: Final = 8
 TEXT_MAX: Final = 800
 
 
-def lanes_html(block: Lanes) -> Html:
+def lanes_html(block: Lanes) -> Markup:
     """Return the rows that say most, and on request all rows."""
     whole = block.finding.shortened(ROWS_MAX)
     short = gist(whole)
@@ -31,7 +33,7 @@ def lanes_html(block: Lanes) -> Html:
     return join([title, _table(block, short), more])
 
 
-def _table(block: Lanes, finding: ServiceFinding) -> Html:
+def _table(block: Lanes, finding: ServiceFinding) -> Markup:
     active = [row.replica for row in finding.rows if row.replica]
     names = block.replicas if len(block.replicas) <= LANES_MAX else ()
     lanes = list(dict.fromkeys([*names, *sorted(active)]))
@@ -49,7 +51,7 @@ def _table(block: Lanes, finding: ServiceFinding) -> Html:
     )
 
 
-def _row(row: TraceRow, lanes: Sequence[str]) -> Html:
+def _row(row: TraceRow, lanes: Sequence[str]) -> Markup:
     """A row without a replica spans all lanes."""
     text = clipped(printable(row_text(row)), TEXT_MAX)
     if row.replica:

@@ -10,6 +10,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from markupsafe import Markup
+
 from conclave.tools.drill.report.document import REPORT_SCHEMA, Report
 from conclave.tools.drill.view.block import (
     Block,
@@ -34,7 +36,7 @@ from conclave.tools.drill.view.chart import (
 from conclave.tools.drill.view.content import load_summary, sections, verdict
 from conclave.tools.drill.view.lanes import lanes_html
 from conclave.tools.report.drawing import NARROW, OF_PAGE, WIDTH, Colours
-from conclave.tools.report.markup import Html, details, element, join, note, section, table
+from conclave.tools.report.markup import details, element, join, note, section, table
 from conclave.tools.report.page import FINDINGS_MAX, badge, header, tiles, whole_page
 from conclave.tools.report.word import clipped, first
 from conclave.tools.terminal.view.status_view import number
@@ -67,7 +69,7 @@ def html_page(report: Report) -> str:
     )
 
 
-def section_html(report: Report, shown: Section) -> Html:
+def section_html(report: Report, shown: Section) -> Markup:
     """Return a section; nothing if its blocks have no content."""
     blocks, hidden = few_logs(shown.blocks, LOGS_MAX)
     more = f"{number(hidden)} more are in report.json." if hidden else ""
@@ -75,7 +77,7 @@ def section_html(report: Report, shown: Section) -> Html:
     return section(shown.name, shown.title, *content, note(more))
 
 
-def block_html(report: Report, block: Block) -> Html:
+def block_html(report: Report, block: Block) -> Markup:
     """Return a block; nothing if it has no content."""
     match block:
         case Table():
@@ -94,16 +96,16 @@ def block_html(report: Report, block: Block) -> Html:
             return drawings(report, [timeline_svg, latency_svg] if report.slices else [])
 
 
-def drawings(report: Report, plots: Sequence[Callable[[Report, Colours, int], str]]) -> Html:
+def drawings(report: Report, plots: Sequence[Callable[[Report, Colours, int], str]]) -> Markup:
     """Return drawings on a common time axis. The style shows the width that fits the screen."""
     return join(
-        element("div", Html(plot(report, OF_PAGE, width)), class_=f"plot {name}")
+        element("div", plot(report, OF_PAGE, width), class_=f"plot {name}")
         for plot in plots
         for name, width in (("wide", WIDTH), ("narrow", NARROW))
     )
 
 
-def table_html(block: Table) -> Html:
+def table_html(block: Table) -> Markup:
     """Return a table, with a filter if it shows events."""
     events = block.name == "events"
     chosen, hidden = block.choose(EVENTS_MAX if events else ROWS_MAX)
@@ -115,7 +117,7 @@ def table_html(block: Table) -> Html:
     return join([filters(chosen) if events and chosen else "", shown, more])
 
 
-def row_html(row: Row) -> list[Html]:
+def row_html(row: Row) -> list[Markup]:
     """Return the cells of a row. The first one has its meaning below."""
     name, *cells = map(cell_html, row.cells)
     if row.meaning:
@@ -124,7 +126,7 @@ def row_html(row: Row) -> list[Html]:
     return [name, *cells]
 
 
-def cell_html(cell: Cell) -> Html:
+def cell_html(cell: Cell) -> Markup:
     """Return a cell, with limits one below the other."""
     if isinstance(cell, str):
         return join([clipped(cell, CELL_MAX)])
@@ -133,7 +135,7 @@ def cell_html(cell: Cell) -> Html:
     )
 
 
-def filters(events: Sequence[Row]) -> Html:
+def filters(events: Sequence[Row]) -> Markup:
     """Return the filters by kind and text. They stay hidden until the script runs."""
     kinds = Counter(str(row.cells[1]) for row in events)
     choices = [element("option", f"all types ({number(len(events))})", value="")]
@@ -143,19 +145,19 @@ def filters(events: Sequence[Row]) -> Html:
     ]
     return join(
         [
-            Html('<form id="filter" hidden>'),
+            Markup('<form id="filter" hidden>'),
             element("label", "Type ", element("select", *choices, id="kind")),
-            element("label", "Contains ", Html('<input type="search" id="words">')),
+            element("label", "Contains ", Markup('<input type="search" id="words">')),
             element("output", id="shown"),
-            Html("</form>"),
+            Markup("</form>"),
         ]
     )
 
 
-def items_html(block: Items) -> Html:
+def items_html(block: Items) -> Markup:
     """Return a list with its label."""
     if not block.items:
-        return Html("")
+        return Markup()
     return join(
         [
             element("h3", block.label),
@@ -164,7 +166,7 @@ def items_html(block: Items) -> Html:
     )
 
 
-def item_html(item: Item) -> Html:
+def item_html(item: Item) -> Markup:
     """Return an entry with its state, its meaning and all that was found."""
     chosen, more = first(item.findings, FINDINGS_MAX, "report.json")
     findings = [element("li", clipped(finding)) for finding in chosen]
@@ -180,11 +182,11 @@ def item_html(item: Item) -> Html:
     )
 
 
-def lines_html(block: Lines) -> Html:
+def lines_html(block: Lines) -> Markup:
     """Return text that is shown as it is."""
     chosen, more = first(block.lines, LINES_MAX, "report.json")
     text = "\n".join(clipped(line, LINE_MAX) for line in chosen)
     if not text.strip():
-        return Html("")
+        return Markup()
     written = element("pre", text, tabindex=0)
     return details(clipped(block.title, 200), written, note(more)) if block.folded else written

@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf, nextafter
 from typing import Final, NamedTuple
 
+from markupsafe import Markup
+
 from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.report.document import (
@@ -48,7 +50,7 @@ from conclave.tools.explore.report.view.text import (
     obsolete_texts,
     panic_lines,
 )
-from conclave.tools.report.markup import Html, details, element, join, note, section, table
+from conclave.tools.report.markup import details, element, join, note, section, table
 from conclave.tools.report.page import badge, header, tiles, whole_page
 from conclave.tools.report.verdict import Highlight, Tone, Verdict
 from conclave.tools.report.word import clipped, plural
@@ -91,7 +93,7 @@ class _TraceRow(NamedTuple):
     time_ms: float
     kind: str
     """Its class in the style sheet."""
-    content: Html
+    content: Markup
 
 
 def html_page(report: SearchReport) -> str:
@@ -180,36 +182,36 @@ def _untested(report: SearchReport) -> Iterator[str]:
         yield "This shard has no runs."
 
 
-def _notes(report: SearchReport) -> list[Html]:
+def _notes(report: SearchReport) -> list[Markup]:
     main = *obsolete_texts(report), *origin_lines(report), *report.main_notes
     minor = f"{plural(len(report.minor_notes), 'note')} that you need not act on"
     return [_list(main, "reasons yellow"), details(minor, _list(report.minor_notes))]
 
 
-def _list(texts: Sequence[str], style: str = "wrapped") -> Html:
-    items = list[Html]()
+def _list(texts: Sequence[str], style: str = "wrapped") -> Markup:
+    items = list[Markup]()
     for text in texts:
         first, _, output = text.partition("\n")
         items.append(element("li", clipped(printable(first)), _lines([output])))
-    return element("ul", *items, class_=style) if texts else Html("")
+    return element("ul", *items, class_=style) if texts else Markup()
 
 
-def _masks(report: SearchReport) -> list[Html]:
+def _masks(report: SearchReport) -> list[Markup]:
     grouped, single = list(grouped_mask_lines(report.masks)), list(mask_lines(report.masks))
     if len(grouped) == len(single):
         return [_list(grouped)]
     return [_list(grouped), details(f"All {len(single)} masks with their values", _list(single))]
 
 
-def _failure(detail: Sequence[str], log: Sequence[str]) -> Html:
+def _failure(detail: Sequence[str], log: Sequence[str]) -> Markup:
     return join(map(_lines, detail_and_errors(detail, log)))
 
 
-def _log(log: Sequence[str]) -> Html:
+def _log(log: Sequence[str]) -> Markup:
     return details("Excerpt of the program's log", _lines(log))
 
 
-def _finding(finding: Finding) -> list[Html]:
+def _finding(finding: Finding) -> list[Markup]:
     parts = [
         element("h3", clipped(printable(finding.title)), class_="finding"),
         *(_fault(each) for each in finding.excerpt if each.role == "point"),
@@ -232,12 +234,12 @@ def _finding(finding: Finding) -> list[Html]:
     ]
 
 
-def _fault(point: ExcerptLine) -> Html:
+def _fault(point: ExcerptLine) -> Markup:
     text = " ".join(filter(None, (point.replica, point.verb, point.key, point.text)))
     return element("p", "The fault: ", element("code", clipped(printable(text))))
 
 
-def _trace(title: str, trace: Trace) -> Html:
+def _trace(title: str, trace: Trace) -> Markup:
     """Return one of two traces that stand side by side, aligned at the point."""
     rows = _trace_rows(trace)
     kinds = [row.kind for row in rows]
@@ -295,20 +297,20 @@ def _record_row(row: Repeated, *, is_point: bool) -> _TraceRow:
     return _TraceRow(record.time_ms, kind, content)
 
 
-def _row_list(rows: Sequence[_TraceRow], trace: Trace) -> Html:
+def _row_list(rows: Sequence[_TraceRow], trace: Trace) -> Markup:
     """Times count from the point."""
-    items = list[Html]()
+    items = list[Markup]()
     for row in rows:
         time = element("small", f"{(row.time_ms - trace.time_ms) / 1e3:+.3f} s", class_="n")
         items.append(element("li", time, element("span", row.content), class_=row.kind))
-    return element("ol", *items) if items else Html("")
+    return element("ol", *items) if items else Markup()
 
 
-def _text(text: str) -> Html:
+def _text(text: str) -> Markup:
     return join([clipped(printable(text), TEXT_MAX)])
 
 
-def _runs(rows: Iterable[RunRow]) -> Html:
+def _runs(rows: Iterable[RunRow]) -> Markup:
     ordered = sorted(rows, key=lambda row: [*RUN_TONES].index(row.outcome))
     return table("Runs", ("run", "outcome", "#took", "note"), map(_run_cells, ordered))
 
@@ -326,14 +328,14 @@ def _run_cells(row: RunRow) -> list[object]:
     return [name, badge(RUN_TONES[row.outcome][0]), took, join([join(remarks, ": "), output])]
 
 
-def _lines(texts: Iterable[str]) -> Html:
+def _lines(texts: Iterable[str]) -> Markup:
     return _pasted(clipped(line.expandtabs(TAB)) for text in texts for line in text.splitlines())
 
 
-def _pasted(texts: Iterable[str]) -> Html:
+def _pasted(texts: Iterable[str]) -> Markup:
     """Lines that the user may copy stay whole."""
     lines = list(map(printable, texts))
-    return element("pre", "\n".join(lines), class_="wrapped", tabindex=0) if lines else Html("")
+    return element("pre", "\n".join(lines), class_="wrapped", tabindex=0) if lines else Markup()
 
 
 def _anchor(number: int) -> str:
