@@ -33,6 +33,7 @@ PACKAGES = (
     "bcrypt",
     "conclave",
     "cryptography",
+    "durationpy",
     "fastcrc",
     "google._upb",
     "google.protobuf",

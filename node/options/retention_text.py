@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from conclave.node.options.go_duration import go_duration
+from conclave.duration import go_duration
 
 HOUR_SECONDS = 3600.0
 SECONDS_MAX = 100 * 365 * 24 * HOUR_SECONDS

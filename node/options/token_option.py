@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from conclave.duration import go_duration
 from conclave.node.errors import ConfigError
-from conclave.node.options.go_duration import go_duration
 
 SIMPLE, JWT = "simple", "jwt"
 SETTINGS = ("sign-method", "pub-key", "priv-key", "ttl")

@@ -26,7 +26,7 @@ from conclave.cluster.model.document import (
     NodeDocument,
 )
 from conclave.cluster.model.errors import NoSuchNode, NotRunning, WaitTimeout
-from conclave.node.options.go_duration import go_duration
+from conclave.duration import go_duration
 from conclave.tools.api.diagnostics import with_diagnostics
 
 P = ParamSpec("P")

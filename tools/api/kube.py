@@ -35,6 +35,7 @@ from conclave.cluster.settings.variables import (
     program_variables,
     without_other_kubernetes,
 )
+from conclave.duration import parse_duration
 from conclave.tools.api.handle import Duration, Nodes, seconds
 from conclave.tools.api.kube_objects import Objects
 from conclave.tools.api.kube_restore import Restorer
@@ -48,7 +49,6 @@ from conclave.tools.kube.control_plane.programs import find_with_preset
 from conclave.tools.kube.idle.access import OBJECTS, Access
 from conclave.tools.kube.idle.kinds import Kinds
 from conclave.tools.kube.idle.look import Rest
-from conclave.tools.settings.quantity import parse_duration
 
 C = TypeVar("C", bound=Nodes)
 NOT_READY: Final = b"node.kubernetes.io/not-ready"

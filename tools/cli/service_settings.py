@@ -20,10 +20,10 @@ from conclave.cluster.model.service_settings.validation import validate
 from conclave.cluster.model.state import DOWN
 from conclave.cluster.services.stored import STORED, read_services, replace_services
 from conclave.cluster.settings.config import ClusterConfig, paths_of
+from conclave.duration import parse_duration
 from conclave.progress import report
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.settings.quantity import parse_duration
 from conclave.tools.settings.service_declaration import declare
 from conclave.tools.terminal.view.table import printable
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from conclave.node.options.go_duration import go_duration
+from conclave.duration import go_duration
 from conclave.node.release import FEATURES
 from conclave.spelling import meant
 from conclave.tools.etcd.errors import Refused, UsageError

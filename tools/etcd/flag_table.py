@@ -9,7 +9,7 @@ Source: etcd server/etcdmain/help.go, server/embed/config.go (AddFlags).
 
 from __future__ import annotations
 
-from conclave.node.options.go_duration import write_duration
+from conclave.duration import write_duration
 from conclave.node.options.settings import LOOPBACK, SETTINGS, EtcdSettings, flag_of
 from conclave.tools.etcd.flag import Flag, Kind, Use
 

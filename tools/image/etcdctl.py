@@ -12,9 +12,9 @@ import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Sequence
 
+from conclave.duration import go_duration
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.config import ETCD_VERSION
-from conclave.node.options.go_duration import go_duration
 from conclave.tools.cli.kv_output import document, json_line
 from conclave.tools.image.health import USUAL_ENDPOINT, check_health
 from conclave.transport.tls.files import ClientFiles

@@ -20,9 +20,9 @@ from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from typing import Any, Final
 
+from conclave.duration import parse_duration
 from conclave.spelling import meant
 from conclave.tools.kube.client import Document
-from conclave.tools.settings.quantity import parse_duration
 
 PREFIX: Final = "conclave/"
 WORK_S: Final = 2.0

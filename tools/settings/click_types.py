@@ -10,13 +10,8 @@ from typing import TypeVar
 import click
 
 from conclave.cluster.model.backup import LATEST
-from conclave.tools.settings.quantity import (
-    parse_duration,
-    parse_offset,
-    parse_share,
-    parse_size,
-    parse_throughput,
-)
+from conclave.duration import parse_duration
+from conclave.tools.settings.quantity import parse_offset, parse_share, parse_size, parse_throughput
 
 T = TypeVar("T")
 

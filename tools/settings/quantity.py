@@ -9,8 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from conclave.cluster.model.duration import BARE, NUMBER
-from conclave.cluster.model.duration import parse_duration as parse_duration
+from conclave.duration import BARE, NUMBER, parse_duration
 
 BYTES: Mapping[str, int] = {
     "B": 1,

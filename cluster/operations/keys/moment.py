@@ -8,10 +8,10 @@ from datetime import UTC, date, datetime, time
 from typing import Final
 
 from conclave.cluster.host.event import rfc3339
-from conclave.cluster.model.duration import BARE, DURATION, parse_duration
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.restored_keys import RevisionAt
 from conclave.cluster.operations.keys.timeline import GAP_S, Timeline
+from conclave.duration import BARE, DURATION, parse_duration
 
 FORMS: Final = "use 10m for ten minutes ago, 14:05, '2027-01-31 14:05:30' or 2027-01-31T14:05:30Z"
 OTHER_SOURCES: Final = "use --rev N or --from SNAPSHOT"

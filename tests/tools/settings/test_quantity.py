@@ -9,13 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from conclave.tools.settings.quantity import (
-    parse_duration,
-    parse_rate,
-    parse_share,
-    parse_size,
-    parse_throughput,
-)
+from conclave.duration import parse_duration
+from conclave.tools.settings.quantity import parse_rate, parse_share, parse_size, parse_throughput
 
 PARSERS = (parse_duration, parse_size, parse_share, parse_rate, parse_throughput)
 Parse = Callable[[str], float]

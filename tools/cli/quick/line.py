@@ -12,12 +12,12 @@ from importlib import import_module
 from typing import Any
 
 from conclave.cluster.model.names import NAME
+from conclave.duration import parse_duration
 from conclave.tools.cli.catalogue import ALIASES, SECTIONS
 from conclave.tools.cli.framework.exit import UsageMistake
 from conclave.tools.cli.framework.session import QUIET, Session
 from conclave.tools.cli.framework.settings import load_settings, settings_paths, working_directory
 from conclave.tools.cli.quick import CREDENTIALS, EXTERNAL
-from conclave.tools.settings.quantity import parse_duration
 from conclave.tools.terminal.signals import held_signals
 
 Options = Mapping[str, tuple[str, Callable[[str], object] | None, object]]

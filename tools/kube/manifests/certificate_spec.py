@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from conclave.cluster.settings.certificate import NAME_LENGTH_MAX
-from conclave.node.options.go_duration import go_duration
+from conclave.duration import go_duration
 from conclave.tools.kube.client import Document
 
 KEY_USAGES: Final = {

@@ -17,16 +17,11 @@ from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get
 
 import msgspec
 
+from conclave.duration import parse_duration
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.variable import as_written
 from conclave.tools.scenario.plan.yaml_value import YamlValue
-from conclave.tools.settings.quantity import (
-    parse_duration,
-    parse_offset,
-    parse_rate,
-    parse_share,
-    parse_size,
-)
+from conclave.tools.settings.quantity import parse_offset, parse_rate, parse_share, parse_size
 
 Value = TypeVar("Value", bound=msgspec.Struct)
 UNITS: Final = ("_ms", "_bytes")

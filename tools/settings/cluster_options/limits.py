@@ -14,8 +14,8 @@ from typing import Any
 import click
 
 from conclave.cluster.settings.limits import ClusterLimits
+from conclave.duration import write_duration
 from conclave.node.errors import ConfigError
-from conclave.node.options.go_duration import write_duration
 from conclave.node.options.settings import SETTINGS, flag_of
 from conclave.node.options.token_option import parse
 from conclave.tools.settings.click_types import duration, size

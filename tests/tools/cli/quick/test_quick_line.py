@@ -25,14 +25,14 @@ STANDARD = """
     unicodedata urllib warnings zlib glob grp contextvars
 """
 OWN = """
-    start wording tools.cli.catalogue tools.cli.own_tap tools.cli.kv_output tools.settings.quantity
+    duration start wording tools.cli.catalogue tools.cli.own_tap tools.cli.kv_output
     tools.cli.framework.(chosen_cluster|etcd_failures|exit|session|settings) tools.cli.quick.*
     tools.cli.__main__ tools.terminal.(prepare|signals|streams)
     tools.terminal.view.(colour|table|titled_table)
     tools.terminal.view.(fault|health|kv|leader|reach|service|status)_view
     cluster.client.(client|patience|unix_http) cluster.directories.known_clusters
     cluster.host.(accounts|ownership|places)
-    cluster.model.(duration|errors|hints|names|node_choice|request_id)
+    cluster.model.(errors|hints|names|node_choice|request_id)
     node.machine.interval transport.(http1_blocking|readable|text_file)
 """
 """The modules that a quick command may load. Measure with `make bench` before you add one."""
