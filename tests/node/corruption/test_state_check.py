@@ -19,11 +19,12 @@ from conclave.node.member import background
 from conclave.node.metrics.status import Alarm
 from conclave.node.proto import rpc
 from conclave.node.raft.ready import Role
-from conclave.store import memory, record
+from conclave.store import record
 from conclave.store.engine import Operation
 from conclave.store.installer import Installer
 from conclave.transport.mesh.frame import Channel
 from tests.support.member_cluster import MemberCluster, Node
+from tests.support.memory import engine as memory
 from tests.support.memory.mesh import Packet
 
 RARELY = Limits(corrupt_check_time_ms=3_600_000)
