@@ -20,9 +20,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave import progress
+from conclave.atomic_file import sync_path
 from conclave.store.commit import figures_of
 from conclave.store.config import OFFLINE
-from conclave.store.directory import DataDirectory, sync_path
+from conclave.store.directory import DataDirectory
 from conclave.store.mark import Mark
 from conclave.store.record import META, Head, Meta, encode_meta
 

@@ -81,12 +81,3 @@ class DataDirectory:
 def _pid_in(descriptor: int) -> int:
     text = os.pread(descriptor, 32, 0).strip()
     return int(text) if text.isdigit() else 0
-
-
-def sync_path(path: Path) -> None:
-    """Make a file or directory survive a power cut in its present form."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

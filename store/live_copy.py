@@ -20,10 +20,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from conclave.atomic_file import sync_path
 from conclave.failpoint import armed, failpoint
 from conclave.store import record
 from conclave.store.config import StoreConfig
-from conclave.store.directory import sync_path
 from conclave.store.errors import Damaged
 from conclave.store.leveldb import LevelDBEngine
 from conclave.store.manifest import ListedTable, decode_manifest

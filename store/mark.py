@@ -26,8 +26,8 @@ from zlib import crc32
 
 from msgspec import Struct as Record
 
+from conclave.atomic_file import replacing, sync_path
 from conclave.failpoint import armed, failpoint
-from conclave.store.directory import sync_path
 from conclave.store.errors import Damaged, check
 
 _MAGIC = b"cnmk"
@@ -74,10 +74,8 @@ class Mark:
     @classmethod
     def create(cls, path: Path, uuid: bytes, member_id: int) -> "Mark":
         """Write and sync a mark with sequence 0. Replaces an existing one."""
-        fresh = path.with_name(path.name + ".new")
-        fresh.write_bytes(blank_slots(uuid, member_id))
-        sync_path(fresh)
-        fresh.rename(path)
+        with replacing(path) as file:
+            file.write(blank_slots(uuid, member_id))
         sync_path(path.parent)
         return cls(path)
 

@@ -16,8 +16,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol, TypeVar
 
+from conclave.atomic_file import sync_path
 from conclave.store.config import StoreConfig
-from conclave.store.directory import DataDirectory, sync_path
+from conclave.store.directory import DataDirectory
 from conclave.store.engine import Engine, Operation
 from conclave.store.errors import DiskFailed, Quarantined
 from conclave.store.leveldb import LevelDBEngine, describe_failure

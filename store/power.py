@@ -25,6 +25,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
+from conclave.atomic_file import replacing
 from conclave.store.directory import DataDirectory
 from conclave.store.leveldb import LevelDBEngine
 
@@ -174,9 +175,8 @@ def _path(directory: DataDirectory) -> Path:
 
 def _create(path: Path, mark: bytes) -> "memoryview[int]":
     """Create the file and return its words for the logs."""
-    fresh = path.with_name(path.name + ".new")
-    fresh.write_bytes(os.getpid().to_bytes(_WORD, "little") + mark + bytes(_WORD * _LOGS))
-    fresh.rename(path)
+    with replacing(path, sync=False) as new:
+        new.write(os.getpid().to_bytes(_WORD, "little") + mark + bytes(_WORD * _LOGS))
     with open(path, "r+b") as file:
         return memoryview(mmap.mmap(file.fileno(), 0))[-_WORD * _LOGS :].cast("Q")
 

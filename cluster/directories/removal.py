@@ -16,6 +16,7 @@ from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from itertools import groupby
 from pathlib import Path
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.directories.known_clusters import WIPED, belongs_to, expect_down, holder
 from conclave.cluster.host.ownership import SAFE, is_foreign
 from conclave.cluster.host.places import (
@@ -175,8 +176,6 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
 
 
 def _sync(directories: Iterable[Path]) -> None:
-    from conclave.store.directory import sync_path  # only a deletion needs it
-
     for directory in directories:
         try:
             sync_path(directory)

@@ -22,6 +22,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Final
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.directories.known_clusters import (
     WIPED,
     describe,
@@ -39,7 +40,6 @@ from conclave.cluster.host.ownership import make_folder, open_new
 from conclave.cluster.host.places import data_root
 from conclave.cluster.host.reports import keep_reports
 from conclave.cluster.model.errors import ClusterError
-from conclave.store.directory import sync_path
 from conclave.store.space import free_bytes, reserve_for
 
 PLACE: Final = re.compile(r"wiped-\d{8}T\d{6}Z-[0-9a-f]{6}")

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 from zlib import crc32
 
-from conclave.cluster.host.ownership import open_new, read_own
+from conclave.atomic_file import replacing, sync_path
+from conclave.cluster.host.ownership import read_own
 
 SOCKET_PATH_MAX = 107
 """sockaddr_un has 108 bytes, including a final zero."""
@@ -158,15 +159,6 @@ def parse_json(content: bytes) -> Any:
 
 def write_json(path: Path, document: Mapping[str, Any]) -> None:
     """Write a small JSON file atomically and durably."""
-    temporary = path.with_suffix(".new")
-    with open(open_new(temporary), "w", encoding="utf-8") as file:
-        json.dump(document, file, indent=2)
-        file.write("\n")
-        file.flush()
-        os.fsync(file.fileno())
-    os.replace(temporary, path)
-    folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
+    with replacing(path, draft=path.with_suffix(".new")) as file:
+        file.write(f"{json.dumps(document, indent=2)}\n".encode())
+    sync_path(path.parent)

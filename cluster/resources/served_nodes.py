@@ -11,12 +11,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.settings.config import ClusterPaths
-from conclave.store.directory import sync_path
 
 
 class ServedNodes:

@@ -23,6 +23,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+from conclave.atomic_file import replacing, sync_path
 from conclave.cluster.host.ownership import open_new
 
 if TYPE_CHECKING:
@@ -156,11 +157,9 @@ def extend_server_certificate(directory: Path, hosts: Iterable[str]) -> None:
     key = cast(
         "EllipticCurvePrivateKey", load_pem_private_key((directory / "ca.key").read_bytes(), None)
     )
-    unfinished = path.with_suffix(".new")
-    unfinished.unlink(missing_ok=True)
-    write_private(unfinished, certificate_pem(builder.sign(key, SHA256())))
-    os.replace(unfinished, path)
-    _sync_directory(directory)
+    with replacing(path) as file:
+        file.write(certificate_pem(builder.sign(key, SHA256())))
+    sync_path(directory)
 
 
 def pair_files(name: str, certificate: x509.Certificate, key: bytes) -> dict[str, bytes]:
@@ -180,8 +179,8 @@ def write_folder(directory: Path, files: Mapping[str, bytes]) -> None:
     for name, content in files.items():
         write_private(unfinished / name, content)
     os.replace(unfinished, directory)
-    _sync_directory(directory)
-    _sync_directory(directory.parent)
+    sync_path(directory)
+    sync_path(directory.parent)
 
 
 def new_key() -> EllipticCurvePrivateKey:
@@ -258,11 +257,3 @@ def _key_usage(*, authority: bool) -> x509.KeyUsage:
         encipher_only=False,
         decipher_only=False,
     )
-
-
-def _sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -9,7 +9,8 @@ import os
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.host.ownership import open_new, read_own
+from conclave.atomic_file import replacing
+from conclave.cluster.host.ownership import read_own
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.trace import APISERVER
 from conclave.cluster.settings.variables import KUBE_FOLDER, PROGRAMS_KUBECONFIG
@@ -64,7 +65,5 @@ class ControlPlane:
         except (LookupError, TypeError, ValueError) as error:
             text = f"{self._kubeconfig} is not a valid kubeconfig"
             raise Conflict(text, hint=f"conclave restart {APISERVER}") from error
-        unfinished = path.with_name(f"{path.name}.new")
-        with open(open_new(unfinished), "wb") as file:
+        with replacing(path, sync=False) as file:
             file.write(format_kubeconfig(document))
-        os.replace(unfinished, path)

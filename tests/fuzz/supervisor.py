@@ -43,12 +43,13 @@ from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.traffic.taps import Taps
+from conclave.duration import parse_duration
 from conclave.node.access.audience import EVERYONE
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.metrics.status_page import StatusPageReader, create_page
 from conclave.tools.cli.commands.logs import line_filter
 from conclave.tools.cli.recorded import moment_before
-from conclave.tools.settings.quantity import parse_duration, parse_size
+from conclave.tools.settings.quantity import parse_size
 from conclave.tools.terminal.view.event_view import event_line, history_lines, wanted
 from conclave.tools.terminal.view.log_view import dated
 from conclave.transport.http1 import Http1Protocol

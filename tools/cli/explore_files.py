@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
+import stat
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any, Final
@@ -14,6 +13,7 @@ from typing import Any, Final
 import click
 import msgspec
 
+from conclave.atomic_file import replacing, unique_draft
 from conclave.tools.cli.drill_run import append_job_summary, writing
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.report.document import SearchReport
@@ -81,19 +81,10 @@ def save_json(report: SearchReport, given: Path) -> None:
         Failure: the file cannot be written.
     """
     path = Path(os.path.realpath(given))
-    unfinished = path.with_name(f".conclave-{os.getpid()}.new")
     with writing(given):
-        try:
-            unfinished.unlink(missing_ok=True)
-            with unfinished.open("x", encoding="utf-8") as file:
-                with suppress(OSError):
-                    shutil.copymode(path, unfinished)
-                file.write(json.dumps(msgspec.to_builtins(report)) + "\n")
-                file.flush()
-                os.fsync(file.fileno())
-            os.replace(unfinished, path)
-        finally:
-            unfinished.unlink(missing_ok=True)
+        mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else None
+        with replacing(path, mode=mode, draft=unique_draft(path)) as file:
+            file.write(f"{json.dumps(msgspec.to_builtins(report))}\n".encode())
 
 
 def write_reports(report: SearchReport, options: Mapping[str, Any]) -> None:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
-from secrets import token_hex
-from typing import BinaryIO, Final
+from tempfile import TemporaryFile
+from typing import Final
 
+from conclave.atomic_file import replacing, unique_draft
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.tools.diagnosis.page import html_page
@@ -26,32 +27,26 @@ def check_report(path: Path) -> None:
         BadRequest: the file cannot be written.
         Conflict: it exists, and is not a report.
     """
-    with _draft(path):
-        pass
+    with _target(path) as target:
+        TemporaryFile(dir=target.parent).close()
 
 
 def write_report(path: Path, document: DiagnosisDocument) -> None:
     """Write the page atomically. The errors are those of `check_report`."""
-    with _draft(path) as (file, target):
+    with (
+        _target(path) as target,
+        replacing(target, mode=None, sync=False, draft=unique_draft(target)) as file,
+    ):
         file.write(html_page(document, version_document()).encode())
-        file.flush()
-        os.replace(file.name, target)
 
 
 @contextmanager
-def _draft(path: Path) -> Iterator[tuple[BinaryIO, Path]]:
-    """A temporary file, and the file that it may replace. Symbolic links are followed."""
+def _target(path: Path) -> Iterator[Path]:
+    """The file that the page may replace. Symbolic links are followed."""
     try:
         if path.exists() and not _is_replaceable(path):
             raise Conflict(f"{path} already exists, and is not a report of a diagnosis", hint=OTHER)
-        target = Path(os.path.realpath(path))
-        draft = target.with_name(f".diagnosis-{token_hex(4)}")
-        with open(draft, "xb") as file:
-            try:
-                yield file, target
-            finally:
-                with suppress(FileNotFoundError):
-                    draft.unlink()
+        yield Path(os.path.realpath(path))
     except OSError as error:
         raise BadRequest(f"cannot write {path}: {error.strerror}", hint=OTHER) from error
 

@@ -25,6 +25,7 @@ from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.directories.space import keeping_reserve
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.host.refusal import usable
@@ -40,7 +41,6 @@ from conclave.cluster.operations.stores import intent, revisions
 from conclave.cluster.operations.stores.aside import sync_tree
 from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.progress import report
-from conclave.store.directory import sync_path
 from conclave.store.errors import StoreError
 from conclave.store.space import size_of_tree
 

@@ -15,6 +15,7 @@ from itertools import chain, count
 from pathlib import Path
 from typing import IO, Final
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.directories.space import DiskLow, stopping_at_reserve
 from conclave.cluster.model.backup import SavedSnapshot
 from conclave.cluster.model.errors import ClusterError
@@ -27,7 +28,6 @@ from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_copy import Compressed, NoCopy
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.progress import RECEIVING
-from conclave.store.directory import sync_path
 
 UNFINISHED: Final = ".conclave-part"
 WRITE_BACK_BYTES: Final = 4 << 20

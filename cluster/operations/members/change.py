@@ -11,12 +11,12 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.settings.config import ClusterPaths
-from conclave.store.directory import sync_path
 
 
 class Change(msgspec.Struct, frozen=True, eq=False):

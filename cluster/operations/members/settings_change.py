@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from shlex import quote
 from typing import Any
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
-from conclave.store.directory import sync_path
 
 
 class SettingsChange:

@@ -21,12 +21,12 @@ from pathlib import Path
 from shlex import quote
 from typing import NamedTuple
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.directories.removal import node_files
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.settings.config import ClusterPaths, Identity
-from conclave.store.directory import sync_path
 from conclave.store.space import size_of_tree
 
 

@@ -22,6 +22,7 @@ from typing import Final
 
 import msgspec
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.directories.space import check_room
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
@@ -34,7 +35,7 @@ from conclave.cluster.operations.stores.scratch import discard
 from conclave.cluster.resources import restored_stores
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import ClusterPaths, Identity
-from conclave.store.directory import DataDirectory, sync_path
+from conclave.store.directory import DataDirectory
 from conclave.store.errors import DirectoryHeld
 from conclave.store.space import reserve_for, size_of_tree
 

@@ -28,11 +28,11 @@ other files are written at each start, except `kubeconfig`, in which only the po
 from __future__ import annotations
 
 import csv
-import os
 import secrets
 from pathlib import Path
 from typing import Final
 
+from conclave.atomic_file import replacing
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.settings.certificate import (
     LOCAL_NAMES,
@@ -41,7 +41,6 @@ from conclave.cluster.settings.certificate import (
     key_pem,
     pair_files,
     write_folder,
-    write_private,
 )
 from conclave.cluster.settings.variables import KUBE_FOLDER, PROGRAMS_KUBECONFIG
 from conclave.tools.kube.control_plane.part import CLIENTS
@@ -134,9 +133,8 @@ class PlaneFiles:
 
     def write(self, name: str, content: bytes) -> None:
         """Write a private file, or replace it."""
-        unfinished = self.folder / f"{name}.new"
-        write_private(unfinished, content)
-        os.replace(unfinished, self.folder / name)
+        with replacing(self.folder / name) as file:
+            file.write(content)
 
     def token_file(self, user: str) -> str:
         """The path of a file that has only the token of a user. It is written again."""

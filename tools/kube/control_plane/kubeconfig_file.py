@@ -7,13 +7,12 @@ are replaced at each start, so they always lead to its own control plane.
 
 from __future__ import annotations
 
-import os
 from base64 import b64encode
 from pathlib import Path
 from typing import Any, Final
 
+from conclave.atomic_file import replacing
 from conclave.cluster.model.errors import Conflict
-from conclave.cluster.settings.certificate import write_private
 from conclave.cluster.settings.kubeconfig import clusters_in, format_kubeconfig, parse_kubeconfig
 from conclave.tools.kube.control_plane.files import ADMIN
 
@@ -88,6 +87,5 @@ def write_kubeconfig(path: Path, context: str, port: int, authority: bytes, toke
 
 def replace_document(path: Path, document: dict[str, Any]) -> None:
     """Write a kubeconfig in one step, so that no program reads half of it."""
-    unfinished = path.with_name(path.name + ".new")
-    write_private(unfinished, format_kubeconfig(document))
-    os.replace(unfinished, path)
+    with replacing(path) as file:
+        file.write(format_kubeconfig(document))

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from pathlib import Path
 
 import msgspec
 
+from conclave.atomic_file import replacing, unique_draft
 from conclave.cluster.model.document import StatusDocument
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.images import REPORT_PREFIX
@@ -35,9 +35,9 @@ class Report(msgspec.Struct):
         for text in self.notes:
             say(text)
         if path is not None:
-            unfinished = path.with_name(f"{path.name}.{os.getpid()}")  # pods may share a report
-            unfinished.write_bytes(msgspec.json.encode(self))
-            unfinished.replace(path)
+            draft = unique_draft(path)  # pods may share a report
+            with replacing(path, mode=None, sync=False, draft=draft) as file:
+                file.write(msgspec.json.encode(self))
 
 
 def report_path(files: PlaneFiles, replica: str) -> Path:

@@ -9,16 +9,16 @@ import shlex
 import shutil
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from conclave.atomic_file import replacing
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.service_settings.command import shell_variables
-from conclave.cluster.settings.certificate import write_private
 from conclave.node.config import IN_POD_VARIABLE
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.part import FAKE_NODES
@@ -92,11 +92,13 @@ def offering(images: Images, client: ClusterClient) -> Iterator[None]:
         )
     for name in image_reports(status):
         report_path(files, name).unlink(missing_ok=True)
-    unfinished = files.images.with_suffix(".new")
-    write_private(unfinished, msgspec.json.encode(images))
-    with open(unfinished, "rb") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        unfinished.replace(files.images)
+    with ExitStack() as stack:
+        with replacing(files.images) as file:
+            file.write(msgspec.json.encode(images))
+            # The file is locked before it appears. A second descriptor keeps the lock.
+            lock = os.dup(file.fileno())
+            stack.callback(os.close, lock)
+            fcntl.flock(lock, fcntl.LOCK_EX)
         try:
             _await_programs(client)
             yield

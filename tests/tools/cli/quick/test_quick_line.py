@@ -25,7 +25,7 @@ STANDARD = """
     unicodedata urllib warnings zlib glob grp contextvars
 """
 OWN = """
-    duration start wording tools.cli.catalogue tools.cli.own_tap tools.cli.kv_output
+    atomic_file duration start wording tools.cli.catalogue tools.cli.own_tap tools.cli.kv_output
     tools.cli.framework.(chosen_cluster|etcd_failures|exit|session|settings) tools.cli.quick.*
     tools.cli.__main__ tools.terminal.(prepare|signals|streams)
     tools.terminal.view.(colour|table|titled_table)

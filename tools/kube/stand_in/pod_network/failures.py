@@ -14,6 +14,7 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from conclave.atomic_file import replacing
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.stand_in.pod_network.records import DOMAIN
 
@@ -67,9 +68,8 @@ class Failures:
     def _write(self) -> None:
         self._is_written = True
         if self._path is not None:
-            unfinished = self._path.with_name(f"{self._path.name}.new")
-            unfinished.write_bytes(msgspec.json.encode(list(self._failed.values())))
-            unfinished.replace(self._path)
+            with replacing(self._path, mode=None, sync=False) as file:
+                file.write(msgspec.json.encode(list(self._failed.values())))
 
 
 def failures_path(files: PlaneFiles, replica: str) -> Path:
