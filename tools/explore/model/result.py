@@ -70,10 +70,8 @@ class Symptom(NamedTuple):
     """The whole error, or the differences with their values, for `accept`; None = `output`."""
     fault: str | None = None
     """The run's fault, if it has findings of its own."""
-    short_facts: str | None = None
-    """The differences with shortened values, as entries of version 0.6.0 have them."""
     secrets: Secrets = Secrets()
-    """The values that were hidden in it. An entry of version 0.6.0 may still have them."""
+    """The values that were hidden in it. The report hides them in entries of `accept` too."""
     is_weak: bool = False
     """The objects differ only in a status or a message, which timing often explains."""
     group: str = ""

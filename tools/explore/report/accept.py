@@ -1,9 +1,6 @@
 """Matches failures with the scenario's accepted findings. Pure.
 
 An entry accepts a failure only if it has both the run and the symptom.
-
-An entry of version 0.6.0 has at most 80 characters of a value, and may contain a part of a secret
-or the hash of a Secret. It still matches, but is *weak*: the report proposes a replacement.
 """
 
 from __future__ import annotations
@@ -21,7 +18,7 @@ from conclave.tools.explore.plan.catalog import Catalog
 from conclave.tools.explore.plan.planned_run import PlannedRun
 from conclave.tools.explore.plan.selector import read_selection
 from conclave.tools.explore.report.document import AcceptResult, AcceptState, RunRow
-from conclave.tools.explore.report.symptom_pattern import fits, pattern_like, pattern_of
+from conclave.tools.explore.report.symptom_pattern import fits, pattern_like
 from conclave.tools.scenario.plan.drill import AcceptEntry
 from conclave.tools.scenario.secret.hiding import Secrets
 
@@ -33,13 +30,6 @@ FRAME: Final = re.compile(r'\s+(at |File "|/\S+:\d)|[\s^~]*$')
 TMPDIR: Final = re.compile(r"/[\w./-]*?conclave-explore-\w+/run\b")
 OF_SECRET: Final = re.compile(r"\bSecret[. ][^;]*")
 """A difference of a Secret. A semicolon precedes the next difference."""
-HIDDEN_LINES: Final = re.compile(
-    r"(?:(?<=…)\S{,3}\\n|(?<=…)n)?(?P<name>\$\{\w+\}|\(hidden\))(?:\\n(?P=name))*(?:\\\S{,4}(?=…))?"
-)
-"""The same hidden value in successive lines, and the few characters of it next to a cut."""
-HIDDEN_NAME: Final = re.compile(r'("(?:[^"\\]|\\.)*")|\(hidden\)')
-"""Version 0.7.0 hid some kinds and field names. The group matches a value, which has to stay."""
-SHORTENED: Final = re.compile(r"^objects differ: .*(?: is …|…, but )")
 HASH: Final = re.compile(r"(?<=sha256:)[0-9a-f]{8}\b")
 
 
@@ -73,11 +63,6 @@ def proposed_entries(
     )
 
 
-def _joined_lines(text: str) -> str:
-    """Version 0.6.0 hid a value line by line. Return a text with one name for all those lines."""
-    return HIDDEN_LINES.sub(r"\g<name>", text)
-
-
 class Acceptance:
     """The entries of a scenario, each with those of its runs that exist."""
 
@@ -90,62 +75,30 @@ class Acceptance:
                 runs.update(catalog.identity(run) for run in selected if catalog.may_have(run))
         self._shown = {entry: entry.symptom for entry in entries}
         """The symptom of each entry, without any secret that the search has seen."""
-        self._weak_patterns = defaultdict[AcceptEntry, set[str]](set)
-        """The same without the secrets of one run, to compare it with the symptom of that run."""
         self.learn(catalog.clean.secrets)
 
     def learn(self, secrets: Secrets) -> None:
         """Take the secrets of a run."""
         for entry, shown in self._shown.items():
             self._shown[entry] = without_hashes(secrets.hide(shown))
-            pattern = without_hashes(secrets.hide(entry.symptom))
-            self._weak_patterns[entry].add(_joined_lines(pattern))
-            self._weak_patterns[entry].add(HIDDEN_NAME.sub(lambda it: it[1] or "*", pattern))
 
-    def entries_for(self, planned: PlannedRun, symptom: str, short: str) -> list[AcceptEntry]:
-        """Return the entries that accept a failure. `short` is as `RunRow.short_symptom`."""
-        short = _joined_lines(short or symptom)
-        found = list[AcceptEntry]()
-        for entry, runs in self._runs.items():
-            if self._identity(planned) not in runs:
-                continue
-            weak = self._weak_patterns[entry]
-            if fits(symptom, entry.symptom) or any(fits(short, each) for each in weak):
-                found.append(entry)
-        return found
+    def entries_for(self, planned: PlannedRun, symptom: str) -> list[AcceptEntry]:
+        """Return the entries that accept a failure."""
+        run = self._identity(planned)
+        return [it for it, runs in self._runs.items() if run in runs and fits(symptom, it.symptom)]
 
     def results(self, rows: Sequence[RunRow]) -> Iterator[AcceptResult]:
         """Yield what these runs have shown about each entry."""
         accepted = defaultdict[AcceptEntry, list[RunRow]](list)
         for row in rows:
             if row.outcome == "accepted":
-                for entry in self.entries_for(row.planned, row.symptom, row.short_symptom):
+                for entry in self.entries_for(row.planned, row.symptom):
                     accepted[entry].append(row)
         decided = {self._identity(row.planned) for row in rows if row.is_decided}
         for entry, runs in self._runs.items():
-            is_complete = runs <= decided
-            unmatched: AcceptState = "obsolete" if is_complete else "untested"
+            unmatched: AcceptState = "obsolete" if runs <= decided else "untested"
             yield AcceptResult(
                 replace(entry, symptom=self._shown[entry]),
                 "matched" if accepted[entry] else unmatched,
                 tuple(row.name for row in accepted[entry]),
-                self._replacement(entry, accepted[entry], is_complete=is_complete),
             )
-
-    def _replacement(
-        self, entry: AcceptEntry, rows: Sequence[RunRow], *, is_complete: bool
-    ) -> tuple[AcceptEntry, ...]:
-        """Return the entries to write instead of a weak one; () = it is not weak.
-
-        Args:
-            rows: the runs that it has accepted.
-            is_complete: the search has a result for each of its runs.
-        """
-        # A result that was taken over from version 0.6.0 lacks the whole difference.
-        rows = [row for row in rows if not SHORTENED.search(row.symptom)]
-        if all(fits(row.symptom, entry.symptom) for row in rows):
-            return ()
-        proposed = proposed_entries(rows, pattern_of([rows[0].symptom]))
-        if len(proposed) == 1 and not is_complete:  # its other runs probably fail in the same way
-            return (replace(entry, symptom=proposed[0].symptom),)
-        return tuple(replace(each, reason=entry.reason) for each in proposed)

@@ -76,8 +76,6 @@ class RunRow(msgspec.Struct, frozen=True, kw_only=True):
     """If it has failed in any way: the text with which `accept` is compared."""
     accept: tuple[AcceptEntry, ...] = ()
     """If it is unclear and has a symptom: the entry that would accept it."""
-    short_symptom: str = ""
-    """The same with shortened values, for entries of version 0.6.0; "" = none is shortened."""
     subject: str = ""
     """With `symptom`: what has failed. Runs with the same subject probably have one cause."""
     remark: Remark | None = None
@@ -160,8 +158,6 @@ class AcceptResult(msgspec.Struct, frozen=True):
     """`obsolete`: each of its runs has another result, or no longer exists."""
     runs: tuple[str, ...]
     """The runs that it has accepted."""
-    replacement: tuple[AcceptEntry, ...] = ()
-    """If it has the weaker form of version 0.6.0: the entries to write instead."""
 
 
 class TraceMark(msgspec.Struct, frozen=True):

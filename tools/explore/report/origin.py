@@ -135,7 +135,7 @@ def origin_from(reports: Iterable[SearchReport], scenario: str, program: str) ->
     """
     reports = list(reports)
     results = [
-        (_upgraded(row), _finding_of(row, report))
+        (_with_reason(row), _finding_of(row, report))
         for report in reports
         for row in (*report.runs, *report.other_runs)
         if row.outcome != "left" or (row.swept and report.program_digest == program)
@@ -147,8 +147,8 @@ def origin_from(reports: Iterable[SearchReport], scenario: str, program: str) ->
     return Origin(scenario, program, [row for row, _ in newest], findings, EarlierPlan(reports))
 
 
-def _upgraded(row: RunRow) -> RunRow:
-    """Earlier versions have written only `note`."""
+def _with_reason(row: RunRow) -> RunRow:
+    """A stored row may have its reason and its command only in `note`."""
     reason, _, command = row.note.partition("\n")
     return row if row.reason else row.explained(reason, command)
 
@@ -176,7 +176,7 @@ def _difference(report: SearchReport, digest: str, engine: str) -> str | None:
     if report.schema != SCHEMA:
         return f"it has the schema {report.schema!r}, but this version reads {SCHEMA}"
     if not report.scenario_digest:
-        return "it does not identify its scenario, because an earlier version or pytest wrote it"
+        return "it does not identify its scenario; pytest writes such reports"
     if report.scenario_digest != digest:
         return (
             f"it is the report of another scenario, or of another version of {report.name!r}:"

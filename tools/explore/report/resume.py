@@ -49,7 +49,7 @@ class Origin:
 
 
 def hidden_row(row: RunRow, hide: Hide) -> RunRow:
-    """Return an earlier result without the secrets and hashes that version 0.6.0 has left in it."""
+    """Return a stored result without secrets and hashes of Secrets, which a report may have."""
     return replace(
         row.explained(without_hashes(hide(row.reason)), hide(row.command)),
         symptom=without_hashes(hide(row.symptom)),
@@ -128,7 +128,7 @@ class EarlierResults:
         row = taken_over(row, self._origin, self._hide)
         if row.outcome not in ("failed", "suspect", "accepted", "unclear"):
             return row
-        if entries := self._acceptance.entries_for(row.planned, row.symptom, row.short_symptom):
+        if entries := self._acceptance.entries_for(row.planned, row.symptom):
             return replace(row.explained(entries[0].reason), outcome="accepted", accept=())
         if row.outcome == "unclear":
             return row

@@ -155,9 +155,7 @@ class Tally:
     def accept_reason(self, planned: PlannedRun, symptom: Symptom) -> str | None:
         """Return why the scenario accepts a failure, if it does."""
         self._acceptance.learn(symptom.secrets)
-        entries = self._acceptance.entries_for(
-            planned, self._text_of(symptom), self._short_text_of(symptom)
-        )
+        entries = self._acceptance.entries_for(planned, self._text_of(symptom))
         return entries[0].reason if entries else None
 
     @property
@@ -195,13 +193,6 @@ class Tally:
 
     def _text_of(self, symptom: Symptom) -> str:
         return symptom_text(symptom, self._directory)
-
-    def _short_text_of(self, symptom: Symptom) -> str:
-        """Return `RunRow.short_symptom`."""
-        if not symptom.short_facts:
-            return ""
-        text = self._text_of(symptom._replace(facts=symptom.short_facts))
-        return "" if text == self._text_of(symptom) else text
 
     def _with_its_runs(self, finding: Finding) -> Finding:
         rows = [row for row in self.rows.values() if row.finding == finding.number]
@@ -260,7 +251,6 @@ class Tally:
             remark=verdict.remark,
             output=output_lines(verdict),
             first_pass=self.rows[planned].first_pass,
-            short_symptom=self._short_text_of(verdict.symptom) if verdict.symptom else "",
             panics=tuple(task.panics),
             step=self.catalog.step_of(planned),
             performed=rfc3339(datetime.now(UTC)),

@@ -64,8 +64,6 @@ from conclave.tools.scenario.secret.hiding import Hide, Secrets, hidden_texts
 from conclave.wording import counted
 
 DETAIL_LINES: Final = 8
-SHORT_FACTS_MAX: Final = 100
-"""An entry of `accept` from version 0.6.0 has at most this many differences."""
 UNCLEAR_HINT: Final = (
     "if the condition matters, check it with an `expect`; otherwise list it in `ignore`"
 )
@@ -483,8 +481,6 @@ def wrong_objects(
         output="\n".join(dict.fromkeys(each.identity for each in strong or ranked)),
         is_weak=not strong,
         facts="; ".join(whole),
-        # Version 0.6.0 cut a value before it hid it. Only the same cut matches its entries.
-        short_facts="; ".join(first_few([str(each) for each in found], SHORT_FACTS_MAX)),
     )
 
 

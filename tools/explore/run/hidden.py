@@ -8,7 +8,7 @@ from typing import Any, Final
 from conclave.tools.explore.model.result import CleanResult, FaultResult, Result, Symptom
 from conclave.tools.scenario.secret.hiding import Secrets, hidden_texts
 
-TEXTS: Final = ("text", "output", "hint", "facts", "short_facts", "group")
+TEXTS: Final = ("text", "output", "hint", "facts", "group")
 
 
 def hidden_run(run: Result, known: Secrets) -> Result:

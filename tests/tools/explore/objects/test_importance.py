@@ -71,4 +71,4 @@ def test_text_for_accept_has_each_field_in_the_order_of_released_versions():
         for key in sorted(READY)
     )
     usual = ["ConfigMap default/b is extra", "Service default/z is missing", *fields]
-    assert symptom.facts == symptom.short_facts == "; ".join(usual)
+    assert symptom.facts == "; ".join(usual)

@@ -44,15 +44,6 @@ def test_entry_of_a_property_that_is_not_checked_is_not_obsolete(scripted):
     assert [each.state for each in report.accepted] == ["untested"]
 
 
-@pytest.mark.parametrize(
-    ("written", "exit_code"), [('(hidden)s has "a"', 0), ('databases has "(hidden)"', 11)]
-)
-def test_entry_with_a_hidden_kind_still_matches(scripted, written, exit_code):
-    scripted.symptoms[LOST_A] = fails('databases has "a"')
-
-    assert scripted(accept=[ENTRY | {"symptom": f"step 2 fails: {written}"}]).exit_code == exit_code
-
-
 def test_same_symptom_at_another_point_is_a_finding(scripted):
     scripted.symptoms = {LOST_A: fails(), LOST_B: fails()}
 

@@ -10,11 +10,11 @@ from pathlib import Path
 import msgspec
 import pytest
 import yaml
-from msgspec.structs import replace
 
 from conclave.cluster.host.digest_key import adopt_digest_key, digest_key
 from conclave.tools.explore.objects.fields import fields_of, stored_fields
 from conclave.tools.explore.objects.snapshot import Snapshot
+from conclave.tools.explore.report.origin import read_reports
 from conclave.tools.explore.report.view.text import accept_lines, report_lines
 from conclave.tools.explore.run.comparison import wrong_objects
 from conclave.tools.scenario.secret.hiding import Secrets
@@ -27,8 +27,8 @@ VARIABLES = {
     "KEY": "Zk3vQ9wLx2Tb7RmN5cHy8JdF\nPq6sVe1GaU4oXi0WnK7tBz3C\nYr5hMf9DjE2lSg8AuT6wNc4L",
 }
 USUAL = "max_connections=100\nshared_buffers=128MB\nlog_statement=none\ntimezone=UTC"
-(OLD_ENTRY,) = yaml.safe_load(Path(__file__).with_name("entry-0.6.0.yaml").read_text())["accept"]
-OLD_ENTRY |= {"runs": [LOST_A], "symptom": OLD_ENTRY["symptom"].replace("$${", "${")}
+LEAKING = Path(__file__).with_name("leaking-symptom.txt").read_text().strip()
+"""The symptom of `state`, with parts of its secrets and the hashes of its Secret."""
 
 
 def settings(**data):
@@ -133,7 +133,7 @@ def test_printed_entry_accepts_no_second_bug_in_a_long_field(search, usual, seco
     again = search(settings(conf=wrong), clean, accept=entries)
     worse = search(settings(conf=second_bug(wrong)), clean, accept=entries)
 
-    assert (again.exit_code, again.accepted[0].replacement, worse.exit_code) == (0, (), 11)
+    assert (again.exit_code, worse.exit_code) == (0, 11)
 
 
 def test_printed_entry_accepts_no_second_bug_after_a_hundred_differences(search):
@@ -158,37 +158,40 @@ def test_printed_entry_holds_in_a_search_with_other_random_values(search):
     assert not re.search("sha256:[0-9a-f]", str(entries))
 
 
-def test_entry_of_0_6_0_still_matches_and_gets_a_stronger_replacement(search):
-    report = search(state("recovered"), state("normal"), accept=[OLD_ENTRY | {"reason": "a: b"}])
-    (entry,) = printed_entries(report)
-
-    assert report.exit_code == 0
-    assert "weaker form of version 0.6.0" in "\n".join(report_lines(report))
-    assert (entry["reason"], entry["runs"]) == ("a: b", [LOST_A])
-    assert leaks(msgspec.json.encode(report).decode(), VARIABLES) == []
-    assert not re.search("sha256:[0-9a-f]", msgspec.json.encode(report).decode())
-    assert search(state("recovered"), state("normal"), accept=[entry]).exit_code == 0
-    assert search(state("recovered", "tls=off"), state("normal"), accept=[entry]).exit_code == 11
+def assert_no_secret(report):
+    text = msgspec.json.encode(report).decode() + "\n".join(report_lines(report))
+    assert leaks(text, VARIABLES) == []
+    assert not re.search("sha256:(892918cc|7d6714ab)", text)
 
 
-def test_entry_of_0_6_0_matches_if_only_the_failed_run_has_one_of_its_secrets(search, scripted):
+def test_entry_with_secrets_is_shown_without_them(search):
+    entry = {"symptom": LEAKING, "runs": [LOST_A], "reason": "known"}
+
+    report = search(state("recovered"), state("normal"), accept=[entry])
+
+    assert (report.exit_code, report.accepted[0].state) == (11, "obsolete")
+    assert_no_secret(report)
+
+
+def test_entry_is_shown_without_a_secret_that_only_the_failed_run_has(search, scripted):
     scripted.secrets_after_fault = Secrets(values=frozenset({("password", "recovered")}))
+    entry = {"symptom": LEAKING, "runs": [LOST_A], "reason": "known"}
 
-    report = search(state("recovered"), state("normal"), accept=[OLD_ENTRY])
+    report = search(state("recovered"), state("normal"), accept=[entry])
 
-    assert report.accepted[0].state == "matched"
-    assert "recovered" not in msgspec.json.encode(report).decode()
+    assert "recovered" not in report.accepted[0].entry.symptom
 
 
-@pytest.mark.parametrize("is_of_0_6_0", [False, True])
-def test_resumed_search_takes_over_what_an_entry_of_0_6_0_accepts(search, scripted, is_of_0_6_0):
-    first = search(state("recovered"), state("normal"), accept=[OLD_ENTRY])
-    if is_of_0_6_0:
-        row = replace(first.runs[0], symptom=OLD_ENTRY["symptom"], short_symptom="")
-        first = replace(first, runs=(row, *first.runs[1:]))
+def test_stored_report_with_secrets_and_unknown_fields_is_resumed(search, scripted, tmp_path):
+    entries = printed_entries(search(state("recovered"), state("normal")))
+    first = search(state("recovered"), state("normal"), accept=entries)
+    stored = json.loads(msgspec.json.encode(first)) | {"scenario_digest": "digest"}
+    stored["runs"][0] |= {"symptom": LEAKING, "short_symptom": LEAKING}
+    stored["accepted"][0]["replacement"] = entries
+    (path := tmp_path / "search.json").write_text(json.dumps(stored))
 
-    report = search(state("recovered"), state("normal"), accept=[OLD_ENTRY], resume=[first])
+    reports = list(read_reports([path], "digest", first.engine))
+    report = search(state("recovered"), state("normal"), accept=entries, resume=reports)
 
-    assert (report.count("accepted"), scripted.performed) == (1, [])
-    assert bool(report.accepted[0].replacement) is not is_of_0_6_0
-    assert leaks(msgspec.json.encode(report).decode(), VARIABLES) == []
+    assert (report.count("accepted"), set(scripted.performed)) == (1, {LOST_A})
+    assert_no_secret(report)

@@ -30,7 +30,6 @@ from conclave.tools.explore.report.view.text import (
     evidence,
     obsolete_texts,
     panic_groups,
-    replacement_lines,
     replica_of,
 )
 from conclave.tools.terminal.view.colour import PLAIN, Paint
@@ -167,9 +166,6 @@ def _accepted_lines(report: SearchReport, paint: Paint) -> Iterator[str]:
         if each.runs:
             text = f"{entry_text(each.entry)} in {counted(len(each.runs), 'run')}"
             yield from _labelled("ACCEPTED", text, paint)
-        if replacement := list(replacement_lines(report, each.replacement)):
-            yield from fitted(replacement[0], columns_of(paint))
-            yield from replacement[1:]
     for text in obsolete_texts(report):
         yield from _labelled("OBSOLETE", text, paint)
 

@@ -14,7 +14,6 @@ from conclave.tools.explore.report.view.text import (
     finding_lines,
     obsolete_texts,
     panic_lines,
-    replacement_lines,
     summary_lines,
 )
 from conclave.tools.report.markdown import FINDINGS_MAX, fenced, plain
@@ -45,9 +44,6 @@ def annotation_lines(report: SearchReport, file: str | None) -> Iterator[str]:
         yield command("warning", "A controller panics or exits after a fault", panics)
     for text in obsolete_texts(report):
         yield command("warning", "An accepted finding is obsolete", [text])
-    for each in report.accepted:
-        if lines := list(replacement_lines(report, each.replacement)):
-            yield command("warning", "An entry of 'accept' is weak", lines)
     if partial := partial_text(report):
         yield command("notice", "The search is partial", [partial])
 

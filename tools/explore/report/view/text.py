@@ -59,10 +59,6 @@ COUNTED: Final[dict[RunOutcome, str]] = {
 """The outcomes that the last line has only if they occur."""
 REGRESSION: Final = "As a regression test, which still works after the fix:"
 SAVING_MIN_MS: Final = 5_000
-WEAK: Final = (
-    "this entry of 'accept' has the weaker form of version 0.6.0 or 0.7.0, which may accept a"
-    " second bug in a long field, or contain a part or the hash of a secret"
-)
 PLAIN_REASON: Final = re.compile(r"[A-Za-z]+,? [\w ,.-]*\w")
 """YAML reads such a text without quotes."""
 
@@ -233,17 +229,9 @@ def accept_lines(report: SearchReport, paint: Paint = PLAIN) -> Iterator[str]:
         yield f"{paint('ACCEPTED', 'yellow')}  {entry_text(each.entry)}"
         yield from _some([f"seen: {text}" for text in seen if text != each.entry.symptom])
         yield from _some(each.runs)
-        yield from replacement_lines(report, each.replacement)
     yield from (f"{paint('OBSOLETE', 'yellow')}  {text}" for text in obsolete_texts(report))
     if report.findings and report.accepted:
         yield "note: if a finding is an accepted one, write * for the text that varies in its entry"
-
-
-def replacement_lines(report: SearchReport, entries: Sequence[AcceptEntry]) -> Iterator[str]:
-    """Yield the entries that replace a weak one."""
-    if entries:
-        yield f"note: {WEAK}"
-        yield from _entry_lines(report, entries, "Remove that entry, and add this")
 
 
 def obsolete_texts(report: SearchReport) -> list[str]:
