@@ -78,4 +78,3 @@ MODULES = {
     if name not in ("transfer", "add")
 }
 """Commands that do not have a module of their own name."""
-ALIASES = {"st": "status"}

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from conclave.tools.cli.catalogue import ALIASES, MODULES, SECTIONS
+from conclave.tools.cli.catalogue import MODULES, SECTIONS
 from conclave.tools.cli.framework.command import Root
 from conclave.tools.cli.framework.errors import PROGRAM
 from conclave.tools.cli.framework.session import Session
@@ -47,7 +47,6 @@ def show_version(ctx: click.Context, _: click.Parameter, wanted: bool) -> None:
 
 conclave = Root(
     SECTIONS,
-    ALIASES,
     MODULES,
     name=PROGRAM,
     help=INTRODUCTION,

@@ -66,7 +66,7 @@ def _enter(arguments: Sequence[str]) -> NoReturn:
         _check_up(has_own_place="data" in flags)
         if not access.is_open(arguments, os.environ) and "client-cert-auth" not in flags:
             sys.stderr.write(access.NOTE)
-    is_own = command in (*conclave.names, *conclave.aliases)
+    is_own = command in conclave.names
     if command and not is_own and shutil.which(arguments[0]):
         os.execvp(arguments[0], list(arguments))  # noqa: S606
     _conclave(arguments)

@@ -173,13 +173,13 @@ class Settable(click.Command):
     """A command whose options have variables: CONCLAVE_WAIT_FOR for `conclave wait --for`."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Name the variables after the options. Click also accepts its own names, which come from
-        the parameters."""
+        """Name the variables after the options. Click would name them after the parameters."""
         prefix = ctx.auto_envvar_prefix
         for option in self.params:
             if isinstance(option, click.Option):
                 name = option_name(option).replace("-", "_").upper()
                 option.envvar = f"{prefix}_{name}" if prefix else None
+                option.allow_from_autoenv = False
         return super().parse_args(ctx, args)
 
 
@@ -333,7 +333,6 @@ class Root(Settable, Group):
     def __init__(
         self,
         sections: Mapping[str, Mapping[str, str]],
-        aliases: Mapping[str, str],
         modules: Mapping[str, str],
         **kwargs: Any,
     ) -> None:
@@ -341,7 +340,6 @@ class Root(Settable, Group):
         super().__init__(**kwargs)
         self.params += common_options()
         self.sections = sections
-        self.aliases = aliases
         self.modules = modules
         self.summaries = {name: text for rows in sections.values() for name, text in rows.items()}
         self.names = list(self.summaries)
@@ -352,21 +350,12 @@ class Root(Settable, Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import a command."""
-        name = self.aliases.get(cmd_name, cmd_name)
-        if name not in self.names:
+        if cmd_name not in self.names:
             return None
-        module = importlib.import_module(f"{COMMANDS}.{self.modules.get(name, name)}")
-        command: click.Command = getattr(module, f"{name}_command")
-        command.short_help = self.summaries[name]
+        module = importlib.import_module(f"{COMMANDS}.{self.modules.get(cmd_name, cmd_name)}")
+        command: click.Command = getattr(module, f"{cmd_name}_command")
+        command.short_help = self.summaries[cmd_name]
         return command
-
-    def resolve_command(
-        self, ctx: click.Context, args: list[str]
-    ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Find the command, also by an alias."""
-        name, command, rest = super().resolve_command(ctx, args)
-        # An alias has the variables and settings of its command.
-        return self.aliases.get(name or "", name), command, rest
 
     def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Print the description as the first line, before the usage."""

@@ -88,9 +88,7 @@ def origin(ctx: click.Context, parameter: click.Parameter) -> str:
     name = str(parameter.name)
     source = ctx.get_parameter_source(name)
     if source is ParameterSource.ENVIRONMENT:
-        named = str(parameter.envvar)
-        variable = named if os.environ.get(named) else f"{ctx.auto_envvar_prefix}_{name.upper()}"
-        return f"the environment variable {variable}; change or unset it"
+        return f"the environment variable {parameter.envvar}; change or unset it"
     if source is ParameterSource.DEFAULT_MAP:
         keys = [name, *(each.lstrip("-") for each in parameter.opts)]
         table = (ctx.info_name or "") if ctx.parent else ""
@@ -198,14 +196,13 @@ def named_by_parameter(
     """Rename keys to the parameters of click.
 
     Args:
-        names: option → parameter. Keys may also have `_` for `-`, or be names of parameters, which
-            older files have.
+        names: option → parameter. Keys may also have `_` for `-`.
         on_mistake: called for an unknown key.
     """
     renamed: Settings = {}
     for key, value in found.items():
-        name = names.get(key.replace("_", "-"), key)
-        if name not in names.values():
+        name = names.get(key.replace("_", "-"))
+        if name is None:
             from conclave.spelling import meant
 
             near, table = meant(key, names), table_in(place)

@@ -13,7 +13,7 @@ from typing import Any
 
 from conclave.cluster.model.names import NAME
 from conclave.duration import parse_duration
-from conclave.tools.cli.catalogue import ALIASES, SECTIONS
+from conclave.tools.cli.catalogue import SECTIONS
 from conclave.tools.cli.framework.exit import UsageMistake
 from conclave.tools.cli.framework.session import QUIET, Session
 from conclave.tools.cli.framework.settings import load_settings, settings_paths, working_directory
@@ -23,8 +23,7 @@ from conclave.tools.terminal.signals import held_signals
 Options = Mapping[str, tuple[str, Callable[[str], object] | None, object]]
 """Option → its parameter, the reader of its value (None = a flag), and its default."""
 COMMON_VARIABLES = [
-    f"CONCLAVE_{name}"
-    for name in ("JSON", "COLOR", "COLOUR", "VERBOSE", "QUIET", "VERSION", "HELP")
+    f"CONCLAVE_{name}" for name in ("JSON", "COLOR", "VERBOSE", "QUIET", "VERSION", "HELP")
 ]
 
 
@@ -168,8 +167,6 @@ def _defaults(options: Options) -> dict[str, Any]:
 
 def _take_name(words: list[str]) -> tuple[str, ...]:
     """Remove the name of a command from the start of `words`."""
-    if words:
-        words[0] = ALIASES.get(words[0], words[0])
     for name in FORMS:
         if tuple(words[: len(name)]) == name:
             del words[: len(name)]

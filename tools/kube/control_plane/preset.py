@@ -11,19 +11,15 @@ from conclave.cluster.host.ownership import read_found
 from conclave.transport.text_file import BYTES_MAX
 
 
-def preset(*names: str) -> str:
+def preset(option: str) -> str:
     """The value of an option in its variable, `./conclave.toml` or `config.toml`; "" = none.
 
     Files with mistakes and those of other accounts are ignored. The command line reports them.
-
-    Args:
-        names: the option and its other spellings, such as `bin`.
     """
-    values = [os.environ.get(f"CONCLAVE_KUBE_UP_{name.upper()}") for name in names]
+    values = [os.environ.get(f"CONCLAVE_KUBE_UP_{option.upper()}")]
     home = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
     for path in (Path("conclave.toml"), Path(home, "conclave", "config.toml")):
         with suppress(OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
             text = read_found(path.absolute(), BYTES_MAX).decode("utf-8-sig")
-            table = tomllib.loads(text)["kube"]["up"]
-            values += [table.get(name) for name in names]
+            values.append(tomllib.loads(text)["kube"]["up"].get(option))
     return next((value for value in values if value and isinstance(value, str)), "")

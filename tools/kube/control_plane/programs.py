@@ -182,6 +182,6 @@ def find_with_preset(folder: Path | None, running: Sequence[Path] = ()) -> dict[
     try:
         return find_all(folder, running)[0]
     except NoProgram:
-        if folder is not None or not (chosen := preset("bin", "bin_folder")):
+        if folder is not None or not (chosen := preset("bin")):
             raise
     return find_all(Path(chosen).resolve(), running)[0]

@@ -89,10 +89,6 @@ def test_rolling_restart_sends_force_only_if_given(
     assert [params.get("force") for params in sent] == [None, True]
 
 
-def test_status_alias(run: RunConclave, server: ManagementServer) -> None:
-    assert run("st").stdout == run("status").stdout
-
-
 @pytest.mark.parametrize("arguments", [["status"], ["kill", "n1"], ["metrics"], ["env"]])
 def test_command_without_a_cluster_exits_3(run: RunConclave, arguments: list[str]) -> None:
     result = run(*arguments)

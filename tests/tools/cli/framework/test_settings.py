@@ -55,9 +55,7 @@ def test_settings_by_precedence(
     [
         ("CONCLAVE_WAIT_TIMEOUT", "30", ["wait", "ready"], "'30' has no unit"),
         ("CONCLAVE_WAIT_FOR", "2", ["wait", "ready"], "value for '--for': '2' has no unit"),
-        ("CONCLAVE_WAIT_PERIOD", "2", ["wait", "ready"], "value for '--for': '2' has no unit"),
         ("CONCLAVE_COLOR", "always", ["status"], "\x1b["),
-        ("CONCLAVE_COLOUR", "always", ["status"], "\x1b["),
         ("CONCLAVE_STATUS_COLOR", "always", ["status"], "\x1b["),
         ("CONCLAVE_JSON", "1", ["status"], '"exit": 3'),
     ],
@@ -73,6 +71,14 @@ def test_variable_has_the_name_of_the_option(
     monkeypatch.setenv(name, value)
 
     assert said in run(*arguments).stderr
+
+
+def test_name_of_a_parameter_is_not_a_variable(
+    run: RunConclave, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CONCLAVE_COLOUR", "always")
+
+    assert "\x1b[" not in run("status").stderr
 
 
 def test_wrong_value_has_its_origin(
@@ -91,10 +97,10 @@ def test_wrong_value_has_its_origin(
     ("text", "arguments", "said"),
     [
         ('color = "always"', ["status"], "\x1b["),
-        ('colour = "always"', ["status"], "\x1b["),
-        ('[status]\nwatch = "soon"', ["st"], "'soon' is not a duration"),
+        ('colour = "always"', ["status"], "unknown key 'colour'"),
+        ('[status]\nwatch = "soon"', ["status"], "'soon' is not a duration"),
         ("[wait]\nfor = 2", ["wait", "ready"], "invalid value for '--for'"),
-        ("[wait]\nperiod = 2", ["wait", "ready"], "invalid value for '--for'"),
+        ("[wait]\nperiod = 2", ["wait", "ready"], "unknown key 'period'"),
         (
             "[wait]\nfro = 2",
             ["wait", "ready"],

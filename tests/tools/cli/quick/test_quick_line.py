@@ -96,7 +96,7 @@ def read_by_click(words: list[str]) -> click.Context:
 @pytest.mark.parametrize(
     "line",
     [
-        "st",
+        "status",
         "--json -c a status -o wide --cluster=b --color never",
         "-q health",
         "leader --json",
