@@ -21,7 +21,6 @@ from conclave.cluster.model.expiry import Expiry
 from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.tls import Credentials
-from conclave.transport.text_file import to_utf8
 from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.context import BadCertificate, client_context, server_context
 from conclave.transport.tls.stamp import file_stamp
@@ -142,7 +141,7 @@ def renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
 
 
 def _load(path: str) -> list[Stored]:
-    text = to_utf8(Path(path).read_bytes())
+    text = Path(path).read_bytes()
     return [(each, path) for each in x509.load_pem_x509_certificates(text)]
 
 

@@ -28,7 +28,6 @@ from conclave.node.auth.tokens import CannotSign, Tokens
 from conclave.node.errors import ConfigError
 from conclave.node.machine.envelope import Credential
 from conclave.node.options.token_option import TokenOption
-from conclave.transport.text_file import to_utf8
 
 VERIFIED_MAX = 4_096
 CURVES = {"ES256": "secp256r1", "ES384": "secp384r1", "ES512": "secp521r1"}
@@ -148,9 +147,10 @@ def _public_key(pem: bytes) -> Any:
 
 def _load_key(path: str, parse: Callable[[bytes], Any]) -> Any:
     try:
-        return parse(to_utf8(_read(path)))
+        return parse(_read(path))
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-        raise ConfigError(f"{path} does not contain a usable key: {error}") from error
+        text = f"{path} does not contain a usable key (PEM, saved as UTF-8): {error}"
+        raise ConfigError(text) from error
 
 
 def _read(path: str) -> bytes:

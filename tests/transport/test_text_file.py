@@ -1,15 +1,14 @@
-"""Text files are read in every encoding that can be detected. Others are refused with an
-explanation."""
+"""Text files are read as UTF-8. Other encodings are refused with an explanation."""
 
 from __future__ import annotations
 
-import subprocess
+import codecs
 from pathlib import Path
 
 import pytest
 
 from conclave.transport.text_file import BadText, decode_text, read_text
-from tests.support.saved_text import SAVED
+from tests.support.saved_text import SAVED, UNREADABLE, UTF_16
 
 TEXT = 'name = "Zoë"\nnodes = 5\n'
 
@@ -22,25 +21,18 @@ def test_text_is_the_same_in_every_form(tmp_path: Path, form: str) -> None:
     assert read_text(path) == TEXT
 
 
-def test_legacy_encoding_is_refused_with_its_line_and_a_command_to_convert_it(
-    tmp_path: Path,
-) -> None:
-    path = tmp_path / "my drill.yaml"
-    path.write_bytes(TEXT.replace("name", "\nname").encode("cp1252"))
+@pytest.mark.parametrize("mark", [b"", codecs.BOM_UTF8])
+def test_legacy_encoding_is_refused_with_its_line(mark: bytes) -> None:
+    with pytest.raises(BadText, match=r"a.toml:3: the file is not UTF-8 text .*0xeb") as bad:
+        decode_text(mark + "\n\në".encode("cp1252"), "a.toml")
 
-    with pytest.raises(
-        BadText, match=r"my drill.yaml:2: .*invalid UTF-8 .*0xeb.*Windows-1252"
-    ) as bad:
-        read_text(path)
-
-    assert bad.value.line == 2
-    subprocess.run(["sh", "-c", bad.value.hint.rpartition(": ")[2]], check=True)
-    assert read_text(f"{path}.utf8") == "\n" + TEXT
+    assert "save it as UTF-8" in bad.value.hint
 
 
-def test_utf_16_that_is_cut_short_is_refused() -> None:
-    with pytest.raises(BadText, match="looks like UTF-16"):
-        decode_text(TEXT.encode("utf-16")[:-1], "a.toml")
+@pytest.mark.parametrize("form", UTF_16 | UNREADABLE)
+def test_wide_encoding_is_refused_even_if_it_is_valid_utf_8(form: str) -> None:
+    with pytest.raises(BadText, match=r"a\.toml:1: the file is not UTF-8 text"):
+        decode_text((UTF_16 | UNREADABLE)[form]("nodes = 5\n"), "a.toml")
 
 
 def test_large_file_is_refused_without_being_read_whole() -> None:

@@ -27,8 +27,8 @@ from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import Kind, current_name
 from conclave.tools.etcd.flag_table import FLAGS, SECTIONS
 from conclave.tools.etcd.restrictions import RESTRICTIONS, WORDS, unknown
-from conclave.tools.settings.yaml_tree import BadYaml, parse_yaml
-from conclave.transport.text_file import BadText, decode_text
+from conclave.tools.settings.yaml_tree import BadYaml, parse_yaml, yaml_text
+from conclave.transport.text_file import BadText
 
 _SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "peer-"}
 """Section → prefix of its flags."""
@@ -55,7 +55,7 @@ def words_of(content: str | bytes, path: str = "the configuration file") -> list
         Refused: the file is invalid.
     """
     try:
-        text = content if isinstance(content, str) else decode_text(content, path)
+        text = content if isinstance(content, str) else yaml_text(content, path)
     except BadText as error:
         raise Refused(error.message, error.hint) from error
 

@@ -41,7 +41,7 @@ from conclave.tools.etcd.restrictions import (
 from conclave.tools.etcd.settings import Settings, build_settings
 from conclave.tools.etcd.subcommands import SUBCOMMANDS, run_subcommand
 from conclave.tools.etcd.url import Url, texts
-from conclave.transport.text_file import BadText, read_text
+from conclave.transport.text_file import BadText, read_bytes
 
 if TYPE_CHECKING:
     from conclave.node.__main__ import End
@@ -124,11 +124,11 @@ def read_file(path: Path, journal: Journal) -> ParsedFlags:
     from conclave.tools.etcd.config_file import words_of  # loads a YAML parser
 
     try:
-        text = read_text(path)
+        content = read_bytes(path)
     except BadText as error:
         raise Refused(error.message, error.hint) from error
     try:
-        parsed = read(words_of(text, str(path)), {}, FLAGS, lenient=True)  # as etcd reads it
+        parsed = read(words_of(content, str(path)), {}, FLAGS, lenient=True)  # as etcd reads it
     except UsageError as error:
         raise Refused(f"{path}: {error}") from error
     what = (

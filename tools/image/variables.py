@@ -15,6 +15,7 @@ from pathlib import Path
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import flags_by_variable
 from conclave.tools.etcd.flag_table import FLAGS
+from conclave.transport.text_file import BadText, read_text
 
 OF_ETCD = frozenset(flags_by_variable(FLAGS)) - {"ETCD_VERSION"}
 SERVED = frozenset(
@@ -138,7 +139,9 @@ def _with_files(environment: Mapping[str, str]) -> dict[str, str]:
         variable = f"{name}_FILE"
         if variable not in KNOWN and (path := given.pop(variable, "")):
             try:
-                given[name] = Path(path).read_text().rstrip("\r\n")
+                given[name] = read_text(path).rstrip("\n")
+            except BadText as error:
+                raise Refused(f"failed to read {variable}: {error.message}", error.hint) from error
             except (OSError, ValueError) as error:
                 raise Refused(
                     f"failed to read {variable}: {error}",

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from pathlib import Path
 from typing import Any, Final
 
 import yaml
 
 from conclave.lookalike import describe
+from conclave.transport.text_file import BYTES_MAX, decode_text, read_bytes
 
 DEPTH_MAX: Final = 50
 NODES_MAX: Final = 100_000
@@ -39,6 +41,22 @@ class _Loader(yaml.SafeLoader):
             problem = "unpaired surrogate escape (\\ud800 to \\udfff)"
             raise BadYaml(problem, line_of(node)) from None
         return node
+
+
+def read_yaml_text(path: Path | str, bytes_max: int = BYTES_MAX) -> str:
+    """Return the text of a YAML file. Raises like `read_text`."""
+    return yaml_text(read_bytes(path, bytes_max), path)
+
+
+def yaml_text(content: bytes, path: Path | str) -> str:
+    """Decode a YAML file. YAML also permits UTF-16 with a byte-order mark, which PyYAML decodes.
+
+    Raises:
+        BadText: it is neither that nor UTF-8.
+    """
+    with suppress(yaml.reader.ReaderError):  # it lacks the line, which `decode_text` names
+        content = yaml.reader.Reader(content).prefix(len(content)).removesuffix("\0").encode()
+    return decode_text(content, path)
 
 
 def parse_yaml(text: str, *, aliases: bool = True) -> yaml.Node | None:

@@ -7,14 +7,10 @@ servers, because a client could use it to load a server.
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from conclave import syscalls
 from conclave.transport.errors import TransportError
-from conclave.transport.text_file import to_utf8
 from conclave.transport.tls.ciphers import CIPHERS
 from conclave.transport.tls.files import ClientFiles, ServerFiles
 
@@ -130,57 +126,42 @@ def _load_chain(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
             f"key {key_file} is encrypted; remove its password, for example with openssl pkey"
         )
 
-    with _pem_path("certificate", cert_file) as certificate, _pem_path("key", key_file) as key:
-        try:
-            context.load_cert_chain(certificate, key, refuse_password)
-        except ssl.SSLError as error:
-            if error.reason in _MISMATCHES:
-                text = f"key {key_file} does not match certificate {cert_file}"
-            elif error.reason in ("EE_KEY_TOO_SMALL", "CA_KEY_TOO_SMALL"):
-                text = (
-                    f"certificate {cert_file} has a key that is too short for OpenSSL; "
-                    "issue one with RSA of at least 2048 bits, or with ECDSA"
-                )
-            else:
-                reason = reason_of(error)
-                text = f"certificate {cert_file} or its key {key_file} is invalid: {reason}"
-            raise BadCertificate(text) from error
-        except OSError as error:  # removed since the check above, perhaps to be replaced
-            text = f"cannot read certificate {cert_file} or its key {key_file}: {error.strerror}"
-            raise BadCertificate(text) from error
+    _check_file("certificate", cert_file)
+    _check_file("key", key_file)
+    try:
+        context.load_cert_chain(cert_file, key_file, refuse_password)
+    except ssl.SSLError as error:
+        if error.reason in _MISMATCHES:
+            text = f"key {key_file} does not match certificate {cert_file}"
+        elif error.reason in ("EE_KEY_TOO_SMALL", "CA_KEY_TOO_SMALL"):
+            text = (
+                f"certificate {cert_file} has a key that is too short for OpenSSL; "
+                "issue one with RSA of at least 2048 bits, or with ECDSA"
+            )
+        else:
+            reason = reason_of(error)
+            text = f"certificate {cert_file} or its key {key_file} is invalid: {reason}"
+        raise BadCertificate(text) from error
+    except OSError as error:  # removed since the check above, perhaps to be replaced
+        text = f"cannot read certificate {cert_file} or its key {key_file}: {error.strerror}"
+        raise BadCertificate(text) from error
 
 
 def _load_authorities(context: ssl.SSLContext, path: str) -> None:
-    with _pem_path("CA certificate", path) as authority:
-        try:
-            context.load_verify_locations(authority)
-        except ssl.SSLError as error:
-            raise BadCertificate(f"CA certificate {path} is invalid: {reason_of(error)}") from error
-        except OSError as error:  # removed since the check above
-            raise BadCertificate(f"cannot read CA certificate {path}: {error.strerror}") from error
+    _check_file("CA certificate", path)
+    try:
+        context.load_verify_locations(path)
+    except ssl.SSLError as error:
+        raise BadCertificate(f"CA certificate {path} is invalid: {reason_of(error)}") from error
+    except OSError as error:  # removed since the check above
+        raise BadCertificate(f"cannot read CA certificate {path}: {error.strerror}") from error
 
 
-@contextmanager
-def _pem_path(what: str, path: str) -> Iterator[str]:
-    """Yield a path at which OpenSSL can read the PEM text of a file.
-
-    This is the file itself, or a copy in memory if the file has a byte-order mark or is in UTF-16,
-    which OpenSSL does not read.
-
-    Raises:
-        BadCertificate: the file cannot be read. `ssl` would not say which file it was.
-    """
+def _check_file(what: str, path: str) -> None:
+    """Raises BadCertificate if a file is unreadable or binary. `ssl` would not name the file."""
     try:
         content = Path(path).read_bytes()
-        text = to_utf8(content)
     except OSError as error:
         raise BadCertificate(f"cannot read {what} {path}: {error.strerror}") from error
-    except UnicodeDecodeError as error:
-        raise BadCertificate(f"{what} {path} does not match its byte-order mark") from error
-    if text == content:
-        yield path
-        return
-    with open(syscalls.memfd_create("pem"), "wb") as copy:
-        copy.write(text)
-        copy.flush()
-        yield f"/proc/self/fd/{copy.fileno()}"
+    if b"\0" in content:
+        raise BadCertificate(f"{what} {path} is not UTF-8 text; save it as PEM, in UTF-8")

@@ -218,7 +218,7 @@ def test_key_that_cannot_be_used_is_refused(
 def test_keys_are_read_as_windows_editors_save_them(folder: Path, tmp_path: Path) -> None:
     for name in ("ES256.pem", "ES256.pub"):
         text = folder.joinpath(name).read_text()
-        tmp_path.joinpath(name).write_bytes(text.replace("\n", "\r\n").encode("utf-16"))
+        tmp_path.joinpath(name).write_bytes(text.replace("\n", "\r\n").encode("utf-8-sig"))
 
     tokens = made(option(tmp_path, "ES256", public=True))
 

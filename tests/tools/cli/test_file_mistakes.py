@@ -15,6 +15,7 @@ from conclave.tools.drill.target.survey import login_of
 from conclave.tools.etcd.config_file import words_of
 from conclave.tools.etcd.errors import Refused
 from tests.support.command import RunConclave, error_of
+from tests.support.saved_text import SAVED, UNREADABLE
 
 DRILL = """title: A \u2013 \u201charmless\u201d title
 budget:
@@ -97,13 +98,6 @@ def test_harmless_character_is_not_blamed(run: RunConclave, title: str) -> None:
             "diff -f f.yaml",
         ),
         ("drill show", "f.toml", "[up]\nnodes = 3", "is a settings file", "conclave up"),
-        (
-            "drill show",
-            "f.db",
-            bytes(16) + b"\xed\xda\x0c\xed",
-            "an etcd snapshot",
-            "-snapshot f.db",
-        ),
         ("drill show", "f.toml", DRILL, "is written in YAML", "f.toml f.yaml"),
         ("drill show", "f.yaml", 'steps = ["heal"]', "is written in TOML", "f.yaml f.toml"),
         ("drill show", "f.yaml", SCRIPT, "is written in Python", "f.yaml f.py"),
@@ -163,9 +157,27 @@ def test_mistake_in_a_configuration_file_of_etcd_is_named() -> None:
         words_of("name: m1\ndata-dir:\xa0/d\n", "e.yaml")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_password_file_is_read_as_an_editor_saves_it(tmp_path: Path, encoding: str) -> None:
-    (tmp_path / "password").write_bytes("sésame\r\n".encode(encoding))
+@pytest.mark.parametrize("form", UNREADABLE)
+@pytest.mark.parametrize(
+    ("command", "name", "text"),
+    [
+        ("drill validate", "f.yaml", DRILL),
+        ("drill validate", "f.py", SCRIPT),
+        ("target check", "f.yaml", TARGET),
+    ],
+)
+def test_file_in_another_encoding_is_refused(
+    run: RunConclave, command: str, name: str, text: str, form: str
+) -> None:
+    message, hint = refusal(run, command, name, UNREADABLE[form](text))
+
+    assert message.startswith(f"{name}:1: the file is not UTF-8 text")
+    assert hint.endswith("save it as UTF-8")
+
+
+@pytest.mark.parametrize("form", SAVED)
+def test_password_file_is_read_as_an_editor_saves_it(tmp_path: Path, form: str) -> None:
+    (tmp_path / "password").write_bytes(SAVED[form]("sésame\n"))
     target = Target(members={}, user="root", password_file=str(tmp_path / "password"))
 
     assert login_of(target) == ("root", "sésame")

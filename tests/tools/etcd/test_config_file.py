@@ -9,7 +9,7 @@ from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import Kind, read
 from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.former_names import FORMER_NAMES
-from tests.support.saved_text import SAVED
+from tests.support.saved_text import SAVED_YAML
 
 SAMPLE = """
 name: 'm1'
@@ -75,9 +75,9 @@ def test_other_files_are_refused(content: str | bytes) -> None:
         words_of(content)
 
 
-@pytest.mark.parametrize("form", SAVED)
+@pytest.mark.parametrize("form", SAVED_YAML)
 def test_file_is_the_same_in_every_form(form: str) -> None:
-    assert words_of(SAVED[form](SAMPLE)) == words_of(SAMPLE)
+    assert words_of(SAVED_YAML[form](SAMPLE)) == words_of(SAMPLE)
 
 
 def test_alias_stands_for_its_value() -> None:
@@ -98,7 +98,7 @@ BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for 
         ("a: " + "[" * 100_000, ":1: the document is nested deeper than 50 levels"),
         ("a: b\n? [c]\n: d", "a.yml:2: found unhashable key"),
         ("a: b\nc: \x07", r"a.yml:2: .*U\+0007"),
-        ("a: b\nc: é".encode("latin-1"), "a.yml:2: invalid UTF-8"),
+        ("a: b\nc: é".encode("latin-1"), "a.yml:2: the file is not UTF-8"),
     ],
 )
 def test_file_that_cannot_be_used_is_refused_with_its_line(content: str | bytes, text: str) -> None:

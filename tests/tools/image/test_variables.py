@@ -14,6 +14,7 @@ from conclave.tools.image.variables import (
     protecting_variables,
     read_variables,
 )
+from tests.support.saved_text import SAVED
 
 
 def test_only_variables_for_a_member_count():
@@ -59,13 +60,21 @@ def test_mounted_configuration_file_counts_only_with_settings(tmp_path, content,
     assert has_settings(tmp_path / "etcd.yaml") == counts
 
 
-def test_password_comes_from_a_file_and_is_not_passed_on(tmp_path):
-    (tmp_path / "secret").write_text("tea time\r\n")
+@pytest.mark.parametrize("form", SAVED)
+def test_password_comes_from_a_file_and_is_not_passed_on(tmp_path, form):
+    (tmp_path / "secret").write_bytes(SAVED[form]("tea time\n"))
     environment = {"ETCD_ROOT_PASSWORD_FILE": str(tmp_path / "secret"), "ETCD_KEY_FILE": "/a.key"}
 
     found = read_variables(environment)
 
     assert (found.root_password, found.of_etcd) == ("tea time", {"ETCD_KEY_FILE": "/a.key"})
+
+
+def test_password_file_in_utf_16_is_refused(tmp_path):
+    (tmp_path / "secret").write_bytes("tea".encode("utf-16-le"))
+
+    with pytest.raises(Refused, match="secret:1: the file is not UTF-8 text"):
+        read_variables({"ETCD_ROOT_PASSWORD_FILE": str(tmp_path / "secret")})
 
 
 @pytest.mark.parametrize(

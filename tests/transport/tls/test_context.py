@@ -196,3 +196,10 @@ def test_certificates_are_read_in_every_form_in_which_editors_save_them(
     )
 
     assert facts.common_name == "alice"
+
+
+def test_certificate_in_utf_16_is_refused_by_its_name(certificates: ServerCertificates) -> None:
+    certificates.ca.write_bytes(certificates.ca.read_text().encode("utf-16"))
+
+    with pytest.raises(BadCertificate, match=f"{certificates.ca} is not UTF-8 text"):
+        client_context(certificates.client_files())

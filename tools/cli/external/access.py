@@ -116,7 +116,7 @@ def _read_password(file: str) -> str:
         text = f"cannot read the password in {file}: {error.strerror}"
         raise BadRequest(text, hint="name another file with --password-file") from error
     except BadText as error:
-        raise BadRequest(error.message, hint="name a text file with --password-file") from error
+        raise BadRequest(error.message, hint=error.hint) from error
 
 
 def _absolute(path: str | None) -> str:

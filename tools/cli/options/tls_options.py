@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from codecs import BOM_UTF8
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -55,13 +56,10 @@ def destination(
 
 def warn_about_byte_order_marks(session: Session, status: StatusDocument) -> None:
     """Warn of certificates that conclave can read and etcdctl cannot."""
-    from conclave.transport.text_file import to_utf8
-
     tls = status["tls"]
     for path in () if tls is None else (tls["cacert"], tls["cert"], tls["key"]):
-        with suppress(OSError, UnicodeDecodeError):
-            content = Path(path).read_bytes() if path else b""
-            if to_utf8(content) != content:
+        with suppress(OSError):
+            if path and Path(path).read_bytes().startswith(BOM_UTF8):
                 label = session.err("warning:", "yellow", "bold")
                 text = (
                     "has a byte-order mark, so etcdctl cannot read it: save it as UTF-8 without one"

@@ -13,7 +13,8 @@ from conclave.cluster.host.ownership import read_found
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import load_drill
-from conclave.transport.text_file import BYTES_MAX, decode_text
+from conclave.tools.settings.yaml_tree import yaml_text
+from conclave.transport.text_file import BYTES_MAX
 
 FOLDER: Final = "drills"
 """The usual folder, in the working directory."""
@@ -45,7 +46,7 @@ def load_found(path: Path, *, any_owner: bool = False, kubernetes: bool = False)
     """
 
     def read(path: Path) -> str:
-        return decode_text(read_found(path, BYTES_MAX, any_owner=any_owner), path)
+        return yaml_text(read_found(path, BYTES_MAX, any_owner=any_owner), path)
 
     return load_drill(path, read=read, kubernetes=kubernetes)
 

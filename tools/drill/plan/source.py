@@ -170,20 +170,10 @@ def check_encoding(content: bytes, path: Path) -> None:
     Raises:
         BadDrill: the encoding is the reason why Python cannot read the file.
     """
-    if b"\0" in content[:4]:
-        raise BadDrill(
-            f"{path} is encoded as UTF-16, but Python requires UTF-8", hint=f"save {path} as UTF-8"
-        )
-    if b"\0" in content:
-        line = content.count(b"\n", 0, content.index(b"\0")) + 1
-        text = f"{path}:{line}: the line contains a NUL byte; the file may be UTF-16"
-        raise BadDrill(text, hint=f"delete the NUL byte, and save {path} as UTF-8")
+    with suppress(SyntaxError):  # the first lines are not UTF-8, or name an unknown encoding
+        if not tokenize.detect_encoding(io.BytesIO(content).readline)[0].startswith("utf-8"):
+            return
     try:
-        encoding = tokenize.detect_encoding(io.BytesIO(content).readline)[0]
-    except SyntaxError:  # the first lines are not UTF-8, or name an unknown encoding
-        encoding = "utf-8"
-    if encoding.startswith("utf-8"):
-        try:
-            decode_text(content, path)
-        except BadText as error:
-            raise BadDrill(error.message, hint=error.hint) from error
+        decode_text(content, path)
+    except BadText as error:
+        raise BadDrill(error.message, hint=error.hint) from error

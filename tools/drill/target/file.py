@@ -33,6 +33,7 @@ from conclave.tools.scenario.plan.file import EXAMPLES, read_file, text_of
 from conclave.tools.scenario.plan.notation import fields_of, read_field
 from conclave.tools.scenario.plan.variable import FilledText
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
+from conclave.tools.settings.yaml_tree import read_yaml_text
 
 PRESETS: Final = ("unit", "container", "pod")
 LOCAL: Final = "local"
@@ -129,7 +130,7 @@ def load_target(path: Path, variables: Mapping[str, str] = os.environ) -> Target
     Raises:
         BadDrill: the file cannot be read, or is no target.
     """
-    text = text_of(path, HINT)
+    text = text_of(path, HINT, read_yaml_text)
     parse = partial(read_target, file=path.name, variables=variables)
     found = read_file(text, path, FileKind.TARGET, parse)
     return _with_absolute_paths(found, path.absolute().parent)

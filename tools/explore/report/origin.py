@@ -27,7 +27,7 @@ from conclave.tools.explore.report.document import SCHEMA, Finding, RunRow, Sear
 from conclave.tools.explore.report.earlier_plan import EarlierPlan
 from conclave.tools.explore.report.resume import Origin
 from conclave.tools.scenario.plan.variable import as_written, variables_in
-from conclave.transport.text_file import BadText, read_text
+from conclave.transport.text_file import BadText, read_bytes
 
 SOURCES: Final = re.compile(
     r"\.(py|go|mod|rs|java|kt|scala|jar|[cm]?[jt]s|c|cc|cpp|h|cs|rb|php|exs?|sh|ya?ml|toml|lock)$"
@@ -161,9 +161,9 @@ def _finding_of(row: RunRow, report: SearchReport) -> Finding | None:
 
 def _read(path: Path) -> SearchReport:
     try:
-        if not (text := read_text(path, BYTES_MAX)).strip():
+        if not (content := read_bytes(path, BYTES_MAX)).strip():
             raise _refusal(path, "it is empty", WRITE_HINT)
-        return msgspec.convert(json.loads(text), SearchReport)
+        return msgspec.convert(json.loads(content), SearchReport)
     except OSError as error:
         raise _refusal(path, error.strerror or str(error), WRITE_HINT) from error
     except BadText as error:

@@ -21,7 +21,8 @@ from conclave.tools.kube.control_plane.programs import examine, folders, require
 from conclave.tools.kube.errors import BadManifest
 from conclave.tools.kube.manifests.documents import parse_objects
 from conclave.tools.settings.shell_command import shell_command
-from conclave.transport.text_file import BadText, decode_text, read_text
+from conclave.tools.settings.yaml_tree import read_yaml_text, yaml_text
+from conclave.transport.text_file import BadText
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
@@ -91,7 +92,7 @@ def _read_path(path: Path) -> list[Document]:
         inner = (it for it in sorted(path.glob("[!.]*")) if it.is_dir() and not it.is_symlink())
         return [each for it in (*manifest_files(path), *inner) for each in _read_path(it)]
     try:
-        return parse_objects(read_text(path, BYTES_MAX), str(path))
+        return parse_objects(read_yaml_text(path, BYTES_MAX), str(path))
     except BadText as error:
         raise BadManifest(error.message, hint=error.hint) from error
     except OSError as error:
@@ -101,7 +102,7 @@ def _read_path(path: Path) -> list[Document]:
 def _read_output(command: Sequence[str], name: str, variables: Mapping[str, str]) -> list[Document]:
     hint = "run it yourself; it must print manifests, and gets no cluster"
     try:
-        return parse_objects(decode_text(_run(command, variables), name), f"the output of {name!r}")
+        return parse_objects(yaml_text(_run(command, variables), name), f"the output of {name!r}")
     except (OSError, BadText) as error:
         raise BadManifest(f"{name!r} failed: {error}", hint=hint) from error
 

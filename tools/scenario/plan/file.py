@@ -51,6 +51,7 @@ from conclave.tools.scenario.plan.step import (
 )
 from conclave.tools.scenario.plan.variable import LATE, as_written
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
+from conclave.tools.settings.yaml_tree import read_yaml_text
 from conclave.transport.text_file import BadText, read_text
 
 SCHEMA: Final = "conclave/drill.v1"
@@ -71,7 +72,7 @@ Some = TypeVar("Some")
 def load_drill(
     path: Path,
     variables: Mapping[str, str] = os.environ,
-    read: Callable[[Path], str] = read_text,
+    read: Callable[[Path], str] = read_yaml_text,
     *,
     kubernetes: bool = False,
     needs_steps: bool = True,

@@ -15,7 +15,8 @@ from pathlib import Path
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
-from conclave.transport.text_file import BadText, read_text
+from conclave.tools.settings.yaml_tree import read_yaml_text
+from conclave.transport.text_file import BadText
 
 
 @contextmanager
@@ -37,7 +38,7 @@ def naming_lines(path: Path, variables: Mapping[str, str] = os.environ) -> Itera
         # A pipe cannot be read again, and a file may have changed.
         with suppress(OSError, BadText, BadDrill):
             if "key" in error.data and "line" not in error.data and path.is_file():
-                _add_position(error, open_tree(read_text(path), path.name, variables))
+                _add_position(error, open_tree(read_yaml_text(path), path.name, variables))
         raise
 
 

@@ -223,7 +223,7 @@ def test_settings_are_the_same_in_every_form(tmp_path: Path, form: str) -> None:
 @pytest.mark.parametrize(
     ("content", "said"),
     [
-        (b'cluster = "\xfc"', "invalid UTF-8"),
+        (b'cluster = "\xfc"', "the file is not UTF-8"),
         ("nodes =\u00a05".encode(), "the line has a no-break space"),
         ("a = 1\nb = “x”".encode(), "the line has a left double quotation mark"),
         (b"a = " + b"[" * 100_000, "nested too deeply"),

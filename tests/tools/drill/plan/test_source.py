@@ -61,7 +61,7 @@ def test_computed_argument_is_left_out_and_named(tmp_path: Path, value: str) -> 
         ("def broken(:", "cannot read"),
         (f"{FORMS[0]}seed='x')\ndef f(c, l): ...", "seed: 'x' is not a whole number"),
         (f"x = {'(' * 5_000}", "cannot read"),
-        ("x = '\0'", "UTF-16"),
+        ("x = '\0'", "not UTF-8 text"),
     ],
 )
 def test_bad_source_is_refused(tmp_path: Path, text: str, said: str) -> None:

@@ -57,7 +57,7 @@ def test_bad_script_is_refused(tmp_path: Path, text: str, said: str) -> None:
 
 @pytest.mark.parametrize(
     ("encoding", "said"),
-    [("latin-1", r"mine.py:2: invalid UTF-8"), ("utf-16", "UTF-16")],
+    [("latin-1", r"mine.py:2: the file is not UTF-8"), ("utf-16", "not UTF-8")],
 )
 def test_script_in_another_encoding_is_refused_by_its_name(
     tmp_path: Path, encoding: str, said: str

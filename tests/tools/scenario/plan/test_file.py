@@ -27,7 +27,7 @@ from conclave.tools.scenario.plan.step import (
     Wait,
 )
 from tests.support import datadriven
-from tests.support.saved_text import SAVED
+from tests.support.saved_text import SAVED_YAML
 
 ERRORS = Path(__file__).with_name("testdata") / "errors.txt"
 WHOLE = """
@@ -168,12 +168,12 @@ def test_step_in_one_line(step: Step, text: str) -> None:
     assert describe_step(step) == text
 
 
-@pytest.mark.parametrize("form", SAVED)
+@pytest.mark.parametrize("form", SAVED_YAML)
 def test_drill_is_the_same_in_every_form_in_which_editors_save_it(
     tmp_path: Path, form: str
 ) -> None:
     path = tmp_path / "tour.yaml"
-    path.write_bytes(SAVED[form](WHOLE))
+    path.write_bytes(SAVED_YAML[form](WHOLE))
 
     assert load_drill(path) == read_drill(WHOLE, "tour.yaml", {})
 
@@ -182,5 +182,5 @@ def test_drill_in_a_legacy_encoding_is_refused_with_its_line(tmp_path: Path) -> 
     path = tmp_path / "tour.yaml"
     path.write_bytes("steps: [heal]\ntitle: für".encode("latin-1"))
 
-    with pytest.raises(BadDrill, match=r"tour.yaml:2: invalid UTF-8"):
+    with pytest.raises(BadDrill, match=r"tour.yaml:2: the file is not UTF-8"):
         load_drill(path)
