@@ -38,7 +38,7 @@ members with different forms have equal states. So a reference to such a value e
     … │ KeyValue's length u32 │ its CRC-32 u32
 
 Otherwise records have no checksum, because the database and the log have their own. See
-docs/adr/0005-record-layout.md for the measurements.
+docs/adr/0005-record-layout.md for the reasons.
 """
 
 from __future__ import annotations

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
@@ -71,34 +72,41 @@ def served_paths() -> frozenset[str]:
 def method_rows() -> list[str]:
     """The table of methods."""
     served = served_paths()
-    return [
-        _row(
+    return _rows(
+        (
             short(path),
             "supported" if path in served else "not supported",
             REMARKS.get(short(path), ""),
         )
         for path in methods()
-    ]
+    )
 
 
 def flag_rows() -> list[str]:
     """The table of flags."""
-    return [
-        _row(f"--{name}", WORDS[flag.use], "" if flag.use is Use.SERVED else flag.help)
+    return _rows(
+        (f"--{name}", WORDS[flag.use], "" if flag.use is Use.SERVED else flag.help)
         for name, flag in FLAGS.items()
+    )
+
+
+def _rows(entries: Iterable[tuple[str, str, str]]) -> list[str]:
+    """One row for all names that have the same status and note."""
+    names = defaultdict(list)
+    for name, status, note in entries:
+        names[status, note].append(f"`{name}`")
+    return [
+        f"| {', '.join(each)} | {status} | {note} |".replace("|  |", "| |")
+        for (status, note), each in names.items()
     ]
 
 
-def _row(*cells: str) -> str:
-    return f"| `{cells[0]}` | {' | '.join(cells[1:])} |".replace("|  |", "| |")
-
-
 def table(page: str, name: str) -> dict[str, str]:
-    """The rows of one of the page's tables: first cell to second."""
+    """The status of each name in one of the page's tables."""
     return {
-        cells[1].strip().strip("`"): cells[2].strip()
+        each: cells[2].strip()
         for cells in (line.split("|") for line in _span(page, name).splitlines())
-        if len(cells) > 3 and "`" in cells[1]
+        for each in re.findall("`(.+?)`", cells[1])
     }
 
 

@@ -25,6 +25,7 @@ PAGES = [
     page
     for page in (
         ROOT / "README.md",
+        ROOT / "docs/install.md",
         *sorted(ROOT.glob("docs/guide/*.md")),
         ROOT / "docs/reference/searches.md",
     )
@@ -78,10 +79,11 @@ def test_commands_of_a_page_do_what_it_shows(tmp_path: Path, page: Path) -> None
 def test_only_the_known_guides_have_no_commands() -> None:
     untyped = {page.stem for page in ROOT.glob("docs/guide/*.md") if page not in PAGES}
 
-    assert untyped - OWN_TESTS == {"interruptions", "jobs", "races", "reading-a-report", "searches"}
+    assert untyped - OWN_TESTS == {"races", "reading-a-report", "troubleshooting"}
 
 
-def test_guide_shows_the_script_that_it_runs() -> None:
-    script = (ROOT / "docs/guide/examples/maintain.sh").read_text()
+def test_guides_have_at_most_18_000_words() -> None:
+    """Corner cases belong in the reference."""
+    words = sum(len(page.read_text().split()) for page in ROOT.glob("docs/guide/*.md"))
 
-    assert script in (ROOT / "docs/guide/scripts.md").read_text()
+    assert words <= 18_000

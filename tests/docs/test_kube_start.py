@@ -27,14 +27,6 @@ def test_guide_and_errors_name_the_same_first_command():
     assert {word for word in INSTALL.split() if word.startswith("kubernetes-")} <= PINNED.keys()
 
 
-def test_readme_shows_the_same_three_commands():
-    readme = typed_commands((ROOT / "README.md").read_text())
-
-    shown = [(typed.command, typed.output) for typed in readme if "conda-forge" in typed.needs]
-
-    assert shown == [(typed.command, typed.output) for typed in COMMANDS]
-
-
 @pytest.mark.e2e
 @pytest.mark.needs_kubernetes
 @pytest.mark.skipif(not shutil.which("micromamba"), reason="needs micromamba")

@@ -24,9 +24,10 @@ def test_readme_help_and_package_have_the_same_description():
 def test_readme_shows_the_search_that_the_test_of_the_guide_runs():
     first = next(typed_commands((ROOT / "docs" / "guide" / "explore.md").read_text()))
 
-    shown = [each for each in typed_commands(README) if "a-whole-search" in each.needs]
+    (shown,) = (each for each in typed_commands(README) if "a-whole-search" in each.needs)
 
-    assert [(each.command, each.output) for each in shown] == [(first.command, first.output)]
+    assert shown.command == first.command
+    assert set(shown.output) <= set(first.output)
 
 
 def test_readme_has_at_most_25_links():

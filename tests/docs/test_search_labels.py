@@ -32,7 +32,7 @@ def test_table_lists_exactly_the_labels_that_a_search_prints() -> None:
 
 
 @pytest.mark.parametrize(
-    "guide", ["explore", "explore-ci", "explore-kubernetes", "explore-tests", "jobs", "races"]
+    "guide", ["explore", "explore-ci", "explore-kubernetes", "explore-tests", "races"]
 )
 def test_guide_links_to_the_table(guide: str) -> None:
     assert "reference/searches.md#labels" in (ROOT / f"docs/guide/{guide}.md").read_text()

@@ -1,4 +1,4 @@
-"""Runs random sequences of operations and faults on real clusters. See docs/test-suites.md."""
+"""Runs random sequences of operations and faults on real clusters. See README.md."""
 
 import argparse
 import os

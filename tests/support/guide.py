@@ -47,8 +47,6 @@ NO_TEST_HAS = {
     "a-registry": "images from a registry",
     "conda-forge": "a network; test_kube_start.py has one, and types this block",
     "a-whole-search": "too long to run twice; test_readme.py compares it with the guide's block",
-    "kwok": "neither Debian nor conda-forge has it",
-    "kwokctl": "neither Debian nor conda-forge has it",
 }
 SETTINGS = {"NO_COLOR": "1", "CONCLAVE_DOWN_YES": "1", "CONCLAVE_DRILL_SERVICE_FAULTS": "pause"}
 """The newcomer says yes to questions, and is in a hurry."""
@@ -58,6 +56,7 @@ EXAMPLES = {"members/dead-leader.yaml": LONG, "shop/shop.yaml": LONG}
 """The drill files that the pages run, with their limit."""
 REPLACED = {
     "HEARTBEAT_MAX=100ms": "HEARTBEAT_MAX=2s",
+    "heartbeat_max_ms=100": "heartbeat_max_ms=2000",
     "--budget unavailable_max=3s": f"--budget unavailable_max={LONG}",
     # Two runs on a busy machine can differ significantly.
     "compare --fail baseline new": "compare --fail new new",

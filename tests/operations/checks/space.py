@@ -24,7 +24,7 @@ STALLED_CLIENT = WORK / "tmp/stalled/pid"
 CLEANUP_S = 5
 POLL_S = 0.001
 RESERVE_MIN, RESERVE_MAX = 4 * MIB, 64 * MIB
-"""For each node, as docs/guide/backup.md promises."""
+"""For each node, as docs/reference/backups.md promises."""
 
 
 def held_files(root: Path) -> dict[str, int]:
