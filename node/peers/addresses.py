@@ -56,7 +56,7 @@ class Introduction(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[Introduced, ...]
     machine: str = ""
     """The machine of the member that answers; "" = it is reached over loopback only."""
-    origin: int = 0
+    origin: int
     """As `NodeConfig.origin`."""
 
 

@@ -15,8 +15,6 @@ state stays intact until the switch. A *stream* is one transfer of a snapshot to
   chunk is detected.
 - **Position.** The follower gets the position of the state that was sent, which may be newer than
   the one that Raft requested.
-- **Older receivers** compute a wrong checksum for a reference with a summary
-  (`node.machine.record`). So it is sent with its value, until a reply says that it need not be.
 - **Limits:** one stream per peer, `streams_max` in total, one install at a time. A newer install
   replaces an older one.
 
@@ -34,7 +32,6 @@ import msgspec
 from fastcrc.crc32 import iso_hdlc as crc32  # zlib's checksum, but faster
 
 from conclave.failpoint import armed, failpoint
-from conclave.node.machine.record import CURRENT, REVISION, has_summary, position_of
 from conclave.node.raft.message import ConfState, InstallSnapshot, Number, SnapshotMeta
 from conclave.store.errors import QueueFull
 from conclave.store.installer import Installer
@@ -71,8 +68,6 @@ class ChunkReply(msgspec.Struct, frozen=True, array_like=True, tag=2, gc=False):
     stream: int
     wanted: Number
     refused: bool = False
-    knows_summaries: bool = False
-    """Versions before 0.10 neither send nor read this field."""
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -96,7 +91,6 @@ class Sending:
         self.cursor: bytes | None = b""
         self.rest: tuple[bytes, bytes] | None = None
         """The rest of a record that is larger than a chunk."""
-        self.sends_summaries = False
         self.sequence = 0
         self.checksum = 0
         self.unacknowledged: OrderedDict[int, bytes] = OrderedDict()
@@ -129,24 +123,11 @@ class Sending:
             records = [self.rest]
         else:
             records, self.cursor = self.snapshot.chunk(self.cursor or b"", bytes_max)
-            if not self.sends_summaries:
-                self._replace_summaries(records, bytes_max)
         self.rest = None
         if records and len(records[-1][1]) > bytes_max:
             key, value = records[-1]
             records[-1], self.rest = (key, value[:bytes_max]), (key, value[bytes_max:])
         return records
-
-    def _replace_summaries(self, records: Records, room: int) -> None:
-        """Put values in their place, and leave the records that no longer fit to the next chunk."""
-        for place, (key, value) in enumerate(records):
-            if room <= 0:
-                del records[place:]
-                self.cursor = key
-                return
-            if key[:1] == CURRENT and has_summary(value):
-                records[place] = key, self.snapshot.get(REVISION + position_of(value)) or value
-            room -= len(key) + len(records[place][1])
 
     @property
     def exhausted(self) -> bool:
@@ -260,7 +241,7 @@ class Snapshots:
         if reply.refused or forgotten:  # 0 = the receiver has restarted
             self._end(sending, delivered=False)
             return
-        sending.heard_at, sending.sends_summaries = now, reply.knows_summaries
+        sending.heard_at = now
         for sequence in [s for s in sending.unacknowledged if s < reply.wanted]:
             del sending.unacknowledged[sequence]
         self._fill_window(sending, now)
@@ -315,8 +296,7 @@ class Snapshots:
             receiving.partial_value = partial_value
             receiving.checksum = checksum
             receiving.wanted += 1
-        reply = ChunkReply(chunk.stream, receiving.wanted, knows_summaries=True)
-        self._send(sender, _encode(reply))
+        self._send(sender, _encode(ChunkReply(chunk.stream, receiving.wanted)))
         if chunk.last and receiving.wanted == chunk.sequence + 1:
             self.abandon()  # a newer snapshot replaces one that still waits
             self._receiving, self.arrived = None, receiving

@@ -18,13 +18,12 @@ from conclave.transport.mesh.zeromq import ask
 from tests.support.certificates import ServerCertificates
 from tests.support.dropin import TERMINATED, Fixture, Seat, Started, Trio, get, written
 from tests.support.etcd_cluster import free_ports
-from tests.support.installation import Installation, package_at
+from tests.support.installation import PREVIOUS, Installation, package_of
 from tests.support.other_host import ONLY_ROOT, OtherHost, own_network
 from tests.support.polling import until
 
 HTTPS = "https://127.0.0.1"
 REJECTED = "rejected connection on peer endpoint"
-RELEASE_0_8 = "84c4c3d6"
 
 
 @pytest.fixture
@@ -38,10 +37,10 @@ def authority(tmp_path: Path) -> ServerCertificates:
     return ServerCertificates(tmp_path / "pki")
 
 
-def fixture_of_0_8(tmp_path: Path) -> Fixture:
-    """Install that release. Its members keep their data in the directory `old`."""
+def fixture_of(release: str, tmp_path: Path) -> Fixture:
+    """Install a release. Its members keep their data in the directory `old`."""
     (tmp_path / "old").mkdir()
-    old = Installation(tmp_path / "venv", package_at(RELEASE_0_8, tmp_path / "old"))
+    old = Installation(tmp_path / "venv", package_of(release, tmp_path / "old"))
     return Fixture(tmp_path / "old", (str(old.python), "-I", "-m", "conclave.tools.etcd"))
 
 
@@ -167,10 +166,10 @@ def test_cluster_moves_to_tls_one_member_at_a_time(
         assert_replicates(trio.seats, seat.name)
 
 
-@pytest.mark.long
-def test_members_of_0_8_are_upgraded_one_at_a_time(fixture: Fixture, tmp_path: Path) -> None:
-    with closing(fixture_of_0_8(tmp_path)) as former:
-        assert "Has no effect: the peer port" in former.run("--help").stdout
+def test_members_of_the_previous_release_are_upgraded_one_at_a_time(
+    fixture: Fixture, tmp_path: Path
+) -> None:
+    with closing(fixture_of(PREVIOUS, tmp_path)) as former:
         trio = Trio(former)
 
         for at, seat in enumerate(trio.seats):
@@ -181,32 +180,65 @@ def test_members_of_0_8_are_upgraded_one_at_a_time(fixture: Fixture, tmp_path: P
             assert_replicates(trio.seats, seat.name)
 
 
-@pytest.mark.long
-def test_members_of_0_8_agree_on_values_that_they_store_twice(
-    fixture: Fixture, tmp_path: Path
+@pytest.mark.parametrize("lists_its_peers", [True, False])
+@pytest.mark.first_in_ci
+def test_member_refuses_to_start_beside_an_older_release(
+    fixture: Fixture, tmp_path: Path, lists_its_peers: bool
 ) -> None:
-    """One of them gets a Raft snapshot from the only upgraded member. A state check begins a new
-    running digest, so the checks leave time to compare digests."""
+    with closing(fixture_of("0.9.0", tmp_path)) as former:
+        trio = Trio(former)
+        seat = trio.seats[0]
+        trio.started[0].terminate()
+        flags = seat.flags(*trio.seats) if lists_its_peers else seat.flags()
+
+        refused = fixture.start(*flags, f"--data-dir=old/{seat.name}.etcd")
+
+        assert refused.ended() == 1
+        assert "release of conclave before 0.10.0" in errors_of(refused, "failed to start etcd")
+        trio.started[0] = trio.start(seat).ready()
+        assert_replicates(trio.seats, "kept")
+
+        for started in trio.started:
+            started.terminate()
+        upgraded = [
+            fixture.start(*each.flags(*trio.seats), f"--data-dir=old/{each.name}.etcd")
+            for each in trio.seats
+        ]
+        for started in upgraded:
+            started.ready()
+        with trio.client() as client:
+            assert get(client, seat.name) == "kept"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("leader_is_upgraded", [True, False])
+def test_raft_snapshot_passes_between_this_release_and_the_previous_one(
+    fixture: Fixture, tmp_path: Path, leader_is_upgraded: bool
+) -> None:
+    """A state check begins a new running digest, so the checks leave time to compare digests."""
     flags = "--snapshot-count=20", "--corrupt-check-time=3s"
     values = {f"k{number}": "v" * (700 + 10 * number) for number in range(800)}
-    with closing(fixture_of_0_8(tmp_path)) as former:
+    with closing(fixture_of(PREVIOUS, tmp_path)) as former:
         trio = Trio(former, *flags)
-        upgraded, _, late = trio.seats
+        leader, _, late = trio.seats
+
+        def start(seat: Seat, *, upgraded: bool) -> Started:
+            data = f"--data-dir={tmp_path}/old/{seat.name}.etcd"
+            return (fixture if upgraded else former).start(*seat.flags(*trio.seats), *flags, data)
+
         with trio.client() as client:
             written(client, "before", "v" * 1_000)
         trio.started[0].terminate()
-        data = f"--data-dir=old/{upgraded.name}.etcd"
-        trio.started[0] = fixture.start(*upgraded.flags(*trio.seats), *flags, data).ready()
-        with upgraded.client() as client:
-            leader = trio.seats[trio.leader()]
+        trio.started[0] = start(leader, upgraded=leader_is_upgraded).ready()
+        with leader.client() as client:
             new_id = client.status().header.member_id
-            assert leader.etcdctl.run(["move-leader", f"{new_id:x}"]).code == 0
+            assert trio.seats[trio.leader()].etcdctl.run(["move-leader", f"{new_id:x}"]).code == 0
             trio.started[2].terminate()
             time.sleep(3)  # the leader keeps its log for a follower that it has just heard from
             for key, value in values.items():
                 written(client, key, value)
 
-        trio.start(late).ready()
+        start(late, upgraded=not leader_is_upgraded).ready()
 
         with late.client() as client:
             assert {key: get(client, key) for key in values} == values

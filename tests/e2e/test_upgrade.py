@@ -15,7 +15,7 @@ import pytest
 
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
 from tests.support.home import at_home
-from tests.support.installation import PACKAGE, Installation, package_at
+from tests.support.installation import PACKAGE, Installation, package_of
 from tests.support.ports import free_block
 
 pytestmark = pytest.mark.e2e
@@ -29,7 +29,7 @@ def home(tmp_path: Path) -> Iterator[ConclaveHome]:
 
 @pytest.fixture(scope="module")
 def release_0_7_0(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return package_at("ae5a73be", tmp_path_factory.mktemp("release"))
+    return package_of("0.7.0", tmp_path_factory.mktemp("release"))
 
 
 def start(home: ConclaveHome, package: Path, *options: str) -> Installation:
@@ -84,7 +84,7 @@ def test_hints_save_an_ephemeral_cluster_before_a_restart(
 
 
 def test_data_of_0_10_0_opens_and_is_then_refused_by_it(home: ConclaveHome, tmp_path: Path) -> None:
-    old = start(home, package_at("f0551039", tmp_path), "1")
+    old = start(home, package_of("0.10.0", tmp_path), "1")
     home.done("kv", "put", "key", "kept")
     data = Path(home.client().status()["directory"])
     home.done("down")

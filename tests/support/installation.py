@@ -15,6 +15,9 @@ import conclave
 
 PACKAGE = Path(conclave.__file__).parent
 FOLDERS = ("conclave", "cluster", "node", "store", "tools", "transport")
+RELEASES = {"0.7.0": "ae5a73be", "0.9.0": "e3163990", "0.10.0": "f0551039"}
+"""The last commit of each release."""
+PREVIOUS = [*RELEASES][-1]
 
 
 class Installation:
@@ -38,8 +41,9 @@ class Installation:
         shutil.rmtree(self.folder)
 
 
-def package_at(commit: str, folder: Path) -> Path:
-    """The package of an earlier commit. Skips the test in a checkout without that commit."""
+def package_of(release: str, folder: Path) -> Path:
+    """The package of a release. Skips the test in a checkout without its commit."""
+    commit = RELEASES[release]
     command = ["git", "-C", Path(__file__).parents[2], "archive", commit, *FOLDERS]
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout

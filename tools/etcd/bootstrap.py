@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -25,7 +25,7 @@ from conclave.node.errors import ConfigError
 from conclave.node.kernel import OF_MEMBER, refusal
 from conclave.node.peers.addresses import Introduction, address_of
 from conclave.node.peers.host_names import look_up, machine_id
-from conclave.tools.etcd.data_directory import DataDirectory, Record
+from conclave.tools.etcd.data_directory import FORMAT, DataDirectory, Record
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import (
     ClusterIdentity,
@@ -48,6 +48,8 @@ ASK_SECONDS = 1.0
 ASK_TLS_SECONDS = 2.0
 JOIN_SECONDS = 10.0
 """Time limit until the members agree that this one was added."""
+PEERS_FROM = "0.10.0"
+"""The oldest release of a peer. The `Introduction` of an older one lacks `origin`."""
 
 
 def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Record]:
@@ -82,6 +84,9 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
     facts = {"data-dir": str(settings.directory)}
     if record is not None:
         journal.write("info", "server has already been initialized", facts)
+        if record.format < FORMAT:
+            _check_releases(settings, record.identity, journal)
+            data_dir.save(record)
     else:
         journal.write("info", "Initialize and start etcd server", facts)
         record = Record(identity=_new_identity(settings, journal), join=settings.existing)
@@ -179,12 +184,25 @@ def _check_one_machine(settings: Settings, journal: Journal) -> None:
     if settings.name not in settings.members:
         return
     with closing(_tunnel(settings, journal)) as tunnel:
-        machines = {each.machine for each in _introductions(settings, tunnel)}
+        machines = {each.machine for each in _introductions(_peer_addresses(settings), tunnel)}
     if machines - {"", machine_id()}:
         raise Refused(
             "a member in --initial-cluster is running on another machine",
             "run all containers of a cluster on one machine, or use etcd instead of conclave",
         )
+
+
+def _check_releases(settings: Settings, identity: ClusterIdentity, journal: Journal) -> None:
+    """Ask the running members before the data gets the present format, so that a refused member can
+    start again with its own release.
+
+    Raises:
+        Refused: as `_introductions`.
+    """
+    others = [each.peer_urls for each in identity.members if each.id != identity.member_id]
+    addresses = _peer_addresses(settings) if settings.name in settings.members else []
+    with closing(_tunnel(settings, journal)) as tunnel:
+        list(_introductions(addresses or _addresses_of(others, settings), tunnel))
 
 
 def _specs(settings: Settings, identity: ClusterIdentity) -> Iterator[MemberSpec]:
@@ -218,7 +236,7 @@ def _new_identity(settings: Settings, journal: Journal) -> ClusterIdentity:
         members, settings.token, name, settings.peer_urls, settings.peers_on_network
     )
     with closing(_tunnel(settings, journal)) as tunnel:
-        for introduction in _introductions(settings, tunnel):
+        for introduction in _introductions(_peer_addresses(settings), tunnel):
             check_new(identity, introduction)
     if settings.announces_chosen_port and len(identity.members) == 1:
         # The ID is still computed from the flags, so that it equals etcd's.
@@ -238,7 +256,7 @@ def _join(settings: Settings, tunnel: Tunnel) -> ClusterIdentity:
             "the given URLs",
             "start the members listed in --initial-cluster; etcdctl member list shows their URLs",
         )
-        for introduction in _introductions(settings, tunnel):
+        for introduction in _introductions(_peer_addresses(settings), tunnel):
             try:
                 return joined_cluster(
                     settings.members, settings.name, introduction, settings.peers_on_network
@@ -254,6 +272,10 @@ def _peer_addresses(settings: Settings) -> list[str]:
     """Return the addresses of the other members of `--initial-cluster`, where a URL gives one."""
     own = urls_key(texts(settings.members[settings.name]))
     lists = [texts(urls) for urls in settings.members.values() if urls_key(texts(urls)) != own]
+    return _addresses_of(lists, settings)
+
+
+def _addresses_of(lists: Iterable[Iterable[str]], settings: Settings) -> list[str]:
     find = partial(look_up, on_network=settings.peers_on_network)
     return [address for urls in lists if (address := address_of(urls, find))]
 
@@ -262,14 +284,15 @@ def _tunnel(settings: Settings, journal: Journal) -> Tunnel:
     return Tunnel(settings.peer_tls, str(settings.directory), journal.write)
 
 
-def _introductions(settings: Settings, tunnel: Tunnel) -> Iterator[Introduction]:
+def _introductions(addresses: Iterable[str], tunnel: Tunnel) -> Iterator[Introduction]:
     """Yield what running members report about their cluster. Members that do not listen are
     skipped.
 
     Raises:
-        Refused: a member's sockets belong to another account, or its answer is invalid.
+        Refused: a member's sockets belong to another account, or its response is invalid or of
+            a release that cannot be in one cluster with this one.
     """
-    for address in _peer_addresses(settings):
+    for address in addresses:
         if not _listens(split_tls(address)[1]):
             continue
         try:
@@ -279,7 +302,13 @@ def _introductions(settings: Settings, tunnel: Tunnel) -> Iterator[Introduction]
         if answer:
             try:
                 yield msgspec.json.decode(answer, type=Introduction)
-            except msgspec.MsgspecError as error:
+            except msgspec.ValidationError as error:
+                raise Refused(
+                    f"the member at {address} runs a release of conclave before {PEERS_FROM}",
+                    f"upgrade all members to {PEERS_FROM} first, or stop them all and start each "
+                    "with this release",
+                ) from error
+            except msgspec.DecodeError as error:
                 raise Refused(f"{address} did not respond as a cluster member") from error
 
 

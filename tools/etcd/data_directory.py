@@ -30,7 +30,7 @@ from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
 from conclave.transport.claim import Claim, Claimed
 from conclave.transport.mesh.route import is_port, split_tls
 
-FORMAT = 1
+FORMAT = 2
 UNFINISHED = "converting"
 """`conclave-etcd convert` builds the directory `member` in here."""
 HELD_SECONDS_MAX = 5.0
@@ -46,6 +46,8 @@ class Record:
     """Whether it was added to a running cluster."""
     served: bool = False
     """Whether it has served clients. From then on, an empty database means lost data."""
+    format: int = FORMAT
+    """Of the file that was read. `save` writes the present one."""
 
 
 class DataDirectory:
@@ -138,6 +140,7 @@ class DataDirectory:
                 identity=_read_identity(document["founding"]),
                 join=bool(document["join"]),
                 served=bool(document["served"]),
+                format=document.get("format", 0),
             )
         except FileNotFoundError:
             return None

@@ -6,7 +6,7 @@ No field is used before the checksum over header and payload is verified. The pa
 
     offset  0  magic 4s | version u8 | channel u8 | flags u16, all zero
             8  cluster | sender | to | incarnation | to_incarnation          5 × u64
-           48  sequence u64 | 16 bytes that are ignored
+           48  sequence u64 | 16 reserved bytes
            72  length u32 | crc u32 (CRC-32 of bytes 0–75 and of the payload)
            80  payload
 
@@ -14,7 +14,7 @@ All numbers are little-endian, because both ends are on one host. The checksum i
 standard library computes it at 7 GB/s, and CRC-32C would need another dependency.
 
 `sequence` increases with every frame of a sender, so that a channel delivers in order and at most
-once. Members of earlier releases fill the ignored bytes, and can be in the same cluster.
+once.
 """
 
 from __future__ import annotations

@@ -89,6 +89,7 @@ def test_introduction_names_started_members(book: AddressBook) -> None:
     introduction = msgspec.json.decode(book.introduction(), type=Introduction)
 
     assert introduction == Introduction(
+        origin=0,
         cluster_id=77,
         members=(
             Introduced(id=1, name="", peer_urls=("http://127.0.0.1:1001",)),

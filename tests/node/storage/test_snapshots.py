@@ -5,14 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from conclave.node.config import Limits
 from conclave.node.machine.record import has_summary
 from conclave.node.member import loop
 from conclave.node.raft.message import ConfChange, ConfChangeKind
 from conclave.node.raft.ready import Role
-from conclave.node.storage import snapshots
 from conclave.store import record
 from conclave.store.config import StoreConfig
 from conclave.store.log import DurableLog
@@ -401,19 +399,10 @@ def test_replaced_state_stays_complete_while_it_is_read() -> None:
     assert generations == {late.process.store.view.generation}
 
 
-@pytest.mark.parametrize("is_older", [False, True], ids=["same version", "older version"])
-def test_receiver_gets_summaries_only_if_it_knows_them(is_older, monkeypatch) -> None:
+def test_receiver_gets_references_with_their_summaries() -> None:
     cluster = MemberCluster(limits=Limits(**COARSE))
     cluster.put(40, 1_000, prefix=b"medium")
     _, late = lagging(cluster)
-    if is_older:
-        encode = snapshots._encode
-
-        def without_new_field(frame):
-            is_reply = isinstance(frame, snapshots.ChunkReply)
-            return encode(replace(frame, knows_summaries=False) if is_reply else frame)
-
-        monkeypatch.setattr(snapshots, "_encode", without_new_field)
     letters = bulk_letters(cluster)
 
     cluster.network.heal()
@@ -421,6 +410,6 @@ def test_receiver_gets_summaries_only_if_it_knows_them(is_older, monkeypatch) ->
 
     current = late.process.store.view.scan(b"cmedium", b"cn")
     summaries = sum(has_summary(value) for _, value in current)
-    assert summaries in ([0] if is_older else range(30, 41))  # the first chunks have none
+    assert summaries == 40
     assert max(len(letter.payload) for letter in letters) < 4_000
     assert {late.value(b"medium%04d" % number) for number in range(40)} == {b"v" * 1_000}

@@ -304,7 +304,7 @@ def test_single_member_may_have_any_host() -> None:
 
 def introduction_of(*rows: tuple[int, str, str], cluster: int = 77) -> Introduction:
     each = tuple(Introduced(id=member, name=name, peer_urls=(url,)) for member, name, url in rows)
-    return Introduction(cluster_id=cluster, members=each)
+    return Introduction(cluster_id=cluster, members=each, origin=0)
 
 
 def test_joiner_finds_itself_by_its_url() -> None:
@@ -367,7 +367,7 @@ def test_record_comes_back_as_it_was(data_dir: DataDirectory) -> None:
 
 @pytest.mark.parametrize(
     "content",
-    ["", "[]", "{}", '{"format":2}', '{"format":1,"join":false,"served":false,"founding":{}}'],
+    ["", "[]", "{}", '{"format":99}', '{"format":1,"join":false,"served":false,"founding":{}}'],
 )
 def test_record_that_cannot_be_used_is_refused(data_dir: DataDirectory, content: str) -> None:
     (data_dir.database.parent / "conclave.json").write_text(content)

@@ -98,10 +98,6 @@ def test_well_formed_frame_of_unknown_kind_is_rejected() -> None:
     assert reason_of(unknown_flag) is Rejection.FLAGS
 
 
-def test_frame_with_the_acknowledgements_of_earlier_releases_is_accepted() -> None:
-    assert decode(changed(56, b"\1" * 16)) == SOME
-
-
 @settings(deadline=None, max_examples=100)
 @given(st.builds(Identity, u64, u64, u64, u64, u64))
 def test_identity_survives_and_is_a_legal_routing_id(identity: Identity) -> None:
