@@ -18,13 +18,11 @@ from typing import Any
 
 from conclave.cluster.host.places import parse_json
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.cluster.model.selector import WORDS
 from conclave.cluster.model.service_settings.validation import TAKEN_NAME
 from conclave.cluster.process.shell import CommandFailed, Shell
 from conclave.cluster.services.container import ask, installed_engines
 from conclave.cluster.services.published_port import SERVICE, files_of
-from conclave.transport.text_file import BadText, read_text
 
 NUMBER = "com.docker.compose.container-number"
 ONE_OFF = "com.docker.compose.oneoff"
@@ -62,9 +60,6 @@ async def compose_containers(
                 container = f"{engine}:{row['Name'].removeprefix('/')}"
                 found[labels[SERVICE]].append((int(labels.get(NUMBER, 1)), container))
     if missing := [name for name in names if name not in found] or ([] if found else [str(file)]):
-        if not found and (cause := _mistake_in(file)):
-            again = f"edit the file, then docker compose -f {quote(str(file))} config"
-            raise BadRequest(cause.text, hint=cause.hint or again)
         has = f"found {' '.join(sorted(found))}" if found else "none of its services is running"
         text = f"no running container for {missing[0]} in {file.name}: {has}"
         hint = f"docker compose -f {quote(str(file))} up --detach"
@@ -79,26 +74,6 @@ async def compose_containers(
     for name in sorted(chosen.keys() - named.keys()):
         named[service_name(name, named)] = chosen[name]
     return named
-
-
-def _mistake_in(file: Path) -> Problem | None:
-    """Return why no container can have come from a file; None = it may be a compose file."""
-    import yaml
-
-    def problem_of(text: str) -> Problem | None:
-        try:
-            yaml.compose(text, yaml.BaseLoader)
-        except (yaml.YAMLError, RecursionError) as error:
-            mark = getattr(error, "problem_mark", None)
-            return Problem(str(getattr(error, "problem", "")), mark.line + 1 if mark else 0)
-        return None
-
-    try:
-        return real_cause(read_text(file), file, FileKind.COMPOSE, problem_of)
-    except BadText as error:
-        return Problem(error.message, hint=error.hint)
-    except OSError:
-        return None
 
 
 async def _rows(shell: Shell, engine: str) -> list[dict[str, Any]]:

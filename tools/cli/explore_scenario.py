@@ -12,7 +12,6 @@ from typing import Any, Final
 import click
 import msgspec
 
-from conclave.cluster.model.file_mistake import as_argument
 from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.cluster.model.service_settings.settings import PORT
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -38,7 +37,7 @@ from conclave.tools.scenario.plan.step import Exec, Expect, Step, Test
 from conclave.tools.scenario.run.secret import naming_variables
 from conclave.tools.settings.service_declaration import check_keys
 from conclave.tools.settings.shell_command import shell_command
-from conclave.tools.terminal.shell_words import shell_line, shell_word
+from conclave.tools.terminal.shell_words import as_argument, shell_line, shell_word
 
 OF_PROGRAM: Final = ("scenario", "setup", "expect", "ready", "ready_timeout", "step_timeout")
 """Options that stand for the keys of a file."""

@@ -8,7 +8,6 @@ from pathlib import Path
 import click
 import msgspec
 
-from conclave.cluster.model.file_mistake import as_argument
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session, pass_session
@@ -16,7 +15,7 @@ from conclave.tools.cli.options.file_options import file_option, image_option, u
 from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.settings.click_types import PathType
 from conclave.tools.settings.stand_in import FileOptions
-from conclave.tools.terminal.shell_words import shell_word
+from conclave.tools.terminal.shell_words import as_argument, shell_word
 from conclave.tools.terminal.view.table import printable
 
 

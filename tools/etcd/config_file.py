@@ -16,17 +16,15 @@ Source: etcd etcd.conf.yml.sample, server/embed/config.go (configFromFile, secur
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import PurePath
 from typing import Any, Final
 
 import yaml
 
-from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.spelling import meant
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import Kind, current_name
 from conclave.tools.etcd.flag_table import FLAGS, SECTIONS
-from conclave.tools.etcd.restrictions import RESTRICTIONS, WORDS, unknown
+from conclave.tools.etcd.restrictions import RESTRICTIONS, WORDS, misspelt, unknown
 from conclave.tools.settings.yaml_tree import BadYaml, parse_yaml, yaml_text
 from conclave.transport.text_file import BadText
 
@@ -58,15 +56,7 @@ def words_of(content: str | bytes, path: str = "the configuration file") -> list
         text = content if isinstance(content, str) else yaml_text(content, path)
     except BadText as error:
         raise Refused(error.message, error.hint) from error
-
-    def problem_of(changed: str) -> Problem | None:
-        found = _document(changed, path)
-        return found if isinstance(found, Problem) else None
-
     document = _document(text, path)
-    if isinstance(document, Problem):
-        cause = real_cause(text, PurePath(path), FileKind.ETCD, problem_of) or document
-        raise Refused(cause.text, cause.hint)
     texts: dict[str, str] = {}
     for name, value in _flags(document, path):
         text = _text(name, value)
@@ -76,17 +66,17 @@ def words_of(content: str | bytes, path: str = "the configuration file") -> list
     return [f"--{name}={text}" for name, text in texts.items()]
 
 
-def _document(text: str, path: str) -> dict[Any, Any] | Problem:
+def _document(text: str, path: str) -> dict[Any, Any]:
     try:
         root = parse_yaml(text)
         document = yaml.constructor.SafeConstructor().construct_document(root) if root else None
     except BadYaml as error:
-        return Problem(f"{path}:{error.line}: {error.problem}", error.line)
+        raise Refused(f"{path}:{error.line}: {error.problem}") from error
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark is not None else 1
-        return Problem(f"{path}:{line}: {error.problem}", line)
+        raise Refused(f"{path}:{line}: {error.problem}") from error
     if not isinstance(document, dict):
-        return Problem("the configuration file must be a YAML mapping", hint="name: m1")
+        raise Refused("the configuration file must be a YAML mapping", "name: m1")
     return document
 
 
@@ -123,7 +113,7 @@ def _check_unknown(name: str, value: Any, path: str) -> None:
     """Raises Refused if an unknown key at the top level looks like a restriction."""
     if name in _ELSEWHERE:
         raise Refused(f"{path}: {name} belongs in {' or '.join(_SECTIONS)}", "indent it there")
-    near = meant(name, (*_SECTIONS, *RESTRICTIONS, *_ELSEWHERE))
+    near = misspelt(name, (*_SECTIONS, *RESTRICTIONS, *_ELSEWHERE))
     inner = {key for key, _ in _entries(value)} if isinstance(value, dict) else set()
     if near or WORDS.search(name) or inner & {*_KEYS, *RESTRICTIONS}:
         raise unknown(f"{path}: unknown key {name}", near)

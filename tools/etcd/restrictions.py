@@ -11,7 +11,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from conclave.spelling import meant
+from conclave.spelling import meant, parts_of
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import (
     PREFIX,
@@ -57,10 +57,28 @@ def check_spelling(environment: Mapping[str, str]) -> None:
         if variable in ROOT_PASSWORD:
             hint = "unset it; add the users with etcdctl, and run etcdctl auth enable"
             raise Refused(f"{variable} works only in conclave's container image", hint)
-        near = meant(variable, [*map(variable_of, RESTRICTIONS), *ROOT_PASSWORD])
+        near = misspelt(variable, [*map(variable_of, RESTRICTIONS), *ROOT_PASSWORD])
         # Clients have variables with shorter names, such as ETCD_HOST.
         if WORDS.search(variable) or (near and not near.startswith(variable)):
             raise unknown(f"unrecognized environment variable {variable}", near)
+
+
+def misspelt(name: str, known: Collection[str]) -> str:
+    """Return the one of `known` that `name` misspells or abbreviates; "" = none.
+
+    A match prevents the start, so each word has to be close by itself. As a whole, a client's
+    `ETCD_CLIENT_CERT_FILE` is close to `ETCD_CLIENT_CRL_FILE`.
+    """
+    typed = parts_of(name)
+    for each in known:
+        words = parts_of(each)
+        close = (
+            mine == word or meant(mine, [word]) for mine, word in zip(typed, words, strict=True)
+        )
+        if "".join(typed) == "".join(words) or (len(typed) == len(words) and all(close)):
+            return each
+    longer = [each for each in known if "-".join(parts_of(each)).startswith("-".join(typed))]
+    return longer[0] if len(longer) == 1 and len(name) >= 3 else ""
 
 
 def unknown(what: str, near: str) -> Refused:

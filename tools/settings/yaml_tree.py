@@ -12,7 +12,6 @@ from typing import Any, Final
 
 import yaml
 
-from conclave.lookalike import describe
 from conclave.transport.text_file import BYTES_MAX, decode_text, read_bytes
 
 DEPTH_MAX: Final = 50
@@ -80,7 +79,7 @@ def parse_yaml(text: str, *, aliases: bool = True) -> yaml.Node | None:
         raise BadYaml(f"invalid YAML: {problem}", line) from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
-        sign = describe(text[error.position])
+        sign = f"the character U+{ord(text[error.position]):04X}"
         raise BadYaml(f"invalid YAML: {sign} is not allowed", line) from error
     if aliases and root is not None:
         _check_size(root)

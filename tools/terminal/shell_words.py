@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Iterable
+from pathlib import PurePath
 
 from conclave.tools.terminal.view.table import CI_COMMAND, printable
 
@@ -23,6 +24,11 @@ def shell_word(word: str) -> str:
         return shlex.quote(word)
     text = "".join(ESCAPES.get(it) or (it if _is_printable(it) else _octal(it)) for it in word)
     return f"$'{CI_COMMAND.sub(lambda found: _octal(found[0]), text)}'"
+
+
+def as_argument(path: PurePath | str) -> str:
+    """Return a path in a form that no command takes for an option."""
+    return f"./{path}" if str(path).startswith("-") else str(path)
 
 
 def _is_printable(text: str) -> bool:

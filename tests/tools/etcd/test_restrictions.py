@@ -124,6 +124,8 @@ def reason_of(
         ("ETCD_CA_FILE", ACCEPTED),
         ("ETCD_HOST", ACCEPTED),
         ("ETCD_CLIENT_CERT", ACCEPTED),
+        ("ETCD_CLIENT_CERT_FILE", ACCEPTED),
+        ("ETCD_TRUSTED_CA_FLIE", "did you mean ETCD_TRUSTED_CA_FILE?"),
         ("ETCD_PORT_2379_TCP", ACCEPTED),
     ],
 )

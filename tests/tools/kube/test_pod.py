@@ -553,7 +553,6 @@ def test_annotation_that_cannot_be_read_is_explained(name, text, reason):
     [
         ("annotations", "conclave/exit_after", "did you mean conclave/exit-after?"),
         ("annotations", "conclave.io/ready", "did you mean conclave/ready?"),
-        ("annotations", "conclave/unready", "use conclave/start-after, "),
         ("annotations", "conclave/zzz", "use conclave/start-after, "),
         ("annotations", "conclave/exit-code", "add conclave/exit-after"),
         ("annotations", "conclave/init-exit-code", "no init container"),

@@ -23,7 +23,6 @@ from conclave.tools.cli.framework.errors import (
     PROGRAM,
     exit_code_after,
     usage_failure,
-    with_lookalike,
 )
 from conclave.tools.cli.framework.exit import Exit, Failure, UsageMistake
 from conclave.tools.cli.framework.session import QUIET, Session
@@ -391,11 +390,9 @@ class Root(Settable, Group):
                 self.invoke(ctx)
                 code = int(Exit.DONE)
         except click.UsageError as error:
-            code = exit_code_after(self.with_suggestion(error, arguments), session, arguments)
+            code = exit_code_after(self.with_suggestion(error, arguments), session)
         except BaseException as error:
-            code = exit_code_after(error, session, arguments)
-        if session.mistake is not None:
-            with_lookalike(session.mistake, ())
+            code = exit_code_after(error, session)
         session.print_guess()
         session.print_mistake()
         return code

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sys
 import traceback
-from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -17,14 +16,14 @@ from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import DEBUG, Session, discard, write, write_bytes
-from conclave.tools.cli.framework.settings import origin, settings_paths, working_directory
+from conclave.tools.cli.framework.settings import origin, working_directory
 from conclave.tools.terminal.signals import Terminated
 
 PROGRAM = "conclave"
 LOG_LINES_SHOWN = 8
 
 
-def exit_code_after(error: BaseException, session: Session, arguments: Sequence[str] = ()) -> int:
+def exit_code_after(error: BaseException, session: Session) -> int:
     """Report the exception that ended a run, and return the exit code.
 
     This is the only place that catches all exceptions. Users never get a traceback without `-vv`.
@@ -46,7 +45,7 @@ def exit_code_after(error: BaseException, session: Session, arguments: Sequence[
             if failure.code == Exit.NOT_RUNNING and session.mistake is not None:
                 # The setting with the mistake may be the name of the cluster.
                 failure, session.mistake = session.mistake, None
-            session.fail(with_lookalike(failure, arguments))
+            session.fail(failure)
             if session.verbosity >= DEBUG:
                 traceback.print_exception(error, file=sys.stderr)
             return failure.code
@@ -132,22 +131,6 @@ def with_limit(failure: Failure) -> Failure:
     limit = limit_behind(failure.message)
     if limit is not None and "(ulimit " not in failure.message + failure.cause:
         failure.cause, failure.hint = limit.text, limit.remedy
-    return failure
-
-
-def with_lookalike(failure: Failure, arguments: Sequence[str]) -> Failure:
-    """Add the cause if a message quotes a word with an invisible or look-alike character.
-
-    Its place is searched in the files that the command line names, and in the settings files.
-    """
-    if (failure.message.isascii() and "\\" not in failure.message) or "(U+" in failure.message:
-        return failure
-    from conclave.tools.cli.framework.quoted_word import lookalike_in
-
-    named = (Path(word.rpartition("=")[2]) for word in arguments)
-    files = [*named, *settings_paths(os.environ, working_directory())]
-    if cause := lookalike_in(failure.message, files):
-        failure.cause = f"{cause}\n{failure.cause}".rstrip()
     return failure
 
 

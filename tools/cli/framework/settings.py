@@ -19,7 +19,6 @@ start.
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -155,30 +154,9 @@ def read_toml(path: Path) -> Settings:
             hint=f"edit {path}",
         ) from error
     except tomllib.TOMLDecodeError as error:
-        raise invalid_toml(text, path, error) from error
-
-
-def invalid_toml(text: str, path: Path, error: ValueError) -> Failure:
-    """The failure for a settings file that the parser has refused with `error`."""
-    import tomllib
-
-    from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
-
-    def problem_of(changed: str) -> Problem | None:
-        try:
-            tomllib.loads(changed)
-        except (ValueError, RecursionError) as found:
-            place = re.search(r"at line (\d+)", str(found))
-            return Problem(str(found), int(place[1]) if place else 0)
-        return None
-
-    cause = real_cause(text, path, FileKind.SETTINGS, problem_of) or Problem(str(error))
-    return Failure(
-        f"{path} is not valid TOML",
-        code=Exit.USAGE,
-        cause=cause.text,
-        hint=cause.hint or f"edit {path}",
-    )
+        raise Failure(
+            f"{path} is not valid TOML", code=Exit.USAGE, cause=str(error), hint=f"edit {path}"
+        ) from error
 
 
 def numbers_as_text(value: object) -> object:

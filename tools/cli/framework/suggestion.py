@@ -18,7 +18,6 @@ from typing import Final, NamedTuple
 
 import click
 
-from conclave.lookalike import plain
 from conclave.spelling import meant
 from conclave.tools.cli.framework import foreign_words
 from conclave.tools.cli.framework.errors import PROGRAM
@@ -28,6 +27,11 @@ MEMBER_ID: Final = re.compile(r"[0-9a-f]{12,16}")
 TAKE_NAMES: Final = ("promote", "remove", "transfer")
 """etcdctl takes the ID of a member for these commands."""
 WORD_CHARACTERS_MAX: Final = 200
+DESTRUCTIVE: Final = re.compile(
+    r"compact|del|down|kill|recover|remove|replace|restore|rm|stop"
+    r"|--(allow-.*|delete-.*|force.*|lose-disk|wipe|yes)"
+)
+"""Commands and options that a typing mistake never leads to: `remote` does not mean `remove`."""
 PHRASES: Final[Mapping[str, str]] = {
     **{typed: f"etcdctl {typed} {{}}" for typed in foreign_words.ETCDCTL.split(", ")},
     **{f"kube {verb}": f"kube kubectl {verb} {{}}" for verb in foreign_words.KUBECTL.split(", ")},
@@ -50,7 +54,7 @@ class Word(NamedTuple):
 
 def suggest(root: click.Group, typed: Sequence[str]) -> Suggestion | None:
     """Return the command line that the user meant; None = no better one is known."""
-    leading, words = _split_leading([_with_hyphens(word) for word in typed])
+    leading, words = _split_leading(list(typed))
     wants_help = words[:1] == ["help"]
     found = _find_template(root, words[wants_help:])
     if found is None:
@@ -67,14 +71,6 @@ def suggest(root: click.Group, typed: Sequence[str]) -> Suggestion | None:
         return Suggestion(name, _line([PROGRAM, *path, "--help"]))
     line = [*own, *_filled(template, given)]
     return None if sorted(line) == sorted(typed) else Suggestion(name, _line([PROGRAM, *line]))
-
-
-def _with_hyphens(word: str) -> str:
-    """Restore an option whose hyphens a word processor has turned into a dash."""
-    if word[:1] == "-" or not plain(word).startswith("-"):
-        return word
-    name = plain(word).lstrip("-")
-    return f"-{name}" if len(name) == 1 else f"--{name}"
 
 
 def _split_leading(words: list[str]) -> tuple[list[str], list[str]]:
@@ -102,11 +98,14 @@ def _find_template(root: click.Group, words: list[str]) -> tuple[str, list[str]]
     rest = words[len(path) :]
     if not isinstance(command, click.Group) or not rest or rest[0].startswith("-"):
         return " ".join([*path, "{}"]), rest
-    if near := meant(plain(rest[0]), command.list_commands(click.Context(command))):
+    if near := _harmless_match(rest[0], command.list_commands(click.Context(command))):
         return _find_template(root, [*path, near, *rest[1:]])
-    if plain(rest[0]) != rest[0]:
-        return _find_template(root, [*path, *plain(rest[0]).split(), *rest[1:]])
     return ("drill run {}", rest) if path == ["drill"] and _is_drill(rest[0]) else None
+
+
+def _harmless_match(word: str, known: Sequence[str]) -> str:
+    near = meant(word, known)
+    return "" if DESTRUCTIVE.fullmatch(near) else near
 
 
 def _is_drill(word: str) -> bool:
@@ -177,7 +176,7 @@ def _our_option(
     if name == "logs" and word[1:].isdecimal():
         return [Word("--lines"), Word(word[1:])]
     if option not in options:
-        near = meant(option, [each for each in options if each.startswith("--")])
+        near = _harmless_match(option, [each for each in options if each.startswith("--")])
         if not near:  # short options may be joined, also with a value: -vv, -n5
             return [Word(word)] if word[:2] in options and word[1] != "-" else None
         word, option = near + word.removeprefix(option), near

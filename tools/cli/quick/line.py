@@ -116,7 +116,6 @@ class QuickCommand:
 
     def __init__(self, line: Sequence[str]) -> None:
         """Raises ValueError if click has to read the line."""
-        self._line = line
         words = list(line)
         given: dict[str, Any] = {}
         while words and words[0].startswith("-"):
@@ -150,7 +149,7 @@ class QuickCommand:
             with held_signals():  # an import may wrap or swallow their exception
                 from conclave.tools.cli.framework.errors import exit_code_after
 
-            return int(exit_code_after(error, self.session, self._line))
+            return int(exit_code_after(error, self.session))
 
 
 def quick_command(line: Sequence[str]) -> QuickCommand | None:

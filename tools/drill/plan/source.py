@@ -20,10 +20,9 @@ from typing import Any, Final
 import msgspec
 import yaml
 
-from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill
-from conclave.tools.scenario.plan.file import read_drill
+from conclave.tools.scenario.plan.file import VALIDATE, edit_hint, read_drill
 from conclave.tools.scenario.plan.step import STEP_TYPES
 from conclave.transport.text_file import BadText, decode_text
 
@@ -150,18 +149,8 @@ def not_python(content: bytes, path: Path, error: Exception) -> BadDrill:
     Raises:
         BadDrill: the encoding is the reason.
     """
-
-    def problem_of(text: str) -> Problem | None:
-        try:
-            ast.parse(text)
-        except (SyntaxError, ValueError, RecursionError, MemoryError) as found:
-            return Problem(str(found), getattr(found, "lineno", 0) or 0)
-        return None
-
     check_encoding(content, path)
-    cause = real_cause(content.decode("utf-8-sig", "replace"), path, FileKind.DRILL, problem_of)
-    text, _, hint = cause or Problem(f"cannot read {path}: {error}")
-    return BadDrill(text, hint=hint or f"edit the file, then {FileKind.DRILL.command(path)}")
+    return BadDrill(f"cannot read {path}: {error}", hint=edit_hint(VALIDATE, path))
 
 
 def check_encoding(content: bytes, path: Path) -> None:

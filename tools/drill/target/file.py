@@ -16,20 +16,18 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Mapping
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.model.file_mistake import FileKind
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.selector import WORDS
 from conclave.cluster.settings.config import NODES_MAX
 from conclave.node.client.connection import Address, ClientError
 from conclave.tools.drill.target.preset import ACTIONS, container_preset
 from conclave.tools.scenario.plan.drill import Abort
-from conclave.tools.scenario.plan.file import EXAMPLES, read_file, text_of
+from conclave.tools.scenario.plan.file import edit_hint, hinting, text_of
 from conclave.tools.scenario.plan.notation import fields_of, read_field
 from conclave.tools.scenario.plan.variable import FilledText
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
@@ -40,7 +38,7 @@ LOCAL: Final = "local"
 """The value of `via` for this machine."""
 RESERVED: Final = frozenset({"client", "supervisor", *WORDS})
 """Names with another meaning in steps."""
-HINT: Final = EXAMPLES[FileKind.TARGET]
+HINT: Final = "conclave target check --help shows an example"
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -131,8 +129,8 @@ def load_target(path: Path, variables: Mapping[str, str] = os.environ) -> Target
         BadDrill: the file cannot be read, or is no target.
     """
     text = text_of(path, HINT, read_yaml_text)
-    parse = partial(read_target, file=path.name, variables=variables)
-    found = read_file(text, path, FileKind.TARGET, parse)
+    with hinting(edit_hint("conclave target check", path) if text.strip() else HINT):
+        found = read_target(text, path.name, variables)
     return _with_absolute_paths(found, path.absolute().parent)
 
 

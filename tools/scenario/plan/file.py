@@ -14,7 +14,8 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -22,7 +23,6 @@ from typing import Any, Final, TypeVar
 import msgspec
 import yaml
 
-from conclave.cluster.model.file_mistake import FileKind, Problem, real_cause
 from conclave.tools.kube.control_plane.part import FAKE_NODES_MAX
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill, KubernetesPlan
@@ -52,6 +52,7 @@ from conclave.tools.scenario.plan.step import (
 from conclave.tools.scenario.plan.variable import LATE, as_written
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
 from conclave.tools.settings.yaml_tree import read_yaml_text
+from conclave.tools.terminal.shell_words import as_argument, shell_word
 from conclave.transport.text_file import BadText, read_text
 
 SCHEMA: Final = "conclave/drill.v1"
@@ -61,10 +62,8 @@ REPEAT_MAX: Final = 100_000
 STEP_LISTS: Final = frozenset({"setup", "steps", "always"})
 FAKE_NODES_KEYS: Final = ("fake_nodes", "fake-nodes")
 """The spellings of `Cluster.kube` and `conclave kube up` for the key `nodes` of `kubernetes`."""
-EXAMPLES: Final = {
-    FileKind.DRILL: "conclave drill show leader-kill prints an example",
-    FileKind.TARGET: "conclave target check --help shows an example",
-}
+VALIDATE: Final = "conclave drill validate"
+EXAMPLE: Final = "conclave drill show leader-kill prints an example"
 Items = dict[str, YamlValue]
 Some = TypeVar("Some")
 
@@ -87,39 +86,25 @@ def load_drill(
         BadDrill: the file cannot be read, or is no drill.
     """
     text = text_of(path, "conclave drill ls", read)
-    parse = partial(
-        read_drill,
-        file=path.name,
-        variables=variables,
-        kubernetes=kubernetes,
-        needs_steps=needs_steps,
-    )
-    return read_file(text, path, FileKind.DRILL, parse)
+    with hinting(edit_hint(VALIDATE, path) if text.strip() else EXAMPLE):
+        return read_drill(
+            text, path.name, variables, kubernetes=kubernetes, needs_steps=needs_steps
+        )
 
 
-def read_file(text: str, path: Path, kind: FileKind, read: Callable[[str], Some]) -> Some:
-    """Parse the text of a file with `read`.
-
-    Raises:
-        BadDrill: with the real cause, and a command for this kind of file.
-    """
-
-    def problem_of(changed: str) -> Problem | None:
-        try:
-            read(changed)
-        except BadDrill as error:
-            return Problem(error.message, error.data.get("line", 0))
-        return None
-
+@contextmanager
+def hinting(hint: str) -> Iterator[None]:
+    """Give this hint to a `BadDrill` that has none."""
     try:
-        return read(text)
+        yield
     except BadDrill as error:
-        again = f"edit the file, then {kind.command(path)}"
-        if cause := real_cause(text, path, kind, problem_of):
-            place = {"file": path.name, "line": cause.line or 1, "key": error.data.get("key", "")}
-            raise BadDrill(cause.text, hint=cause.hint or again, data=place) from error
-        error.hint = error.hint or (again if text.strip() else EXAMPLES[kind])
+        error.hint = error.hint or hint
         raise
+
+
+def edit_hint(command: str, path: Path) -> str:
+    """Return the hint for a mistake in a file, which `command` checks."""
+    return f"edit the file, then {command} {shell_word(as_argument(path))}"
 
 
 def text_of(path: Path, hint: str, read: Callable[[Path], str] = read_text) -> str:
@@ -184,7 +169,7 @@ def read_drill(
         )
     if not values.setdefault("steps", ()) and needs_steps:
         raise items.get("steps", source).wrong(
-            "the drill has no steps: 'steps' is missing or empty", hint=EXAMPLES[FileKind.DRILL]
+            "the drill has no steps: 'steps' is missing or empty", hint=EXAMPLE
         )
     return Drill(**values)
 

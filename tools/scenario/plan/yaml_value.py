@@ -87,6 +87,8 @@ class YamlValue:
         for key, value in self.node.value:
             at_key = replace(self, node=key, line=line_of(key))
             name = str(at_key.text())
+            if key.value.startswith("\N{NO-BREAK SPACE}"):  # as copied from a web page
+                raise at_key.wrong("the line is indented with no-break spaces; use spaces instead")
             if name in values:
                 raise at_key.wrong(f"duplicate key {name!r}")
             path = f"{self.path}.{name}" if self.path else name

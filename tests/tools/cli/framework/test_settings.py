@@ -224,8 +224,8 @@ def test_settings_are_the_same_in_every_form(tmp_path: Path, form: str) -> None:
     ("content", "said"),
     [
         (b'cluster = "\xfc"', "the file is not UTF-8"),
-        ("nodes =\u00a05".encode(), "the line has a no-break space"),
-        ("a = 1\nb = “x”".encode(), "the line has a left double quotation mark"),
+        ("nodes =\u00a05".encode(), "Invalid value (at line 1, column 8)"),
+        ("a = 1\nb = “x”".encode(), "Invalid value (at line 2, column 5)"),
         (b"a = " + b"[" * 100_000, "nested too deeply"),
         (b"a = " + b"{a=" * 100_000, "nested too deeply"),
         (b"a." * 100_000 + b"a = 1", "nested too deeply"),
