@@ -150,7 +150,7 @@ class SupervisorFigures(TypedDict):
     pid: int
     loop_lag_ms: float
     zygote_pid: int | None
-    installation: NotRequired[str]
+    installation: str
     """How conclave's installed files were deleted or replaced; "" = they are unchanged."""
 
 
@@ -183,9 +183,9 @@ class RoundTrip(TypedDict):
     p50_ms: float | None
     p99_ms: float | None
     max_ms: float | None
-    period_ms: NotRequired[float]
+    period_ms: float
     """All of the round trips ended within this time before the response. Usually 2000."""
-    unanswered_ratio: NotRequired[float | None]
+    unanswered_ratio: float | None
     """The fraction of the heartbeats of the last 3 s without a response, from 0 to 1."""
 
 
@@ -202,7 +202,7 @@ class NodeDocument(TypedDict):
     connected cluster is running, exited or unknown."""
     reachable: NotRequired[bool]
     """Only in a connected cluster: whether the member responds at `client`."""
-    health: NotRequired[HealthState]
+    health: HealthState
     """`StatusDocument.health` has the reasons."""
     pid: int | None
     uptime_ms: float | None
@@ -220,7 +220,7 @@ class NodeDocument(TypedDict):
     """Round trips to its peers: as the leader measures them, and for the leader the worst of its
     links."""
     fsync_p99_ms: float | None
-    disk_stalled_ms: NotRequired[float | None]
+    disk_stalled_ms: float | None
     """How long a write has been waiting for the disk; null = no stall detected."""
     write_p50_ms: float | None
     write_p99_ms: float | None
@@ -250,7 +250,7 @@ LinkDocument = TypedDict(
         "p50_ms": float | None,
         "p99_ms": float | None,
         "max_ms": float | None,
-        "period_ms": NotRequired[float],
+        "period_ms": float,
         "age_ms": float | None,
         "count": int,
         "unanswered_ratio": NotRequired[float | None],
@@ -386,7 +386,7 @@ class ReachDocument(TypedDict):
 
     listen: list[str]
     """Addresses that all nodes listen on."""
-    advertise: NotRequired[str]
+    advertise: str
     """The setting; "" = conclave has chosen the address."""
     endpoints: list[str]
     """Endpoints for clients in containers and on other machines, in node order; [] = the bridge
@@ -494,8 +494,7 @@ class StatusDocument(TypedDict):
     the health is not unavailable. The value DEGRADED means that it was READY and is no longer
     serving. Human-readable output shows it as NOT SERVING, because a cluster whose health is
     `degraded` still serves."""
-    health: NotRequired[HealthDocument]
-    """Absent if the supervisor is an older version that does not report health."""
+    health: HealthDocument
     leader: str | None
     term: int
     commit: int
@@ -507,7 +506,7 @@ class StatusDocument(TypedDict):
     supervisor: SupervisorFigures
     endpoints: list[str]
     """host:port of every node, in node order; with TLS https://host:port."""
-    reach: NotRequired[ReachDocument | None]
+    reach: ReachDocument | None
     """null = only local clients can connect."""
     tls: TlsDocument | None
     """null = plain text."""

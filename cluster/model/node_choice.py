@@ -42,9 +42,9 @@ def _obstacles(status: StatusDocument, node: NodeDocument) -> tuple[bool, ...]:
         node["state"] != "running" or not node.get("reachable", True),
         cut_from_clients,
         not _reaches_quorum(status, node),
-        node.get("health") == "unavailable",
+        node["health"] == "unavailable",
         status["leader"] in cut,
-        node.get("health") == "degraded",
+        node["health"] == "degraded",
     )
 
 

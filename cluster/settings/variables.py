@@ -99,7 +99,7 @@ def elsewhere_variables(status: StatusDocument, host: str = "") -> dict[str, str
     Raises:
         Conflict: they cannot reach the cluster.
     """
-    reach = status.get("reach")
+    reach = status["reach"]
     if not reach:
         raise Conflict(
             f"cluster {status['cluster']!r} is reachable only from localhost",

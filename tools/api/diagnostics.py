@@ -46,7 +46,7 @@ def logs_of(status: StatusDocument, lines: int = LINES) -> dict[str, list[str]]:
 
 def status_lines(status: StatusDocument) -> list[str]:
     """One line for the cluster, for each node, and for each reason why it is not healthy. Pure."""
-    reasons = status["health"]["reasons"] if "health" in status else []
+    reasons = status["health"]["reasons"]
     leader = f"leader {status['leader']}" if status["leader"] else "no leader"
     state = state_text(status["state"])
     head = f"{status['cluster']} {state}, {leader}, term {status['term']}"

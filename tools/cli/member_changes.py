@@ -60,10 +60,8 @@ def changing(session: Session, command: str, user: str | None) -> Iterator[None]
 
 
 def _progress(client: ClusterClient, began: float) -> str:
-    """The changes since a time of the monotonic clock; "" = the supervisor records none."""
+    """The changes since a time of the monotonic clock."""
     status = client.status()
-    if "operation" not in status:
-        return ""
     since_ms = status["uptime_ms"] - (time.monotonic() - began) * 1e3
     lines = [
         f"'{event['command']} {event['node']}' is complete"

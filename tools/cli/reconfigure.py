@@ -11,7 +11,7 @@ import click
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, NotRunning, Stopping, Unreachable, WaitTimeout
+from conclave.cluster.model.errors import NotRunning, Stopping, Unreachable, WaitTimeout
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.settings.config import (
     ANY_PORTS,
@@ -58,23 +58,13 @@ def check_settings(wanted: ClusterConfig, status: StatusDocument) -> None:
     # Scripts may match the texts of the other settings, which are the names of their fields.
     names = (option_of(name) if name in OF_BACKUPS else name for name in differences(old, new))
     if others := [name.replace("_", " ").replace("-", " ") for name in names]:
-        can_roll = not refusal(old, new) and _can_reconfigure(wanted.name)
         raise Failure(
             f"cluster {status['cluster']!r} is already running with different settings: "
             f"{', '.join(others)}",
             code=Exit.CONFLICT,
             cause="a cluster reads its settings only when it starts",
-            hint="rerun this command with --rolling" if can_roll else AFTER_DOWN,
+            hint=AFTER_DOWN if refusal(old, new) else "rerun this command with --rolling",
         )
-
-
-def _can_reconfigure(name: str) -> bool:
-    """Whether the supervisor knows the command. Without its parameter, the call changes nothing."""
-    try:
-        ClusterClient(name).call("reconfigure")
-    except BadRequest as error:
-        return "verbs" not in error.data
-    return True
 
 
 def check_rolling(wanted: ClusterConfig) -> None:

@@ -39,8 +39,7 @@ function show() {
 function tell({ status, connected, problem }) {
   const connection = document.getElementById("connection");
   connection.classList.toggle("lost", !connected);
-  // A supervisor of an earlier version has no health, and its state DEGRADED does not serve.
-  const word = status?.health?.state ?? status?.state.replace("DEGRADED", "NOT SERVING");
+  const word = status?.health.state;
   const state = status && `${status.cluster}: ${word}, ${status.leader ? `leader ${status.leader}` : "no leader"}`;
   write(connection, connected ? state : problem || "connecting");
   document.title = `${status?.cluster ?? "conclave"}: ${connected ? word : "disconnected"}`;

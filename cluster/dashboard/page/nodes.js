@@ -29,7 +29,7 @@ export function makeNodes(context, select) {
     write(role, running ? node.role : "-");  // the last one it had is not true any more
     const stalled = node.disk_stalled_ms ? ["disk stalled"] : [];
     write(state, [node.state, ...stalled, ...node.faults.filter((fault) => fault !== "pause")].join(", "));
-    write(health, node.health ?? "-");
+    write(health, node.health);
     health.dataset.health = node.health;
     placeBar(log, node, first, last);
     write(writes, milliseconds(node.write_p99_ms));

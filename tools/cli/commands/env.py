@@ -87,7 +87,7 @@ def env_command(session: Session, shell: str, unset: bool, place: str, trace: st
         variables |= _tap_variables(client, status, trace, containers=place == "container")
     elif stale and place == "host":
         variables[ENDPOINTS] = variables["ETCDCTL_ENDPOINTS"]
-    reach = status.get("reach")
+    reach = status["reach"]
     if place == "network" and reach and reach["open_to"] == "containers":
         session.note(
             "note: the cluster refuses connections from other machines; to allow them: conclave "
@@ -115,8 +115,8 @@ def _tap_variables(
 
 def _engine_host(status: StatusDocument) -> str:
     """The host name by which containers reach this machine; "" = use the advertised address."""
-    reach = status.get("reach")
-    if not reach or reach.get("advertise") or set(reach["listen"]).isdisjoint(ANY_ADDRESS):
+    reach = status["reach"]
+    if not reach or reach["advertise"] or set(reach["listen"]).isdisjoint(ANY_ADDRESS):
         return ""
     import asyncio
 

@@ -53,7 +53,7 @@ def known_document(session: Session, known: KnownCluster) -> dict[str, Any]:
         "name": known.name,
         "state": known.state,
         "health": status["state"] if status else None,
-        "health_state": status["health"]["state"] if status and "health" in status else None,
+        "health_state": status["health"]["state"] if status else None,
         "nodes": len(status["nodes"]) if status else stored_size(known),
         "leader": status["leader"] if status else None,
         "uptime_ms": status["uptime_ms"] if status else None,

@@ -175,7 +175,7 @@ def alarm_warnings(status: StatusDocument) -> list[str]:
     hint = for_cluster(status["cluster"], "conclave status")
     return [
         f"{reason['text']}; try: {hint}"
-        for reason in (status["health"]["reasons"] if "health" in status else ())
+        for reason in status["health"]["reasons"]
         if reason["code"] == "alarm"
     ]
 

@@ -51,7 +51,6 @@ from conclave.transport.tls import ClientFiles
 
 LAST_LOOK_S = 30.0
 """Time limit of the final read. It is 1 s if the cluster was not steady at the beginning."""
-CALIBRATIONS = 5
 
 
 class Access(NamedTuple):
@@ -69,7 +68,7 @@ class Clock:
 
     def __init__(self, client: ClusterClient, began_ns: int) -> None:
         self._began_ns = began_ns
-        self.offset_ms = _started_ms(client) - began_ns / 1e6
+        self.offset_ms = float(client.ping()["started_monotonic_ms"]) - began_ns / 1e6
         """Turns a time of the supervisor's events into one of the report."""
 
     def now_ms(self) -> float:
@@ -83,18 +82,6 @@ class Clock:
     def dated(self, events: Sequence[Event]) -> list[Event]:
         """Return the events with `at_ms`."""
         return [{**event, "at_ms": event["t_ms"] + self.offset_ms} for event in events]
-
-
-def _started_ms(client: ClusterClient) -> float:
-    """Return when the supervisor started. One of version 0.7 only tells its uptime. The estimate
-    from that is never too early, so no event precedes its step."""
-    estimates = []
-    for _ in range(CALIBRATIONS):
-        response = client.ping()
-        if "started_monotonic_ms" in response:
-            return float(response["started_monotonic_ms"])
-        estimates.append(time.monotonic() * 1e3 - response["uptime_ms"])
-    return float(min(estimates))
 
 
 @dataclass(slots=True)

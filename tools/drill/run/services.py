@@ -257,7 +257,7 @@ def _promises(
         writes=None if found["writes"] is None else tuple(found["writes"]),
         write_times=tuple(
             (number, sent + offset_ms, acked + offset_ms)
-            for number, sent, acked in found.get("write_times", ())
+            for number, sent, acked in found["write_times"]
         ),
         list_error=hide(found["errors"].get("list", "")),
     )

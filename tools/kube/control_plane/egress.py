@@ -185,7 +185,7 @@ class EgressHandler(BaseHTTPRequestHandler):
 def is_fake(host: str, port: int) -> bool:
     """Whether an address is that of a fake pod, or of the kubelet of a fake node."""
     with suppress(ValueError):
-        # The nodes of earlier releases have a loopback address until they report again.
+        # A stored node may have a loopback address until it reports again.
         return ip_address(host) in POOL or (host, port) == ("127.0.0.1", KUBELET_PORT)
     return False
 

@@ -99,7 +99,7 @@ class PlaneFiles:
         """
         if not self.folder.exists():
             self._make_folder(cluster)
-        if not (self.folder / "front-proxy-ca.crt").exists():  # also in folders of earlier releases
+        if not (self.folder / "front-proxy-ca.crt").exists():  # an existing directory may lack it
             # A separate CA, because the holder of this certificate may act as any user.
             authority = Authority(f"conclave {cluster} front proxy")
             for name, content in pair_files("front-proxy", *authority.client(FRONT_PROXY)).items():

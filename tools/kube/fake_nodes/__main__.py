@@ -115,7 +115,7 @@ def main() -> int:
     )
     place = parser.add_mutually_exclusive_group(required=True)
     place.add_argument("--directory", type=Path, help="data directory of the cluster")
-    # Services that an earlier release has stored name the kubeconfig in that directory.
+    # A stored command may name the kubeconfig in that directory instead.
     place.add_argument("--kubeconfig", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--nodes", type=int, default=1, metavar="N", help="number of nodes")
     parser.add_argument(

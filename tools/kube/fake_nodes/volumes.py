@@ -69,7 +69,7 @@ class Volumes:
             metadata = {"name": CLASS_NAME, "annotations": {IS_DEFAULT[0]: "true"}}
             new = {"metadata": metadata, "provisioner": PROVISIONER}
             await self._create(CLASSES, new | expands)
-        for each in classes:  # the class of an earlier release
+        for each in classes:  # a stored class may not allow expansion
             is_ours = (each["metadata"]["name"], each["provisioner"]) == (CLASS_NAME, PROVISIONER)
             if is_ours and "allowVolumeExpansion" not in each:
                 await self._client.patch(f"{CLASSES}/{CLASS_NAME}", expands, MERGE)

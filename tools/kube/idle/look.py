@@ -119,9 +119,8 @@ class Rest:
         if SCHEDULER.name in running and _has(objects, "pods/"):
             yield from self._work_of_scheduler(server, running[SCHEDULER.name])
         if FAKE_NODES in running:
-            with suppress(Refused):  # fake nodes of an earlier release
-                state = f"{max(objects.values(), default=0)}-{len(objects)}"
-                yield self._access.page(running[FAKE_NODES], f"/work?state={state}")
+            state = f"{max(objects.values(), default=0)}-{len(objects)}"
+            yield self._access.page(running[FAKE_NODES], f"/work?state={state}")
 
     def _await_caches(self, server: ServiceDocument, objects: Revisions) -> None:
         changed = _changed(self._passed_on, objects)
@@ -154,7 +153,7 @@ class Rest:
         unbound = self._cached(server, "pods?fieldSelector=spec.nodeName%3D")
         for each in unbound:
             yield delayed.of_unbound_pod(each, datetime.now(UTC))
-        with suppress(Refused):  # the scheduler of an earlier release refuses /metrics
+        with suppress(Refused):  # a stored command may lack the flag that opens /metrics
             if unbound and queues.has_pods_to_place(self._access.page(part, "/metrics")):
                 yield "the scheduler has pods in its queue"
 

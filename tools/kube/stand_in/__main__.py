@@ -4,7 +4,7 @@
 
 `tools.settings.stand_in` builds this command line. DEPLOYMENT is empty for a program that only
 joins the pods' network, and SERVICE for the command of `conclave run`. VARIABLES are names,
-separated by `=`. A cluster stores the commands of its services, so earlier forms must keep working.
+separated by `=`. A cluster stores the commands of its services, so every stored form must work.
 """
 
 from __future__ import annotations

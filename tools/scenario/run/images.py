@@ -122,7 +122,7 @@ def _await_programs(client: ClusterClient) -> None:
     try:
         while access.page(nodes, "/images") and time.monotonic() < deadline_s:
             time.sleep(POLL_S)
-    except KubeError as error:  # those of an earlier release refuse the request
+    except KubeError as error:
         raise Conflict(error.message, hint=f"conclave restart {FAKE_NODES}") from error
 
 

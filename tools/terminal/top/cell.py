@@ -32,11 +32,10 @@ CUT = "blocked"
 
 def headline(status: StatusDocument) -> Text:
     """Two lines about the cluster, its health first, and a line for each reason."""
-    health = status.get("health")
+    health = status["health"]
     text = Text(no_wrap=True, overflow="ellipsis")
     text.append(f"{printable(status['cluster'])}  ", "bold")
-    if health is not None:
-        text.append(f"{verdict(health)}  ", f"bold {HEALTH_COLOURS.get(health['state'], '')}")
+    text.append(f"{verdict(health)}  ", f"bold {HEALTH_COLOURS.get(health['state'], '')}")
     text.append(state_text(status["state"]), "" if status["state"] == "READY" else "bold red")
     text.append(f"  {quorum_text(status['quorum'])}\n")
     parts = [
@@ -56,9 +55,9 @@ def node_row(node: NodeDocument) -> list[Text]:
     """The cells of `NODE_COLUMNS`."""
     state = " ".join([node["state"], *(word for word in node["faults"] if word != "pause")])
     style = STATE_STYLES.get(node["state"], "red")
-    if node.get("disk_stalled_ms"):
+    if node["disk_stalled_ms"]:
         state, style = "disk stalled", "red"
-    cpu, memory, health = node["cpu_percent"], node["rss_bytes"], node.get("health", NONE)
+    cpu, memory, health = node["cpu_percent"], node["rss_bytes"], node["health"]
     return [
         Text(printable(node["name"]), "bold"),
         Text(printable(node["role"]), "bold green" if node["role"] == "leader" else ""),

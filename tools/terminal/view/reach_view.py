@@ -29,7 +29,7 @@ def open_to_accounts(obstacle: str) -> str:
 
 def reach_lines(status: StatusDocument) -> list[str]:
     """One line; none if only programs of this machine can connect."""
-    reach = status.get("reach")
+    reach = status["reach"]
     if not reach:
         return []
     endpoints = ",".join(map(printable, reach["endpoints"])) or "no address available"

@@ -33,8 +33,6 @@ if TYPE_CHECKING:
 NONE = "-"
 RTT = "RTT p50/p99"
 STALE_MS = 1_000
-OLD_PERIOD_MS = 60_000
-"""The period of the round trips if the supervisor is of an earlier version and does not say."""
 CALM = frozenset({"running"})
 """States in small letters. All others need attention, and are in capitals."""
 ENDED = frozenset({"exited", "failed", "backoff"})
@@ -64,9 +62,8 @@ def status_lines(
     """The output of `conclave status`. `wide` adds each node's view, and the links."""
     injected = faults_by_node(document)
     nodes = [with_faults(node, injected[node["name"]]) for node in document["nodes"]]
-    notes = reason_lines(document["health"]) if "health" in document else []
-    if "health" in document:
-        notes += [paint(line, "yellow") for line in warning_lines(document["health"])]
+    notes = reason_lines(document["health"])
+    notes += [paint(line, "yellow") for line in warning_lines(document["health"])]
     if split := split_view(nodes):
         notes.append(paint(f"nodes disagree on the leader: {split}", "yellow"))
     chosen = [column for column in COLUMNS if wide or column[0] not in WIDE_ONLY]
@@ -117,7 +114,7 @@ def backup_lines(document: StatusDocument, paint: Paint) -> list[str]:
 def period_text(document: StatusDocument) -> str:
     """The period that the round trips cover: `(last 2s)`."""
     trips = [node["hb_rtt"] for node in document["nodes"]]
-    period_ms = max((trip.get("period_ms", OLD_PERIOD_MS) for trip in trips), default=0)
+    period_ms = max((trip["period_ms"] for trip in trips), default=0)
     return f"(last {period_ms / 1e3:.0f}s)"
 
 
@@ -137,7 +134,7 @@ def headline_parts(document: StatusDocument, paint: Paint) -> list[str]:
     is_single_look = "connection" in document and not document["directory"]
     return [
         paint(printable(document["cluster"]), "bold"),
-        *([painted_verdict(document["health"], paint)] if "health" in document else []),
+        painted_verdict(document["health"], paint),
         paint(state_text(state), STATE_COLOURS.get(state.lower(), ""), "bold"),
         *([] if document["engine"] == "conclave" else [f"engine {printable(document['engine'])}"]),
         f"leader {printable(document['leader'] or NONE)}",
@@ -161,7 +158,7 @@ def split_view(nodes: Sequence[NodeDocument]) -> str:
 
 def lost_installation(document: StatusDocument) -> list[str]:
     """A warning if conclave's installation has changed since the start."""
-    change = document["supervisor"].get("installation")
+    change = document["supervisor"]["installation"]
     return [printable(f"{change}; next: conclave down, then conclave up")] if change else []
 
 
@@ -252,8 +249,8 @@ def state_cell(node: NodeDocument, paint: Paint) -> str:
 
 
 def health_cell(node: NodeDocument, paint: Paint) -> str:
-    """The health of the node. The supervisor of an earlier version does not judge it."""
-    health = printable(node.get("health") or NONE)
+    """The health of the node."""
+    health = printable(node["health"])
     return paint(health, HEALTH_COLOURS.get(health, ""))
 
 
@@ -273,14 +270,14 @@ def rtt_cell(node: NodeDocument, _: Paint) -> str:
     """Round trip of heartbeats, median and 99th percentile, and the unanswered ones if any."""
     p50, p99 = node["hb_rtt"]["p50_ms"], node["hb_rtt"]["p99_ms"]
     parts = [] if p50 is None or p99 is None else [f"{p50:.2f} / {p99:.1f} ms"]
-    if ratio := node["hb_rtt"].get("unanswered_ratio"):
+    if ratio := node["hb_rtt"]["unanswered_ratio"]:
         parts.append(f"{ratio:.0%} unanswered")
     return ", ".join(parts) or NONE
 
 
 def fsync_cell(node: NodeDocument, paint: Paint) -> str:
     """The 99th percentile of finished syncs, or for how long the disk has stalled."""
-    if stalled_ms := node.get("disk_stalled_ms"):
+    if stalled_ms := node["disk_stalled_ms"]:
         return paint(f"stalled {format_duration(stalled_ms)}", "red")
     return format_measured(node["fsync_p99_ms"])
 

@@ -41,7 +41,7 @@ HEADER_REVISION: Final = re.compile(r", (rev|version) \d+$")
 """Writes to other keys change this part of a response."""
 PATCH_BODY: Final = re.compile(r"\b(json|merge|strategic|apply) (.*)")
 LEASE_GROUPS: Final = ("coordination.k8s.io", "")
-"""Records of earlier releases have no group."""
+"""A stored record may have no group."""
 UNANSWERED: Final = {
     "pending": "no response yet",
     "cancelled": "cancelled by the service",

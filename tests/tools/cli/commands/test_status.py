@@ -138,7 +138,7 @@ def test_env_for_a_container_has_the_addresses_that_work_there(
 ) -> None:
     endpoints = ["172.17.0.1:2379", "172.17.0.1:22379"]
     reach = {"listen": ["127.0.0.1", "172.17.0.1"], "endpoints": endpoints, "open_to": "users"}
-    server.status["reach"] = reach  # type: ignore[typeddict-item]
+    server.status["reach"] = reach | {"advertise": ""}  # type: ignore[typeddict-item]
 
     lines = run("env", "--for", "container").stdout.splitlines()
 

@@ -32,7 +32,7 @@ def test_files_are_private_and_made_once(files):
     assert {stat.S_IMODE(path.stat().st_mode) for path in files.folder.iterdir()} == {0o600}
 
 
-def test_folder_of_an_earlier_release_gets_a_front_proxy_and_keeps_the_rest(files):
+def test_directory_without_a_front_proxy_gets_one_and_keeps_the_rest(files):
     for path in files.folder.glob("front-proxy*"):
         path.unlink()
     before = {path: path.read_bytes() for path in files.folder.iterdir()}

@@ -28,14 +28,6 @@ def test_headline_and_rows_say_who_leads() -> None:
     assert [str(node_row(node)[0]) for node in status["nodes"]] == ["n1", "n2", "n3"]
 
 
-def test_supervisor_of_an_earlier_version_is_shown_without_health() -> None:
-    status = status_document()
-    del status["health"], status["nodes"][0]["health"]
-
-    assert str(headline(status)).startswith("default  READY")
-    assert plain(list(node_row(status["nodes"][0])))[2:4] == ["running", "-"]
-
-
 def test_link_shows_its_fault_or_its_round_trips() -> None:
     status = status_document()
     status["links"] = [

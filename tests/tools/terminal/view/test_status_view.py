@@ -44,13 +44,6 @@ def test_status_lines_begin_with_the_health_and_its_reasons() -> None:
     assert second == "  n3 has not reported yet"
 
 
-def test_status_lines_of_an_earlier_supervisor_claim_no_health() -> None:
-    document = status_document(node_document("n1"))
-    del document["health"], document["nodes"][0]["health"]
-
-    assert "healthy" not in "".join(status_lines(document))
-
-
 @pytest.mark.parametrize(
     ("facts", "shown"),
     [
@@ -90,11 +83,12 @@ def test_status_lines_missing_figures_are_dashes() -> None:
         if key not in ("name", "id", "role", "state", "restarts", "hb_rtt", "client", "faults")
     }
     rtt = {"p50_ms": None, "p99_ms": None, "max_ms": None}
-    node = node_document("n1", **unknown, hb_rtt=rtt)
+    rtt |= {"period_ms": 2000.0, "unanswered_ratio": None}
+    node = node_document("n1", **unknown | {"health": "healthy"}, hb_rtt=rtt)
 
     row = row_of(status_lines(status_document(node)), "n1")
 
-    assert set(row.split()) == {"n1", "follower", "running", "0", "127.0.0.1:2379", "-"}
+    assert set(row.split()) == {"n1", "follower", "running", "healthy", "0", "127.0.0.1:2379", "-"}
 
 
 def test_status_lines_stale_figure_carries_its_age() -> None:

@@ -6,13 +6,10 @@ The revisions of a service's writes are not known, so their times decide.
 from __future__ import annotations
 
 from math import inf
-from typing import Final
 
 from msgspec.structs import replace
 
 from conclave.tools.scenario.measure.leaders import PromiseRun
-
-NO_TIMES: Final = "the supervisor is of an earlier version, and does not record their times"
 
 
 def excused(
@@ -36,8 +33,6 @@ def excused(
     )
     run = replace(run, fresh=fresh)
     missing = {number for number, acked, listed in run.writes or () if acked and not listed}
-    if missing and not run.write_times:
-        return replace(run, writes=None, list_error=NO_TIMES), []
     given_up = {
         number: (sent_ms, acked_ms)
         for number, sent_ms, acked_ms in run.write_times
