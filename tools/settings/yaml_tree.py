@@ -76,6 +76,9 @@ def parse_yaml(text: str, *, aliases: bool = True) -> yaml.Node | None:
             problem = f"{error.context}, {problem}"
         if mark is not None and text[mark.index : mark.index + 1] == "\t":
             problem = f"the line has a tab in column {mark.column + 1}; use spaces instead"
+        elif (at := text.find(":\N{NO-BREAK SPACE}")) >= 0:  # the parser fails in a later line
+            number = text.count("\n", 0, at) + 1
+            problem += f"; line {number} has a no-break space after its colon"
         raise BadYaml(f"invalid YAML: {problem}", line) from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1

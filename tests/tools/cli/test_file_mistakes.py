@@ -44,6 +44,7 @@ def refusal(run: RunConclave, command: str, name: str, text: str | bytes) -> tup
         ("d.yaml", DRILL.replace("kill", "\x1b"), "d.yaml:5: invalid YAML: the character U+001B"),
         ("d.yaml", DRILL.replace("  - kill", "\t- kill"), ":5: invalid YAML: the line has a tab"),
         ("d.yaml", f"```yaml\n{DRILL}```\n", "d.yaml:1: invalid YAML: found character '`'"),
+        ("d.yaml", DRILL.replace(": ", ":\xa0", 1), "line 1 has a no-break space after its colon"),
         ("d.yaml", TARGET, "d.yaml:1: members: unknown key 'members'"),
         ("d.toml", DRILL, "d.toml:1: invalid TOML"),
         ("d.py", SCRIPT.replace("    ", "\xa0 "), "U+00A0 (d.py, line 5)"),
