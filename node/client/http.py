@@ -48,7 +48,7 @@ def http_get(
             if address.secure:
                 secured = http_context(tls).wrap_socket(connection, server_hostname=address.host)
                 connection = exits.enter_context(secured)
-            head = {"Host": _authority(address), "Accept-Encoding": "identity", **(headers or {})}
+            head = {"Host": authority(address), "Accept-Encoding": "identity", **(headers or {})}
             connection.sendall(encode_request("GET", path, head))
             response = Response(exits.enter_context(connection.makefile("rb")))
             return response.status, response.body(bytes_max)
@@ -56,6 +56,7 @@ def http_get(
         raise Unreachable(str(error)) from error
 
 
-def _authority(address: Address) -> str:
+def authority(address: Address) -> str:
+    """The value of the header Host."""
     host = address.host if address.host.isascii() else address.host.encode("idna").decode()
     return f"[{host}]:{address.port}" if ":" in host else f"{host}:{address.port}"

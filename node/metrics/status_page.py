@@ -19,7 +19,6 @@ from __future__ import annotations
 import os
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from enum import IntFlag
 from itertools import chain, filterfalse
 from operator import add
@@ -54,14 +53,10 @@ class AlarmFlag(IntFlag):
     CORRUPT = 2
 
 
-class NodeStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+class ReportedStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The status of one member, as it sees itself. 0 = none or unknown."""
 
-    pid: int
     member_id: int
-    incarnation: int
-    """A random number that identifies this process of the member."""
-    started_at_ns: int
     updated_at_ns: int
     role: int = Role.FOLLOWER
     term: int = 0
@@ -80,15 +75,24 @@ class NodeStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     write_p50_ns: int = 0
     write_p99_ns: int = 0
     """Durations of writes by this member's clients in the last ten seconds."""
-    zeromq_frames: int = 0
-    shared_memory_frames: int = 0
-    """Frames that this process has sent to its peers over ZeroMQ, and through shared memory."""
     last_index: int = 0
     """The end of its log."""
     disk_wait_ns: int = 0
     """Lower bound for the age of the oldest write that is not on disk yet."""
     revision: int = 0
-    """The revision of its keys. It has a section of its own, which older pages lack."""
+    """The revision of its keys."""
+
+
+class NodeStatus(ReportedStatus, frozen=True, kw_only=True, gc=False):
+    """The status on a page, with the process that it is about."""
+
+    pid: int
+    incarnation: int
+    """A random number that identifies this process of the member."""
+    started_at_ns: int
+    zeromq_frames: int = 0
+    shared_memory_frames: int = 0
+    """Frames that this process has sent to its peers over ZeroMQ, and through shared memory."""
 
 
 class LinkFigures(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -135,26 +139,19 @@ class _Heartbeats(msgspec.Struct, frozen=True, gc=False):
 
 PUBLISH_NS: Final = 10_000_000
 """Shortest time between two updates with the heartbeats of one peer."""
-_STATUS_FIELDS: Final = len(NodeStatus.__struct_fields__) - 1
+_STATUS_FIELDS: Final = len(NodeStatus.__struct_fields__)
 _HEAD_FIELDS: Final = len(_Heartbeats.__struct_fields__)
 _FAULTS: Final = PEERS_MAX + 1
-SHAPE_WITHOUT_LOGS: Final = Shape(
-    (_STATUS_FIELDS, *([_HEAD_FIELDS + 2 * BUCKETS] * PEERS_MAX), 2 * FAULTS_MAX)
+SHAPE: Final = Shape(
+    (
+        _STATUS_FIELDS,
+        *([_HEAD_FIELDS + 2 * BUCKETS] * PEERS_MAX),
+        2 * FAULTS_MAX,
+        *([LOG_FIELDS] * PEERS_MAX),
+        TOTALS_FIELDS,
+    )
 )
-"""The pages of a running supervisor of 0.7.0, which starts nodes from the installed files."""
-SHAPE_WITHOUT_TOTALS: Final = Shape((*SHAPE_WITHOUT_LOGS.sections, *([LOG_FIELDS] * PEERS_MAX)))
-"""Those of a supervisor before 0.11.0."""
-SHAPE: Final = Shape((*SHAPE_WITHOUT_TOTALS.sections, TOTALS_FIELDS, 1))
-_TOTALS: Final = len(SHAPE_WITHOUT_TOTALS.sections)
-_REVISION: Final = _TOTALS + 1
-
-
-def _shape_of(path: str) -> Shape:
-    with suppress(OSError):  # mapping the file reports it
-        for shape in (SHAPE_WITHOUT_LOGS, SHAPE_WITHOUT_TOTALS):
-            if os.stat(path).st_size == shape.size():
-                return shape
-    return SHAPE
+_TOTALS: Final = len(SHAPE.sections) - 1
 
 
 def create_page(file: str | int) -> None:
@@ -173,13 +170,12 @@ class LinkHistogram:
     heartbeat follows shortly.
     """
 
-    def __init__(self, writer: PageWriter, section: int, peer: int, *, has_log: bool) -> None:
+    def __init__(self, writer: PageWriter, section: int, peer: int) -> None:
         """Use a section of the page for `peer`."""
         self._writer = writer
         self.section = section
         self._peer = peer
         self._log = HeartbeatLog()
-        self._has_log = has_log
         self._sent_at_ns = 0
         self._heard_at_ns = 0
         self._count = 0
@@ -270,8 +266,7 @@ class LinkHistogram:
             self._publish()
 
     def _publish_log(self) -> None:
-        if self._has_log:
-            self._writer.update(_FAULTS + self.section, self._log.fields())
+        self._writer.update(_FAULTS + self.section, self._log.fields())
 
     def _publish(self) -> None:
         head = (
@@ -307,8 +302,7 @@ class StatusPage:
         self.hits = before.hits()
         """Hits by fault ID before this process started."""
         before.close()
-        self._shape = _shape_of(path)
-        self._writer = PageWriter(path, self._shape)
+        self._writer = PageWriter(path, SHAPE)
         self._links: dict[int, LinkHistogram] = {}
         self._overflow: StatusPage | None = None
         empty = (0,) * _STATUS_FIELDS
@@ -333,15 +327,11 @@ class StatusPage:
 
     def publish(self, status: NodeStatus) -> None:
         """Replace the status. Takes a few microseconds."""
-        fields = msgspec.structs.astuple(status)
-        if self._shape is SHAPE:  # first, so that a reader gets no revision older than the status
-            self._writer.update(_REVISION, fields[-1:])
-        self._writer.update(0, fields[:-1])
+        self._writer.update(0, msgspec.structs.astuple(status))
 
     def publish_totals(self, totals: Totals) -> None:
-        """Replace the totals, if the page has them."""
-        if self._shape is SHAPE:
-            self._writer.update(_TOTALS, totals.fields())
+        """Replace the totals."""
+        self._writer.update(_TOTALS, totals.fields())
 
     def publish_hits(self, hits: Mapping[int, int]) -> None:
         """Replace the hits by fault ID. Only the newest `FAULTS_MAX` faults are kept."""
@@ -362,8 +352,7 @@ class StatusPage:
         if link is None:
             taken = {held.section for held in self._links.values()}
             section = next(n for n in range(1, PEERS_MAX + 1) if n not in taken)
-            has_log = self._shape is not SHAPE_WITHOUT_LOGS
-            link = LinkHistogram(self._writer, section, peer, has_log=has_log)
+            link = LinkHistogram(self._writer, section, peer)
             self._links[peer] = link
         return link
 
@@ -420,21 +409,18 @@ class StatusPageReader:
         Raises:
             RegionUnusable: the file is not a status page.
         """
-        self._shape = _shape_of(path)
-        self._reader = PageReader(path, self._shape)
+        self._reader = PageReader(path, SHAPE)
 
     def status(self) -> NodeStatus | None:
         """Return the last status; None = the node has not written any."""
         image = self._reader.read(0)
         if image is None or not any(image.fields):
             return None
-        last = self._reader.read(_REVISION) if self._shape is SHAPE else None
-        fields = (*image.fields, last.fields[0] if last else 0)
-        return NodeStatus(**dict(zip(NodeStatus.__struct_fields__, fields, strict=True)))
+        return NodeStatus(**dict(zip(NodeStatus.__struct_fields__, image.fields, strict=True)))
 
     def totals(self) -> Totals | None:
         """Return the last totals; None = the node has not written any."""
-        image = self._reader.read(_TOTALS) if self._shape is SHAPE else None
+        image = self._reader.read(_TOTALS)
         return Totals.from_fields(image.fields) if image and any(image.fields) else None
 
     def hits(self) -> dict[int, int]:

@@ -18,7 +18,6 @@ from conclave.node.metrics.status_page import (
     PERIOD_NS,
     PUBLISH_NS,
     SHAPE,
-    SHAPE_WITHOUT_TOTALS,
     LinkFigures,
     NodeStatus,
     StatusPage,
@@ -292,15 +291,3 @@ def test_totals_last_until_the_next_process(path: str) -> None:
     StatusPage(path)
 
     assert StatusPageReader(path).totals() is None
-
-
-def test_page_of_an_earlier_supervisor_works_without_totals(tmp_path: Path) -> None:
-    path = tmp_path / "page"
-    path.write_bytes(bytes(SHAPE_WITHOUT_TOTALS.size()))
-    page, reader = StatusPage(str(path)), StatusPageReader(str(path))
-
-    page.publish_totals(Totals(syncs=3))
-    page.sent(9, SECOND)
-
-    assert reader.totals() is None
-    assert reader.heartbeats(9) == [(SECOND, 0)]
