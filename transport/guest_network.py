@@ -9,6 +9,7 @@ Source: rtnetlink(7), linux/if_link.h, and proc_net_route(5).
 
 from __future__ import annotations
 
+import errno
 import socket
 import struct
 import sys
@@ -18,6 +19,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROUTES = Path("/proc/thread-self/net/route")
+NOT_OWN = (errno.EADDRNOTAVAIL, errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EINVAL, errno.EACCES)
+"""Errors for an address that is elsewhere, has no route, lacks its scope, or is a broadcast."""
 CABLES = ("veth", "netkit")
 MESSAGE = struct.Struct("=IHHII")
 """nlmsghdr: length, type, flags, sequence number, sender."""
@@ -51,6 +54,32 @@ def guest_bridges() -> list[str]:
     return sorted(
         each.name for each in found if each.kind == "bridge" and each.number not in shared
     )
+
+
+def is_own_address(host: str, *, if_unknown: bool = False) -> bool:
+    """Whether an IP address belongs to this machine, in this network namespace. Sends nothing.
+
+    Args:
+        if_unknown: the result if the kernel cannot be asked, as when no descriptor is left.
+    """
+    try:
+        address = _address(host)
+    except ValueError:
+        return False
+    if address.is_loopback or address.is_multicast or address.is_unspecified:
+        return address.is_loopback
+    try:
+        text = host if address.version == 6 else str(address)
+        family, *_, name = socket.getaddrinfo(text, 1, flags=socket.AI_NUMERICHOST)[0]
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            # With ip_nonlocal_bind, `bind` takes any address. IPv4 then refuses the `connect`, but
+            # IPv6 does not. IPv6 chooses an own destination as the source, but IPv4 may not.
+            if family == socket.AF_INET:
+                probe.bind((text, 0))
+            probe.connect(name)
+            return _address(probe.getsockname()[0]) == address
+    except OSError as error:
+        return if_unknown and error.errno not in NOT_OWN
 
 
 def is_program_here(client: str, here: str) -> bool:

@@ -20,7 +20,7 @@ def is_own_endpoint(endpoint: str, data: Path) -> bool:
 
 
 def _is_local_address(host: str) -> bool:
-    from conclave.transport.mesh.route import is_own_address  # the usual hosts need no lookup
+    from conclave.transport.guest_network import is_own_address  # the usual hosts need no lookup
     from conclave.transport.tcp_socket import ANY_ADDRESS
 
     return host in ANY_ADDRESS or is_own_address(host)

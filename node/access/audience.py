@@ -15,15 +15,13 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
-from contextlib import suppress
 from typing import Final, Literal, NamedTuple
 
 import msgspec
 
 from conclave.node.faults.service_sockets import accounts_below
-from conclave.transport.guest_network import is_on_this_machine, is_program_here
-from conclave.transport.local_socket import TCP_LISTEN, SocketName, find_socket
+from conclave.transport.guest_network import is_on_this_machine, is_own_address, is_program_here
+from conclave.transport.local_socket import TCP_LISTEN, find_socket
 
 OTHER_ACCOUNT: Final = "another account"
 UNKNOWN_ACCOUNT: Final = "unknown account"
@@ -70,7 +68,13 @@ class Audience(msgspec.Struct, frozen=True, kw_only=True):
             # A closed socket has the user ID 0, and a listener may have taken over its address.
             if found and found.inode and found.state != TCP_LISTEN:
                 return self._check_account(found.uid)
-            if found or is_program_here(client[0], here[0]) or _is_own_address(client):
+            # A local client may take any own address, such as that of a container bridge.
+            host = f"{client[0]}%{client[3]}" if len(client) > 2 and client[3] else client[0]
+            if (
+                found
+                or is_program_here(client[0], here[0])
+                or is_own_address(host, if_unknown=True)
+            ):
                 return self._unknown("the client closed its socket before it was accepted")
         if self.machines == "all" or is_on_this_machine(client[0], here[0]):
             return None
@@ -93,12 +97,3 @@ class Audience(msgspec.Struct, frozen=True, kw_only=True):
 
 
 EVERYONE: Final = Audience()
-
-
-def _is_own_address(name: SocketName) -> bool:
-    """Whether this machine has an address. A local client may take that of a container bridge."""
-    family = socket.AF_INET6 if len(name) > 2 else socket.AF_INET
-    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
-        probe.connect(name)  # sends nothing, and chooses the source address
-        return bool(probe.getsockname()[0] == name[0])
-    return True

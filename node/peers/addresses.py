@@ -23,10 +23,10 @@ import msgspec
 from conclave.node.config import MemberSpec
 from conclave.node.metrics.status import MemberRecord
 from conclave.node.peers.host_names import HostNames, machine_id
+from conclave.transport.guest_network import is_own_address
 from conclave.transport.mesh.route import (
     TLS,
     UNIX,
-    is_own_address,
     is_port,
     loopback_address,
     socket_address,

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 from threading import Thread
 
-from conclave.transport.mesh.route import is_own_address
+from conclave.transport.guest_network import is_own_address
 
 VALID_S = 2.0
 """Age limit of a result: Docker or Podman may give a stopped container's address to another one."""

@@ -210,21 +210,6 @@ def endpoint_of(address: str, channel: Channel) -> str:
     return f"{address}.{channel.value}" if address else ""
 
 
-def is_own_address(host: str) -> bool:
-    """Return whether an IP address belongs to this machine, in this network namespace."""
-    try:
-        address = ipaddress.ip_address(host)
-        if address.is_loopback or address.is_multicast or address.is_unspecified:
-            return address.is_loopback
-        family = socket.AF_INET6 if address.version == 6 else socket.AF_INET
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.bind((host, 0))
-            probe.connect((host, 1))  # sends nothing; `bind` alone passes with ip_nonlocal_bind
-    except (OSError, ValueError):
-        return False
-    return True
-
-
 def loopback_address(host: str, port: int) -> str:
     """Return "127.0.0.1:2380" for localhost and 2380; "" if the host is not a loopback address.
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.settings.reach import is_address, own_addresses
+from conclave.transport.guest_network import is_own_address
 
 HOSTS: Final = Path("/etc/hosts")
 LOOPBACK: Final = ("127.0.0.1", "::1")
@@ -27,9 +28,9 @@ def is_here(host: str) -> bool:
 def addresses_here(host: str, hosts: Path = HOSTS) -> list[str]:
     """The addresses of this machine that an address or a name stands for; [] = it is elsewhere."""
     if is_address(host):
-        return [host] if _is_own(host) else []
+        return [host] if _leads_here(host) else []
     name = host.lower().removesuffix(".")
-    found = [address for address in _listed(name, hosts) if _is_own(address)]
+    found = [address for address in _listed(name, hosts) if _leads_here(address)]
     if name == socket.gethostname().lower():
         found += [*LOOPBACK, *own_addresses()]
     elif name == "localhost" or name.endswith(".localhost"):  # RFC 6761
@@ -37,10 +38,9 @@ def addresses_here(host: str, hosts: Path = HOSTS) -> list[str]:
     return list(dict.fromkeys(found))
 
 
-def _is_own(text: str) -> bool:
-    """A trial `bind` would not tell: with `ip_nonlocal_bind`, it succeeds for every address."""
-    address = ip_address(text)
-    return address.is_loopback or address.is_unspecified or str(address) in own_addresses()
+def _leads_here(address: str) -> bool:
+    """A connection to 0.0.0.0 or :: also reaches this machine."""
+    return is_own_address(address) or ip_address(address).is_unspecified
 
 
 def _listed(name: str, hosts: Path) -> Iterator[str]:

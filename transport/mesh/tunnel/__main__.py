@@ -24,7 +24,8 @@ from typing import Any, Final
 import msgspec
 
 from conclave import syscalls
-from conclave.transport.mesh.route import is_own_address, socket_target, split_tls
+from conclave.transport.guest_network import is_own_address
+from conclave.transport.mesh.route import socket_target, split_tls
 from conclave.transport.mesh.tunnel.handshake import Certificates, Handshake, Rejected
 from conclave.transport.mesh.tunnel.hidden_socket import path_of
 from conclave.transport.mesh.tunnel.process import MESSAGE_BYTES_MAX, STARTED, Dial, Line, Serve
