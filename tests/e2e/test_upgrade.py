@@ -15,7 +15,7 @@ import pytest
 
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
 from tests.support.home import at_home
-from tests.support.installation import PACKAGE, Installation, package_of
+from tests.support.installation import PACKAGE, PREVIOUS, RELEASES, Installation, package_of
 from tests.support.ports import free_block
 
 pytestmark = pytest.mark.e2e
@@ -25,11 +25,6 @@ pytestmark = pytest.mark.e2e
 def home(tmp_path: Path) -> Iterator[ConclaveHome]:
     with at_home(tmp_path) as home:
         yield home
-
-
-@pytest.fixture(scope="module")
-def release_0_7_0(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return package_of("0.7.0", tmp_path_factory.mktemp("release"))
 
 
 def start(home: ConclaveHome, package: Path, *options: str) -> Installation:
@@ -73,14 +68,65 @@ def test_cluster_outlives_the_installation_that_started_it(home: ConclaveHome) -
     assert "was deleted after the cluster had started" in home("status").stdout
 
 
-def test_hints_save_an_ephemeral_cluster_before_a_restart(
-    home: ConclaveHome, release_0_7_0: Path
+def test_scripts_work_on_a_running_cluster_of_the_previous_release(
+    home: ConclaveHome, tmp_path: Path
 ) -> None:
-    start(home, release_0_7_0, "1", "--ephemeral").install()
+    start(home, package_of(PREVIOUS, tmp_path), "3").install()
+    home.done("kv", "put", "key", "kept")
 
-    for command in ("status", "health --heartbeat-max 1s", "up 1 --ephemeral --tls"):
+    home.done("wait", "healthy")
+    assert "healthy, tolerates 1 failure" in home.done("health", "--heartbeat-max", "5s")
+    assert "3 of 3 voters up" in home.done("status", "-o", "wide")
+    assert "running" in home.done("ls")
+    assert "ETCDCTL_ENDPOINTS" in home.done("env")
+    assert home.done("leader").startswith("n")
+    home.done("snapshot", "save", "backup.db")
+
+    home.done("down", "--wipe", "--yes")
+    home.done("up", "1", "--from-snapshot", "backup.db", "--ports", str(free_block(1)))
+    assert home.done("kv", "get", "key", "--print-value-only") == "kept\n"
+
+
+def test_hints_save_an_ephemeral_cluster_before_a_restart(
+    home: ConclaveHome, tmp_path: Path
+) -> None:
+    start(home, package_of(PREVIOUS, tmp_path), "1", "--ephemeral").install()
+
+    for command in ("status", "up 1 --ephemeral --tls"):
         ran = home(*command.split())
         assert "conclave snapshot save FILE, then conclave down" in ran.stdout + ran.stderr
+
+
+@pytest.mark.first_in_ci
+@pytest.mark.parametrize("release", RELEASES)
+def test_data_of_each_release_opens(home: ConclaveHome, tmp_path: Path, release: str) -> None:
+    """The sizes of the values are those of each form of a record."""
+    values = {f"key{size}": "v" * size for size in (10, 1_000, 5_000)}
+    package = package_of(release, tmp_path)
+    installation = Installation(home.directory / "venv", package)
+    program = "conclave.tools.cli"
+    if not package.exists():  # each directory is a package
+        (installation.site / "release.pth").write_text(str(tmp_path))
+        program = "tools.cli"
+
+    def old(*words: str) -> None:
+        command = [installation.python, "-P", "-m", program, *words]
+        subprocess.run(command, env=home.environment, check=True, timeout=120)
+
+    old("up", "3", "--tls", "--ports", str(free_block(3)), "--timeout", "90s")
+    try:
+        for key, value in values.items():
+            old("kv", "put", key, value)
+        old("replace", "n2")
+    finally:
+        old("down")
+
+    home.done("up")
+
+    home.done("kv", "put", "new", "value")
+    home.done("wait", "healthy")
+    for key, value in values.items():
+        assert home.done("kv", "get", key, "--print-value-only") == f"{value}\n"
 
 
 def test_data_of_0_10_0_opens_and_is_then_refused_by_it(home: ConclaveHome, tmp_path: Path) -> None:

@@ -14,9 +14,19 @@ import pytest
 import conclave
 
 PACKAGE = Path(conclave.__file__).parent
-FOLDERS = ("conclave", "cluster", "node", "store", "tools", "transport")
-RELEASES = {"0.7.0": "ae5a73be", "0.9.0": "e3163990", "0.10.0": "f0551039"}
-"""The last commit of each release."""
+RELEASES = {
+    "0.1.0": "7a16f95a",
+    "0.2.0": "698192c0",
+    "0.3.0": "a789f930",
+    "0.4.0": "09935330",
+    "0.5.0": "5a5a4768",
+    "0.6.0": "30a49109",
+    "0.7.0": "ae5a73be",
+    "0.8.0": "84c4c3d6",
+    "0.9.0": "e3163990",
+    "0.10.0": "f0551039",
+}
+"""A commit with the code of each release."""
 PREVIOUS = [*RELEASES][-1]
 
 
@@ -44,7 +54,7 @@ class Installation:
 def package_of(release: str, folder: Path) -> Path:
     """The package of a release. Skips the test in a checkout without its commit."""
     commit = RELEASES[release]
-    command = ["git", "-C", Path(__file__).parents[2], "archive", commit, *FOLDERS]
+    command = ["git", "-C", Path(__file__).parents[2], "archive", commit, ":!tests", ":!docs"]
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
