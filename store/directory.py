@@ -57,7 +57,7 @@ class DataDirectory:
             self._lock = None
 
     def make_private(self) -> None:
-        """Take all rights from other users. A copy, or an earlier release, may have given some."""
+        """Take all rights from other users. An existing directory may grant some."""
         files: list[Path] = []
         with suppress(OSError):
             files += self.path.rglob("*")

@@ -79,9 +79,9 @@ def disarm(
 
 def _check_space(status: StatusDocument, token: str, login: tuple[str, str] | None) -> None:
     """Check that the next write does not raise the alarm again."""
-    quota = int(status.get("settings", {}).get("quota-backend-bytes", 0)) or QUOTA_BYTES
+    quota = int(status["settings"].get("quota-backend-bytes", 0)) or QUOTA_BYTES
     for node in status["nodes"]:
-        serves = node["state"] == "running" and node.get("health") != "unavailable"
+        serves = node["state"] == "running" and node["health"] != "unavailable"
         if not (serves and node.get("reachable", True)) or node["role"] == "learner":
             continue
         what = f"read the database size of {node['name']}"

@@ -271,7 +271,7 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
             f"{config.nodes}",
             hint="conclave add, or conclave remove; or use another name (-c)",
         )
-    for reason in status["health"]["reasons"] if "health" in status else ():
+    for reason in status["health"]["reasons"]:
         if reason["code"] == "certificate":  # waiting would not help
             raise StartFailed(reason["text"], hint=reason["hint"])
     if status["state"] != "READY":

@@ -26,6 +26,7 @@ from conclave.cluster.directories.known_clusters import (
     location_record,
     recorded_directory,
 )
+from conclave.cluster.directories.old_forms import looks_deleted
 from conclave.cluster.directories.removal import remove_location_file
 from conclave.cluster.host.ownership import make_folder, private_folder
 from conclave.cluster.host.places import (
@@ -202,10 +203,7 @@ def was_deleted(name: str, directory: Path) -> bool:
             return False
     if mount := read_json(file).get("mount"):
         return bool(mount == mount_point(directory))
-    # Up to 0.7.0, there is no such record. An unused mount point is an empty directory.
-    with suppress(OSError):
-        return not os.path.lexists(directory) and any(directory.parent.iterdir())
-    return False
+    return looks_deleted(directory)
 
 
 def mount_point(path: Path) -> str:

@@ -30,7 +30,7 @@ def is_electing(status: StatusDocument) -> bool:
     """Whether a quorum is about to elect a leader. A write that a follower forwards to the old one
     may be lost."""
     able = {node["name"] for node in status["nodes"] if _reaches_quorum(status, node)}
-    return bool(able) and status["leader"] not in able and not status.get("external_members")
+    return bool(able) and status["leader"] not in able and not status["external_members"]
 
 
 def _obstacles(status: StatusDocument, node: NodeDocument) -> tuple[bool, ...]:

@@ -121,8 +121,8 @@ def make_certificates(directory: Path, cluster: str, hosts: Iterable[str]) -> No
 
 
 def extend_server_certificate(directory: Path, hosts: Iterable[str]) -> None:
-    """Let the server's certificate name more hosts, and make one of an earlier release valid for a
-    client. Authority and key stay, so clients notice nothing.
+    """Let the server's certificate name more hosts, and make it valid for a client if it is
+    not. Authority and key stay, so clients notice nothing.
 
     Raises:
         OSError, ValueError: the files cannot be read or written.

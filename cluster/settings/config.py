@@ -45,6 +45,7 @@ from shlex import quote
 from typing import Any, Literal, NamedTuple, get_args
 from zlib import crc32
 
+from conclave.cluster.directories import old_forms
 from conclave.cluster.directories.known_clusters import holder
 from conclave.cluster.directories.missing import hint_without_settings
 from conclave.cluster.host.ownership import read_own
@@ -74,8 +75,6 @@ from conclave.cluster.settings.reach import (
 from conclave.cluster.settings.tls import PLAIN, ClusterTls
 
 FORMAT_VERSION = 3
-OLD_DEFAULTS: Mapping[str, Any] = {"cors": "*", "max_concurrent_streams": 10_000}
-"""Format 1 stored these as defaults. Today they would mean an explicit choice."""
 NODES_MAX = 16
 """A node's status page has this many slots. It is also more than one host can use."""
 ANY_PORTS = -1
@@ -177,7 +176,7 @@ class ClusterConfig(ClusterLimits):
             self.engine in get_args(EngineName),
             f"invalid engine {self.engine!r}: use {' or '.join(get_args(EngineName))}",
         )
-        if self.engine == "etcd":  # it has no other way, whatever a program or an old file says
+        if self.engine == "etcd":  # it has no other way, whatever a program or a stored file says
             object.__setattr__(self, "leader_loss", "etcd")
         _require(
             self.leader_loss in get_args(LeaderLoss),
@@ -611,10 +610,7 @@ def load(path: Path, *, falls_back: bool = False) -> tuple[ClusterConfig, Identi
         document = parse_json(content)
         if document["format"] > FORMAT_VERSION:
             raise Conflict(f"{path} was written by a newer release (format {document['format']})")
-        settings = document["config"]
-        if document["format"] == 1:
-            old = OLD_DEFAULTS.items()
-            settings = {name: value for name, value in settings.items() if (name, value) not in old}
+        settings = old_forms.stored_settings(document)
         if "fallback" in document and (falls_back or not holder(path.with_name(LOCK))):
             settings = {**settings, **Fallback(**document["fallback"]).settings}
         config = ClusterConfig.from_document(settings)
@@ -624,8 +620,8 @@ def load(path: Path, *, falls_back: bool = False) -> tuple[ClusterConfig, Identi
             if not trusted:  # its target file has commands
                 raise PermissionError(EACCES, os.strerror(EACCES), str(path))
             return config, Identity(int(document["cluster_id"], 16), ())
-        if document.get("changed") and len(document["members"]) < config.nodes:
-            config = config.resized(len(document["members"]))  # see `operations.miscount`
+        if old_forms.counts_a_node_twice(document):
+            config = config.resized(len(document["members"]))
         return config, _identity(document, config.names)
     except FileNotFoundError:
         return None

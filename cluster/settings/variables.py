@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from conclave.cluster.directories.known_clusters import KnownCluster, describe
+from conclave.cluster.directories.old_forms import existing_kubeconfig
 from conclave.cluster.host.places import SOCKET_PATH_MAX
 from conclave.cluster.model.document import NamedPort, StatusDocument, TlsDocument
 from conclave.cluster.model.errors import Conflict
@@ -71,9 +72,7 @@ def kube_variables(directory: Path) -> dict[str, str]:
     folder = directory / KUBE_FOLDER
     if not folder.is_dir():
         return {}
-    own, earlier = folder / PROGRAMS_KUBECONFIG, folder / "kubeconfig"
-    # A control plane of an earlier release has no file for programs until it starts again.
-    return {"KUBECONFIG": str(earlier if earlier.exists() and not own.exists() else own)}
+    return {"KUBECONFIG": str(existing_kubeconfig(folder / PROGRAMS_KUBECONFIG))}
 
 
 def without_other_kubernetes(environment: Mapping[str, str]) -> dict[str, str]:

@@ -171,7 +171,7 @@ def _with_effects(
 ) -> tuple[int, bytes | None]:
     """Continue a checksum. `before`, and the second result, is the last value that was written.
 
-    A reference with a summary counts as its whole record, which earlier versions write instead.
+    A reference with a summary counts as its whole record, which another store may have instead.
     """
     small: list[bytes] = []
     by_key: dict[bytes, bytes | None] = {}

@@ -31,9 +31,9 @@ versions take about 370 steps.
 The records in `c` and `r` are identical, except that values above INLINE_BYTES_MAX are stored only
 in `r`. Then `c` has a *reference*: the record without its KeyValue.
 
-Versions before 0.10 keep values of up to FORMER_INLINE_BYTES_MAX in `c`. Both forms are valid, and
+A store may also have values of up to FORMER_INLINE_BYTES_MAX in `c`. Both forms are valid, and
 members with different forms have equal states. So a reference to such a value ends with a
-*summary*, from which a member computes the checksum of the former form:
+*summary*, from which a member computes the checksum of the whole record:
 
     … │ KeyValue's length u32 │ its CRC-32 u32
 
@@ -230,7 +230,7 @@ def summarized(record: bytes) -> bytes:
 
 
 def has_summary(record: bytes) -> bool:
-    """Whether a version record is a reference that versions before 0.10 would not have written."""
+    """Whether a version record is a reference to a value that a store may also have in `c`."""
     return record[1:2] == _ONLY_REFERENCE and len(record) == record[0] + SUMMARY.size
 
 

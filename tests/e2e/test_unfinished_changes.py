@@ -99,7 +99,7 @@ def test_next_supervisor_completes_a_change_of_two_nodes(fresh):
 
 
 def test_file_that_counts_a_node_twice_is_repaired(shared):
-    """Version 0.7.0 leaves this state after two overlapping `replace n2`."""
+    """The file has the ID of a learner that never ran as that of n2."""
     real_id, file = shared.node("n2")["id"], shared.data / "cluster.json"
     with EtcdClient(shared.endpoints, timeout_s=DEADLINE_S) as client:
         unused = client.member_add(["unix://n2"], learner=True)

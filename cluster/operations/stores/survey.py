@@ -38,7 +38,7 @@ def survey(site: Site) -> Survey:
     stores = {name: _examine(site, name, serving=serving) for name in ids}
     members = _members(site, stores)
     external = members.keys() - ids.values()
-    rows = status.get("external_members", ()) if status else ()
+    rows = status["external_members"] if status else ()
     up = {int(row["id"], 16) for row in rows if row["up"]}
     lost = [each.index for each in stores.values() if each.condition == "lost"]
     return Survey(
@@ -161,11 +161,11 @@ def _members(site: Site, stores: dict[str, Contents]) -> dict[int, bool]:
             for member in found.voters | found.learners
             if not any(site.paths.aside.glob(site.paths.removed("*", member).name))
         }
-    if status is None or not status["elections"] or "health" not in status:
+    if status is None or not status["elections"]:
         return members
     learners = {each["name"] for each in status["health"]["members"] if not each["voter"]}
     have_run = {node["name"] for node in status["nodes"] if node["applied"]}
-    external = {int(row["id"], 16): row["learner"] for row in status.get("external_members", ())}
+    external = {int(row["id"], 16): row["learner"] for row in status["external_members"]}
     return external | {
         member: name in learners or (name not in have_run and members.get(member, False))
         for name, member in site.identity.members

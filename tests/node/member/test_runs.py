@@ -174,7 +174,7 @@ def results_of(bench: Bench) -> dict[str, object]:
 def test_run_has_the_results_of_the_general_path(
     data: st.DataObject, revision: int, count: int
 ) -> None:
-    """Members apply the log in runs of different lengths, and older releases have other runs."""
+    """Members apply the log in runs of different lengths."""
     records = [(COMPACT_REVISION, number(revision))] if revision else []
     fast, general = Bench(records), Bench(records)
     vars(general.applier).update(_apply_run=lambda entries: 0)

@@ -60,7 +60,7 @@ def environment(status: StatusDocument | None) -> dict[str, Any]:
 
 def engine_of(status: StatusDocument) -> Literal["conclave", "etcd"]:
     """Return the engine of the nodes."""
-    return "etcd" if status.get("engine") == "etcd" else "conclave"
+    return "etcd" if status["engine"] == "etcd" else "conclave"
 
 
 def leader_loss_of(status: StatusDocument) -> Literal["fast", "etcd", ""]:

@@ -251,7 +251,7 @@ def _promises(
             (each, sent + offset_ms, known + offset_ms, yes)
             for each, sent, known, yes in found["leads"]
         ),
-        timeouts=tuple((each, at_ms + offset_ms) for each, at_ms in found.get("timeouts", ())),
+        timeouts=tuple((each, at_ms + offset_ms) for each, at_ms in found["timeouts"]),
         commits=tuple((number, at_ms + offset_ms) for number, at_ms in found["commits"]),
         fresh=tuple((each, at_ms + offset_ms, number) for each, at_ms, number in found["fresh"]),
         writes=None if found["writes"] is None else tuple(found["writes"]),

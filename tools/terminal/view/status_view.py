@@ -167,7 +167,7 @@ def unexpected_ends(nodes: Sequence[NodeDocument]) -> list[str]:
     return [
         printable(
             ": ".join(filter(None, (node["name"], ended["reason"], ended["detail"])))
-            + (f"; next: {node['hint']}" if node.get("hint") else "")
+            + (f"; next: {node['hint']}" if node["hint"] else "")
         )
         for node in nodes
         if node["state"] in ENDED and (ended := node["exit"]) and not ended["expected"]
@@ -177,7 +177,7 @@ def unexpected_ends(nodes: Sequence[NodeDocument]) -> list[str]:
 def external_members(document: StatusDocument, paint: Paint = PLAIN) -> list[str]:
     """Members that `etcdctl member add` has added, with the next step if they do not run."""
     lines = []
-    for member in document.get("external_members", []):
+    for member in document["external_members"]:
         kind = "learner" if member["learner"] else "voter"
         line = f"member {printable(member['id'])} ({kind}) was added by etcdctl"
         # A real etcd does not report whether a member runs.
@@ -198,7 +198,7 @@ def corrupt_states(document: StatusDocument) -> list[str]:
     names = [printable(node["name"]) for node in nodes if "corrupt" in node["faults"]]
     others = [e for e in nodes if "corrupt" not in e["faults"] and e["role"] != "learner"]
     sound = sum(each["state"] == "running" for each in others)
-    sound += sum(e["up"] and not e["learner"] for e in document.get("external_members", ()))
+    sound += sum(e["up"] and not e["learner"] for e in document["external_members"])
     if not names or sound >= quorum["needed"]:
         return [
             f"{name}: corrupt: its data differs from the others, so it refuses clients: "

@@ -142,7 +142,7 @@ def test_refusals(c: Cluster) -> None:
 
 
 def test_interrupted_restore_is_completed_or_dropped_as_a_whole(tmp_path: Path) -> None:
-    """A supervisor of version 0.8.0 has died before, and then after, a restore was committed."""
+    """A supervisor has died before, and then after, it committed a restore without an intent."""
     settings = {"name": "broken", "port_base": ANY_PORTS, "ready_timeout": PATIENCE}
     with at_home(tmp_path):
         with Cluster.up(3, **settings) as cluster:

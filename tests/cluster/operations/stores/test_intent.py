@@ -169,7 +169,7 @@ def test_kill_during_a_saved_state_leaves_all_old_or_all_new(tmp_path):
 
 
 @pytest.mark.parametrize("moved", range(5))
-def test_interrupted_saved_state_of_0_8_0_is_completed(tmp_path, moved):
+def test_interrupted_saved_state_without_an_intent_is_completed(tmp_path, moved):
     paths = old_cluster(tmp_path)
     committed = paths.saved / ".restore"
     write(committed, stores("new"))
