@@ -22,7 +22,6 @@ from __future__ import annotations
 import json
 import os
 import time
-from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, Self, cast
@@ -43,13 +42,12 @@ from conclave.cluster.directories.known_clusters import (
     known_clusters,
     usual_socket,
 )
-from conclave.cluster.model.errors import BadRequest, Held, Unreachable, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, Held, Outdated, Unreachable, WaitTimeout
 from conclave.cluster.model.request_id import current_request_id
 
 if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess
     from conclave.cluster.model.backup import (
-        RestoredSnapshot,
         SavedSnapshot,
         SnapshotList,
         SnapshotStatus,
@@ -78,8 +76,7 @@ if TYPE_CHECKING:
     )
     from conclave.cluster.model.point import TrapFault
     from conclave.cluster.model.reconfigured import Reconfigured
-    from conclave.cluster.model.recovery import Recovery, Replaced
-    from conclave.cluster.model.restored_keys import RestoredKeys
+    from conclave.cluster.model.recovery import Recovery
     from conclave.cluster.model.service_settings.settings import ServiceSettings
 
 __all__ = ["ClusterClient", "KnownCluster", "known_clusters"]
@@ -91,6 +88,8 @@ ROLLING_PAUSES = 100
 DEADLINE_MAX_MS = 2**31 - 1
 KILLING_TIMEOUTS = frozenset({"stop", "restart", "down"})
 """Commands that do not give up at their timeout, but go on with SIGKILL."""
+RESTORES = frozenset({"kv.restore", "snapshot.restore"})
+"""Like rolling commands, they stop after the present step if the caller is interrupted."""
 GRACE_MS = 5_000
 """Added to a command's own timeout, so that the supervisor's answer arrives."""
 PROXY_MS = 35_000
@@ -112,8 +111,7 @@ OWN_LIMITS_MS = {
     **dict.fromkeys(("recover", "install", "reconfigure", "kv.restore"), OPERATION_MS),
     **dict.fromkeys(("snapshot.save", "snapshot.status", "snapshot.restore"), OPERATION_MS),
 }
-"""For commands without `timeout_ms`. An earlier supervisor reports no progress, so there these
-limit the whole command."""
+"""For commands without `timeout_ms`. Each limits the time without progress."""
 
 
 class ClusterClient:
@@ -129,10 +127,8 @@ class ClusterClient:
         self.given_timeout_ms = timeout_ms
         """None = `timeout_ms` counts the time without progress."""
         self._until: float | None = None
-        self._user: tuple[str, str] | None = None
-        """Of `authenticate`, for the requests that this client sends to the members itself."""
         self.call_login: tuple[str, str] | None = None
-        """Sent with each call. The supervisor of a connected cluster keeps no user of a client."""
+        """The etcd user that is sent with each call. The supervisor does not keep it."""
 
     def within(self, timeout_s: float) -> Self:
         """A client for the requests of one wait. They share its timeout, which alone limits their
@@ -145,7 +141,7 @@ class ClusterClient:
 
     def status(self) -> StatusDocument:
         """The status of the whole cluster, never cached."""
-        return _with_new_fields(self._get("/v1/status"))
+        return cast("StatusDocument", self._get("/v1/status"))
 
     def health(
         self, *, heartbeat_max_ms: float | None = None, strict: bool = False
@@ -216,11 +212,7 @@ class ClusterClient:
         if status_ms:
             target += f"&status_ms={status_ms}"
         answer = checked(self._open_get(target, follow=follow))
-        for line in answer.lines():
-            event = json.loads(line)
-            if event["type"] == "snapshot":
-                event["status"] = _with_new_fields(event["status"])
-            yield event
+        yield from map(json.loads, answer.lines())
 
     def metrics(self) -> str:
         """Prometheus text about the supervisor and all nodes."""
@@ -343,50 +335,9 @@ class ClusterClient:
         """Check the snapshot at an absolute path."""
         return cast("SnapshotStatus", self.call("snapshot.status", path=path))
 
-    def restore_snapshot(
-        self, path: str, *, bump_revision: bool | int = True, **flags: bool
-    ) -> RestoredSnapshot:
-        """Replace the data of all nodes with the snapshot at an absolute path. `flags` are further
-        parameters of `snapshot.restore`."""
-        done = self.call("snapshot.restore", path=path, bump_revision=bump_revision, **flags)
-        return cast("RestoredSnapshot", done)
-
-    def restore_keys(
-        self,
-        key: str | bytes,
-        *,
-        prefix: bool = False,
-        revision: int | None = None,
-        at: str | None = None,
-        snapshot: str | None = None,
-        until: int | None = None,
-        delete_extras: bool = False,
-        skip_hash_check: bool = False,
-        dry_run: bool = False,
-    ) -> RestoredKeys:
-        """Write keys again as they were at a revision, at a time, or in a snapshot."""
-        done = self.call(
-            "kv.restore",
-            key=key if isinstance(key, str) else None,
-            key_base64=None if isinstance(key, str) else b64encode(key).decode(),
-            prefix=prefix,
-            revision=revision,
-            at=at,
-            snapshot=snapshot,
-            until=until,
-            delete_extras=delete_extras,
-            skip_hash_check=skip_hash_check,
-            dry_run=dry_run,
-        )
-        return cast("RestoredKeys", done)
-
     def recover(self, *, dry_run: bool = False) -> Recovery:
         """Bring back a cluster that has lost its majority for good, or only plan that."""
         return cast("Recovery", self.call("recover", dry_run=dry_run))
-
-    def install(self, name: str = "") -> Replaced:
-        """Restart all nodes with the stores in a scratch directory (`cluster.operations`)."""
-        return cast("Replaced", self.call("install", name=name))
 
     def partition(
         self,
@@ -468,8 +419,7 @@ class ClusterClient:
         """Set the user with which the supervisor manages the members of a real etcd. On a
         connected cluster, it applies only to the calls of this client."""
         answer = self.call("authenticate", user=user, password=password)
-        self._user = user, password
-        self.call_login = self._user if answer.get("per_call") else None
+        self.call_login = (user, password) if answer.get("per_call") else None
         return answer
 
     def transfer(self, to: str | None = None, *, timeout_ms: int = 5_000) -> dict[str, Any]:
@@ -568,46 +518,19 @@ class ClusterClient:
 
     def compact(self, revision: int | None = None, *, timeout_ms: int | None = None) -> int:
         """Compact the history of all keys, by default up to the newest revision; returns it."""
-        return self.compact_to(revision, timeout_ms=timeout_ms)
+        return int(self.call("compact", revision=revision, timeout_ms=timeout_ms)["revision"])
 
-    def compact_to(
-        self,
-        revision: int | None,
-        *,
-        timeout_ms: int | None = None,
-        idle_ms: int = 5_000,
-        login: tuple[str, str] | None = None,
-    ) -> int:
-        """Compact the history of all keys up to a revision (None = the newest); returns it.
-        Only a real etcd with authentication needs `login`, a user and a password.
-        Without `timeout_ms`, it fails after `idle_ms` without progress."""
-        from conclave.cluster.client.contents import compact  # loads the messages of etcd's API
-
-        timeout_s = None if timeout_ms is None else timeout_ms / 1e3
-        return compact(
-            self.status(),
-            self.token(),
-            revision,
-            timeout_s=timeout_s,
-            idle_s=idle_ms / 1e3,
-            login=login or self._user,
-        )
-
-    def alarms(self, *, login: tuple[str, str] | None = None) -> list[Alarm]:
+    def alarms(self) -> list[Alarm]:
         """The active alarms."""
-        from conclave.cluster.client.alarms import active
+        return cast("list[Alarm]", self.call("alarm.list")["alarms"])
 
-        return active(self.status(), self.token(), login or self._user)
-
-    def disarm(self, *, force: bool = False, login: tuple[str, str] | None = None) -> list[Alarm]:
+    def disarm(self, *, force: bool = False) -> list[Alarm]:
         """Disarm all alarms; returns them.
 
         Raises:
             Conflict: without `force`, a database is still full, or may be corrupt.
         """
-        from conclave.cluster.client.alarms import disarm
-
-        return disarm(self.status, self.token(), login or self._user, force=force)
+        return cast("list[Alarm]", self.call("alarm.disarm", force=force)["alarms"])
 
     def add_service(self, settings: ServiceSettings, *, start: bool = True) -> dict[str, Any]:
         """Start a service; returns its name, port and pid when it is ready. Without `start`, it is
@@ -618,17 +541,12 @@ class ClusterClient:
         from conclave.cluster.settings.variables import caller_variables
 
         deadline_ms = int(settings.ready_timeout_ms) + SERVICE_MS
-        # Without defaults, which a supervisor of an earlier version may not know.
-        usual = msgspec.to_builtins(type(settings)(name=""))
-        document = {
-            k: v for k, v in msgspec.to_builtins(settings).items() if v != usual[k] or k == "name"
-        }
         return self.call(
             "service.add",
             deadline_ms=deadline_ms,
-            settings=document,
+            settings=msgspec.to_builtins(settings),
             environment=caller_variables(),
-            start=None if start else False,
+            start=start,
         )
 
     def traces(self, services: Sequence[str] = ()) -> dict[str, Any]:
@@ -688,10 +606,8 @@ class ClusterClient:
 
     def record_service(self, name: str, for_ms: int, hold_fresh_ms: int = 0) -> dict[str, Any]:
         """Run and record the checks `writes` and `fresh` of a service for a time; 0 = stop now."""
-        held = {"hold_fresh_ms": hold_fresh_ms} if hold_fresh_ms else {}
-        return self.call(
-            "service.record", deadline_ms=PROMISES_MS, name=name, for_ms=for_ms, **held
-        )
+        periods = {"for_ms": for_ms, "hold_fresh_ms": hold_fresh_ms}
+        return self.call("service.record", deadline_ms=PROMISES_MS, name=name, **periods)
 
     def service_promises(
         self, name: str, since_ms: float = 0.0, *, final: bool = False
@@ -733,9 +649,6 @@ class ClusterClient:
             deadline_ms: time limit of the call, if longer than the command's own.
         """
         given = {name: value for name, value in params.items() if value is not None}
-        for flag in ("force", "lose_disk", "strict", "compress"):
-            if given.get(flag) is False:
-                del given[flag]  # the supervisor of an earlier version refuses the parameter
         extends = not deadline_ms and self.given_timeout_ms is None and self._until is None
         deadline_ms = max(deadline_ms, _own_limit_ms(method, given), self.timeout_ms)
         patience = self._patience(deadline_ms + GRACE_MS)
@@ -762,22 +675,17 @@ class ClusterClient:
                 *(self._socket, "POST", "/v1/rpc", content),
                 timeout_s=patience,
                 otherwise=self._socket_from_data_directory,
-                rolling=_is_rolling(params),
+                stoppable=method in RESTORES or _is_rolling(params),
             )
         except BadRequest as error:
-            unknown = params.keys() - error.data.get("parameters", params)
-            if method not in error.data.get("verbs", [method]):
-                missing = f"the command {method!r}"
-            elif unknown:
-                missing = f"the parameter {min(unknown)!r} of {method!r}"
-            else:
-                raise
-            again = f"conclave down -c {self.name}, then conclave up -c {self.name}"
-            raise BadRequest(
-                f"the supervisor of {self.name!r} does not support {missing}",
-                hint=f"if conclave was upgraded: {again}",
-                data=error.data,
-            ) from None
+            if missing := _missing(method, error):
+                again = f"conclave down -c {self.name}, then conclave up -c {self.name}"
+                raise Outdated(
+                    f"the supervisor of {self.name!r} does not support {missing}",
+                    hint=f"if conclave was upgraded: {again}",
+                    data=error.data,
+                ) from None
+            raise
         return cast("dict[str, Any]", document["result"])
 
     def _on_nodes(self, method: str, selectors: Sequence[str], **params: Any) -> Affected:
@@ -832,6 +740,18 @@ class ClusterClient:
         return known.socket
 
 
+def _missing(method: str, error: BadRequest) -> str:
+    """The command or the parameter that a supervisor has refused as unknown; "" = neither.
+
+    This is the only rule for a supervisor that was started before an upgrade. It performs each
+    command with its own code, and gets all parameters, so it cannot apply an older default.
+    """
+    if method not in error.data.get("verbs", [method]):
+        return f"the command {method!r}"
+    name = error.message.partition("unknown field `")[2].partition("`")[0]
+    return f"the parameter {name!r} of {method!r}" if name and "parameters" in error.data else ""
+
+
 def _is_rolling(params: Mapping[str, Any]) -> bool:
     """Whether a command takes nodes down one at a time."""
     return bool(params.get("rolling") or params.get("gap_ms"))
@@ -844,11 +764,6 @@ def _own_limit_ms(method: str, params: Mapping[str, Any]) -> int:
     pauses = (params.get(name) for name in ("gap_ms", "restart_after_ms"))
     pause_ms = sum(each for each in pauses if isinstance(each, int))
     return min(ROLLING_MS + ROLLING_PAUSES * pause_ms, DEADLINE_MAX_MS)
-
-
-def _with_new_fields(status: Mapping[str, Any]) -> StatusDocument:
-    """Add the fields that the supervisor of an earlier version does not send."""
-    return cast("StatusDocument", {**status, "services": status.get("services", [])})
 
 
 def _reject_json_value(value: object) -> NoReturn:

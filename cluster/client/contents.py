@@ -1,4 +1,4 @@
-"""Compares, compacts and deletes the keys of a cluster, through etcd's API.
+"""Compares and deletes the keys of a cluster, through etcd's API.
 
 This is a separate module because importing the messages of that API takes time.
 """
@@ -6,19 +6,11 @@ This is a separate module because importing the messages of that API takes time.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from contextlib import suppress
-from pathlib import Path
 
-from conclave.cluster.client.etcd_access import CALL_S, as_owner, open_client, serving_endpoints
+from conclave.cluster.client.etcd_access import open_client, serving_endpoints
 from conclave.cluster.client.permission import KEYS, check_owned
-from conclave.cluster.directories.space import check_room, running_reserve
-from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.model.document import NodeDocument, StatusDocument
-from conclave.cluster.model.errors import BadRequest, ClusterError, Inconsistent, WaitTimeout
-from conclave.cluster.model.external import check_maintenance
-from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.model.errors import ClusterError, Inconsistent, WaitTimeout
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
@@ -79,78 +71,11 @@ def clear(status: StatusDocument, token: str = "") -> None:
             revision = client.delete_range(everything).header.revision
             if alarms := client.alarms():
                 # A full store has space again only after its history is compacted.
-                _compact(client, revision)
+                compact_physically(client, revision)
             for alarm in alarms:
                 client.disarm(alarm)
     except ClientError as error:
         raise ClusterError(f"failed to delete the keys: {error}") from error
-
-
-def compact(
-    status: StatusDocument,
-    token: str = "",
-    revision: int | None = None,
-    *,
-    timeout_s: float | None = None,
-    idle_s: float = CALL_S,
-    login: tuple[str, str] | None = None,
-) -> int:
-    """Compact the history up to a revision, by default the newest, and return it.
-
-    Without `timeout_s`, it fails after `idle_s` without progress.
-
-    Raises:
-        BadRequest: the revision is invalid, or does not exist yet.
-        DiskLow: the nodes could not record the deletions.
-        ClusterError: as `as_owner`.
-    """
-    if revision is not None and not (isinstance(revision, int) and revision > 0):
-        raise BadRequest(f"the revision must be a positive number, not {revision!r}")
-    check_maintenance(status, "compact")
-    _check_room_to_compact(status)
-    limit_s = idle_s if timeout_s is None else timeout_s
-    with as_owner("compact the history", status, token, login, timeout_s=limit_s) as client:
-        header = client.range(COUNT_NOTHING).header
-        newest = int(header.revision)
-        revision = newest if revision is None else revision
-        if revision > newest:
-            raise BadRequest(
-                f"revision {revision} does not exist yet: the latest is {newest}",
-                hint="choose an earlier revision, or omit it",
-            )
-        deadline = Deadline(limit_s * 1e3, fixed=timeout_s is not None)
-        client.time_left = _compaction_limit(status, header.member_id, deadline)
-        with deadline.following():
-            _compact(client, revision)
-    return revision
-
-
-def _check_room_to_compact(status: StatusDocument) -> None:
-    """The nodes first write a record for each deletion. A compaction is the way to more space, so
-    it needs only a part of their reserve."""
-    running = (node["name"] for node in status["nodes"] if node["state"] == "running")
-    for store in (Path(status["directory"], name, "db") for name in running):
-        with suppress(OSError):  # a target has none, or it is in another container
-            check_room("the compaction", store, running_reserve(store) // 8, reserve=0)
-
-
-def _compaction_limit(
-    status: StatusDocument, member_id: int, deadline: Deadline
-) -> Callable[[], float] | None:
-    """An `EtcdClient.time_left` that follows a member's store; None = it is not conclave's."""
-    node = next((each for each in status["nodes"] if int(each["id"], 16) == member_id), None)
-    if node is None or "target" in status or "connection" in status:
-        return None
-    paths, name = ClusterPaths(Path(status["directory"]), Path()), node["name"]
-    watch = StoreWatch(paths.database(name), node["pid"])
-
-    def time_left() -> float:
-        watch.look(f"{name} is deleting old revisions")
-        if left_s := deadline.left_s:
-            return left_s
-        raise ClientError(f"waiting for {name} to delete the old revisions: {deadline.expiry}")
-
-    return time_left
 
 
 def advance(status: StatusDocument, token: str = "") -> None:
@@ -167,7 +92,8 @@ def advance(status: StatusDocument, token: str = "") -> None:
         raise ClusterError(f"failed to write an unrelated key: {error}") from error
 
 
-def _compact(client: EtcdClient, revision: int) -> None:
+def compact_physically(client: EtcdClient, revision: int) -> None:
+    """Compact the history, and wait until the member has deleted it. Raises `ClientError`."""
     try:
         client.compact(revision, physical=True)
     except CallFailed as error:

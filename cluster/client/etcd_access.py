@@ -56,32 +56,15 @@ def connect(status: StatusDocument, token: str, timeout_s: float) -> EtcdClient:
 
 
 @contextmanager
-def as_owner(
-    what: str,
-    status: StatusDocument,
-    token: str,
-    login: tuple[str, str] | None,
-    *,
-    endpoints: Sequence[str] = (),
-    timeout_s: float = CALL_S,
-) -> Iterator[EtcdClient]:
-    """A client for maintenance, by default of the running voters. `what` names the task.
-
-    conclave's nodes accept the supervisor's `token`. A real etcd with users needs a `login`.
-
-    Raises:
-        ClusterError: the cluster refused or did not respond.
-    """
-    endpoints = endpoints or serving_endpoints(status)
+def failing_to(what: str) -> Iterator[None]:
+    """Turn the errors of the requests of some maintenance into a `ClusterError`."""
     try:
-        with open_client(status, endpoints, token=token, timeout_s=timeout_s) as client:
-            if login is not None and status["engine"] == "etcd":
-                client.log_in(*login)
-            yield client
+        yield
     except ClientError as error:
         needs_root = str(error).endswith((USER_NAME_EMPTY, "permission denied"))
         hint = AS_ROOT if needs_root else "conclave status"
-        raise ClusterError(f"failed to {what}: {error}", hint=hint) from error
+        kind = Degraded if is_unanswered(error) else ClusterError
+        raise kind(f"failed to {what}: {error}", hint=hint) from error
 
 
 def serving_endpoints(status: StatusDocument) -> list[str]:

@@ -1,7 +1,7 @@
-"""Interrupts a rolling command, and reports what it has done.
+"""Interrupts a rolling command or a restore, and reports what it has done.
 
-The client closes its sending side. The supervisor then touches no further node, and responds when
-the current one is back (`cluster.management.caller`). An exception in the calling thread, such as
+The client closes its sending side. The supervisor then begins no further step, and responds when
+the current one has ended (`cluster.management.caller`). An exception in the calling thread, such as
 KeyboardInterrupt, does this by itself. Another thread uses an `Interrupter`.
 """
 
@@ -23,7 +23,7 @@ REPORT_S = 15.0
 
 
 class Interrupter:
-    """Interrupts the rolling commands that other threads send inside of `run`."""
+    """Interrupts the interruptible commands that other threads send inside of `run`."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -31,7 +31,7 @@ class Interrupter:
         self._interrupted = False
 
     def run(self, work: Callable[[], T]) -> T:
-        """Call a function whose rolling commands this object can interrupt."""
+        """Call a function whose interruptible commands this object can interrupt."""
         token = _CURRENT.set(self)
         try:
             return work()
@@ -39,7 +39,7 @@ class Interrupter:
             _CURRENT.reset(token)
 
     def interrupt(self) -> bool:
-        """Interrupt present and future rolling commands; returns whether one is running."""
+        """Interrupt present and future interruptible commands; returns whether one is running."""
         with self._lock:
             self._interrupted = True
             for connection in self._connections:
@@ -73,6 +73,18 @@ def half_close(connection: socket.socket) -> None:
     """Ask the supervisor to stop the command of a connection."""
     with suppress(OSError):  # it has closed the connection already
         connection.shutdown(socket.SHUT_WR)
+
+
+def add_response(interruption: BaseException, response: Mapping[str, Any]) -> None:
+    """Record in an exception how the interrupted command has ended: with a `result` or an `error`,
+    as on the socket."""
+    vars(interruption)["response"] = response
+    add_report(interruption, response.get("result") or response["error"]["data"])
+
+
+def response_to(interruption: BaseException) -> dict[str, Any]:
+    """What `add_response` has recorded; empty = the command has not reported."""
+    return dict(getattr(interruption, "response", {}))
 
 
 def add_report(interruption: BaseException, found: Mapping[str, Any]) -> None:

@@ -1,7 +1,7 @@
 """Sends requests to a supervisor's management socket, one request per connection.
 
 This module checks the socket's owner, notices a supervisor that hangs, and turns each failure into
-a `ClusterError`. Every command loads it, so the code for failures and for rolling commands is
+a `ClusterError`. Every command loads it, so the code for failures and for interruptions is
 imported where it is needed.
 """
 
@@ -175,7 +175,7 @@ def request(
     timeout_s: float | Patience,
     otherwise: Callable[[], Path] | None = None,
     follow: bool = False,
-    rolling: bool = False,
+    stoppable: bool = False,
 ) -> HttpAnswer:
     """Send one request.
 
@@ -183,7 +183,7 @@ def request(
         timeout_s: limit until the response begins.
         otherwise: as `connect`.
         follow: the body is a stream that may be silent for any time.
-        rolling: the request is a rolling command. An exception that interrupts it gets its report.
+        stoppable: an exception stops the command, and gets its response (`interruption`).
 
     Raises:
         ClusterError: as `connect`, or the supervisor does not answer.
@@ -200,7 +200,7 @@ def request(
         on_failure.enter_context(connection)
         try:
             connection.settimeout(max(read_s, LOOK_S))
-            with _reporting(connection, path) if rolling else nullcontext():
+            with _reporting(connection, path) if stoppable else nullcontext():
                 # The supervisor may refuse and close before it has read everything. Its answer
                 # still counts.
                 with suppress(BrokenPipeError):
@@ -288,8 +288,13 @@ class _Pings:
 
 @contextmanager
 def _reporting(connection: socket.socket, path: Path) -> Iterator[None]:
-    """An interruption of the block stops the rolling command, and waits for its report."""
-    from conclave.cluster.client.interruption import REPORT_S, add_report, half_close, interruptible
+    """An interruption of the block stops the command, and waits for its report."""
+    from conclave.cluster.client.interruption import (
+        REPORT_S,
+        add_response,
+        half_close,
+        interruptible,
+    )
 
     try:
         with interruptible(connection):
@@ -300,8 +305,7 @@ def _reporting(connection: socket.socket, path: Path) -> Iterator[None]:
         half_close(connection)
         with suppress(ClusterError, OSError, ValueError):
             _await_response(connection, path, Countdown(Patience(REPORT_S)))
-            document = json.loads(HttpAnswer(connection, path).body())
-            add_report(interruption, document.get("result") or document["error"]["data"])
+            add_response(interruption, json.loads(HttpAnswer(connection, path).body()))
         raise
 
 
@@ -336,7 +340,7 @@ def request_json(
     *,
     timeout_s: float | Patience,
     otherwise: Callable[[], Path] | None = None,
-    rolling: bool = False,
+    stoppable: bool = False,
 ) -> dict[str, Any]:
     """Send one request and return the JSON document of the response.
 
@@ -345,7 +349,13 @@ def request_json(
     """
     try:
         answer = request(
-            path, method, target, body, timeout_s=timeout_s, otherwise=otherwise, rolling=rolling
+            path,
+            method,
+            target,
+            body,
+            timeout_s=timeout_s,
+            otherwise=otherwise,
+            stoppable=stoppable,
         )
         document: dict[str, Any] = json.loads(answer.body())
     except (ConnectionError, ValueError) as error:

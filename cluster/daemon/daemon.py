@@ -37,17 +37,19 @@ from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
+from conclave.cluster.management.caller import caller_interrupts, caller_login
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.data.alarm_commands import AlarmCommands
 from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.data.key_commands import KeyCommands
-from conclave.cluster.management.data.maintenance_commands import MaintenanceCommands
 from conclave.cluster.management.data.recovery_commands import RecoveryCommands
 from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.management.data.revision_recorder import RevisionRecorder
 from conclave.cluster.management.data.saved_states import SavedStates
 from conclave.cluster.management.data.seeding import Seeding
+from conclave.cluster.management.data.snapshot_commands import SnapshotCommands
 from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
@@ -55,7 +57,6 @@ from conclave.cluster.management.members.commands import MemberCommands
 from conclave.cluster.management.members.controller import Controller
 from conclave.cluster.management.members.reconfiguration import Reconfiguration
 from conclave.cluster.management.members.requests import Requests
-from conclave.cluster.management.params import Params
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
@@ -75,8 +76,10 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
 )
 from conclave.cluster.model.names import node_number
+from conclave.cluster.model.params import Params
 from conclave.cluster.model.state import LIVE
 from conclave.cluster.operations import miscount
+from conclave.cluster.operations.access import Access as JobAccess
 from conclave.cluster.operations.members.change import Changes
 from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.turns import Turns
@@ -218,17 +221,18 @@ class Daemon:
             self._commands, self._registry, requests, controller, self._turns
         )
         replacement = Replacement(self._commands, self._registry, paths, self._turns)
-        worker = Worker(self._forker.fork, paths.supervisor_log, self.status, self._token)
+        worker = Worker(
+            self._forker.fork, paths.supervisor_log, self._job_access, caller_interrupts
+        )
         SavedStates(self._commands, self._registry, replacement, requests)
         RecoveryCommands(self._commands, replacement, worker)
-        MaintenanceCommands(self._commands, requests, worker, self.status, self._token)
+        SnapshotCommands(self._commands, worker)
+        AlarmCommands(self._commands, worker, self.status)
         self._revisions = RevisionRecorder(
             self.supervisor, paths, lambda: self._registry.identity.cluster_id
         )
-        KeyCommands(self._commands, requests, worker, self._revisions)
-        self._backups = BackupSchedule(
-            self.supervisor, paths.data, requests, worker, engine.await_login
-        )
+        KeyCommands(self._commands, worker, self._revisions)
+        self._backups = BackupSchedule(self.supervisor, paths.data, worker, engine.await_login)
         if self._tracker is not None:
             self._permit_maintenance(self._tracker)
         self._seeding = Seeding(config, replacement, worker)
@@ -613,6 +617,11 @@ class Daemon:
             name=config.name,
             is_external=bool(config.target),
         )
+
+    def _job_access(self) -> JobAccess:
+        """How a job of the running command reaches the members."""
+        own_login = self._requests.kept_login or self._engine.login()
+        return JobAccess(self.status(), self._token(), caller_login(), own_login)
 
     def _connect(self, failures: int) -> EtcdClient:
         """A client that prefers the leader, and after each failure the next member."""

@@ -3,7 +3,7 @@
 A command that acts on one node at a time stops when its client has gone. A client goes by closing
 the connection. Closing only the sending side is not enough, because `nc` and `socat` do that after
 every request. A client that sends the header `Interrupt: half-close` gives it that meaning. It can
-then still read what the command has done.
+then still read what the command has done. Only that stops a restore, which otherwise goes on.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from conclave.progress import Step, listening, throttled
 from conclave.transport.http1 import Request, Responder
 
 _HAS_LEFT: ContextVar[Callable[[], bool]] = ContextVar("has_left", default=lambda: False)
+_INTERRUPTS: ContextVar[Callable[[], bool]] = ContextVar("interrupts", default=lambda: False)
 _LOGIN: ContextVar[tuple[str, str] | None] = ContextVar("login", default=None)
 
 
@@ -39,6 +40,14 @@ def command_context(
         raise ClusterError("the command was interrupted before it started")
     context = copy_context()
     context.run(_HAS_LEFT.set, has_left)
+    has_interrupted = False
+
+    def interrupts() -> bool:
+        nonlocal has_interrupted  # the client may disconnect afterwards
+        has_interrupted = has_interrupted or (has_left() and not _is_closed(response, 0))
+        return has_interrupted
+
+    context.run(_INTERRUPTS.set, interrupts)
     context.run(_LOGIN.set, login)
     return context
 
@@ -51,6 +60,11 @@ def caller_login() -> tuple[str, str] | None:
 def caller_has_left() -> bool:
     """Whether the client of the running command has disconnected, or has interrupted it."""
     return _HAS_LEFT.get()()
+
+
+def caller_interrupts() -> bool:
+    """Whether the client has interrupted the running command. A disconnection does not count."""
+    return _INTERRUPTS.get()()
 
 
 @contextmanager

@@ -15,9 +15,10 @@ from conclave.cluster.management.condition import (
     parse,
     without_contact,
 )
-from conclave.cluster.management.params import Down, Health, Params, Resolve, Transfer, Wait
+from conclave.cluster.management.params import Down, Health, Resolve, Transfer, Wait
 from conclave.cluster.model.document import HealthDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
+from conclave.cluster.model.params import Params
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.catching_up import reporting

@@ -22,7 +22,7 @@ from typing import Any
 from conclave.cluster.engine.own import Engine, OwnEngine
 from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.methods import METHODS
-from conclave.cluster.management.params import OnNodes, parse_params
+from conclave.cluster.management.params import OnNodes
 from conclave.cluster.management.parts import Part, Parts
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import (
@@ -33,6 +33,7 @@ from conclave.cluster.model.errors import (
     PartlyDone,
     Stopping,
 )
+from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.process.process import Process, Processes, in_waves

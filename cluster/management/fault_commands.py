@@ -23,14 +23,7 @@ from conclave.cluster.faults.fault import (
     members_of,
 )
 from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.params import (
-    Failpoint,
-    Heal,
-    Link,
-    Params,
-    Partition,
-    Slow,
-)
+from conclave.cluster.management.params import Failpoint, Heal, Link, Partition, Slow
 from conclave.cluster.management.parts import Part
 from conclave.cluster.management.profile import profile_of
 from conclave.cluster.management.service_links import (
@@ -51,6 +44,7 @@ from conclave.cluster.model.link_selector import (
     resolve_links,
     ring,
 )
+from conclave.cluster.model.params import Params
 from conclave.cluster.process.process import P, Process
 from conclave.cluster.supervisor.table import Node
 from conclave.node.faults.failpoint_list import POINTS

@@ -31,7 +31,6 @@ from conclave.cluster.host.installation import HINT, OWN
 from conclave.cluster.host.ownership import peer_uid
 from conclave.cluster.host.refusal import with_limit
 from conclave.cluster.management.caller import command_context, sending_progress
-from conclave.cluster.management.params import Milliseconds
 from conclave.cluster.model.document import (
     EVENT_SNAPSHOT,
     Event,
@@ -41,6 +40,7 @@ from conclave.cluster.model.document import (
     faults_document,
 )
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, WaitTimeout
+from conclave.cluster.model.params import Milliseconds
 from conclave.cluster.model.request_id import request_id
 from conclave.transport.http1 import Http1Protocol, Request, Responder
 
@@ -204,7 +204,7 @@ class ManagementSocket:
         response.on_disconnect = lambda: _cancel(task)
 
     async def _run(self, envelope: Envelope, response: Responder, progress: str) -> None:
-        """`progress` is a header, because earlier supervisors refuse unknown fields."""
+        """`progress` is the header with which a client asks for reports."""
         deadline = Deadline.of(envelope.deadline_ms, DEADLINE_MS)
         deadline.fixed &= progress != "extend"
         try:

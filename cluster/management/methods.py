@@ -11,10 +11,11 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from conclave.cluster.management import params
-from conclave.cluster.management.params import Params
 from conclave.cluster.model import backup, diagnosis, document, recovery
+from conclave.cluster.model.params import Params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
+from conclave.cluster.operations import params as data
 
 
 class Method(NamedTuple):
@@ -54,19 +55,19 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "down": Method(params.Down, "stopped wiped"),
     },
     "Data": {
-        "snapshot.save": Method(params.SaveSnapshot, backup.SavedSnapshot),
-        "snapshot.status": Method(params.CheckSnapshot, backup.SnapshotStatus),
-        "snapshot.list": Method(params.ListSnapshots, backup.SnapshotList),
-        "snapshot.restore": Method(params.RestoreSnapshot, backup.RestoredSnapshot),
-        "kv.restore": Method(params.RestoreKeys, RestoredKeys),
-        "kv.revision": Method(params.FindRevision, RevisionAt),
+        "snapshot.save": Method(data.SaveSnapshot, backup.SavedSnapshot),
+        "snapshot.status": Method(data.CheckSnapshot, backup.SnapshotStatus),
+        "snapshot.list": Method(data.ListSnapshots, backup.SnapshotList),
+        "snapshot.restore": Method(data.RestoreSnapshot, backup.RestoredSnapshot),
+        "kv.restore": Method(data.RestoreKeys, RestoredKeys),
+        "kv.revision": Method(data.FindRevision, RevisionAt),
         "save": Method(params.Save, "name ms"),
         "restore": Method(params.Restore, "name ms restarted"),
-        "recover": Method(params.Recover, recovery.Recovery),
-        "install": Method(params.Install, recovery.Replaced),
-        "compact": Method(params.Compact, "revision"),
+        "recover": Method(data.Recover, recovery.Recovery),
+        "install": Method(data.Install, recovery.Replaced),
+        "compact": Method(data.Compact, "revision"),
         "alarm.list": Method(Params, "alarms", "Return the active alarms, with their members."),
-        "alarm.disarm": Method(params.Disarm, "alarms"),
+        "alarm.disarm": Method(data.Disarm, "alarms"),
     },
     "Nodes": {
         "resolve": Method(params.Resolve, "selector resolved"),

@@ -4,17 +4,16 @@
 
 Unknown parameters are refused. The steps of drills (`tools.scenario.plan.step`) derive from these
 classes, and the pages of `docs/reference` show their docstrings. Tests compare the methods of
-`Cluster` and the options of the command line with them.
+`Cluster` and the options of the command line with them. Those of the operations on data are in
+`cluster.operations.params`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 
-from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.digest import DIGEST_LENGTH_MAX
 from conclave.cluster.model.document import (
     DiskFailure,
@@ -23,60 +22,19 @@ from conclave.cluster.model.document import (
     ProfileName,
     WrongAnswer,
 )
-from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.params import MILLISECONDS_MAX, Milliseconds, Params
 from conclave.cluster.model.point import TrapFault
 from conclave.cluster.model.selector import SELECTORS_MAX
 from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.settings.config import NODES_MAX
 
-MILLISECONDS_MAX = 2**31 - 1
-"""24 days: the longest timeout of poll(2), and so of every socket."""
 SINCE_MS_MAX = 3_650 * 86_400_000
-Milliseconds = Annotated[int, msgspec.Meta(ge=0, le=MILLISECONDS_MAX)]
 Period = Annotated[float, msgspec.Meta(ge=0, le=MILLISECONDS_MAX)]
 """Milliseconds, possibly fractional."""
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Count = Annotated[int, msgspec.Meta(ge=0, le=2**53)]
 Digest = Annotated[str, msgspec.Meta(max_length=DIGEST_LENGTH_MAX, pattern="^[0-9a-f*-]*$")]
 Group = Annotated[tuple[str, ...], msgspec.Meta(max_length=SELECTORS_MAX)]
-
-
-SELECTORS = ("nodes", "ways", "groups", "to", "selector")
-"""Parameters with selectors, or lists of them."""
-
-
-def ignore_case(command: msgspec.Struct) -> None:
-    """Lowercase the selectors of a command. All names of nodes and services are lowercase."""
-    for name in SELECTORS:
-        if given := getattr(command, name, None):
-            msgspec.structs.force_setattr(command, name, _lowercase(given))
-
-
-def _lowercase(given: Any) -> Any:
-    return given.lower() if isinstance(given, str) else tuple(map(_lowercase, given))
-
-
-class Params(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """Base class. On its own: no parameters."""
-
-    def __post_init__(self) -> None:
-        ignore_case(self)
-
-
-Parsed = TypeVar("Parsed", bound=msgspec.Struct)
-
-
-def parse_params(method: str, params: Mapping[str, Any], kind: type[Parsed]) -> Parsed:
-    """Check the parameters of a command.
-
-    Raises:
-        BadRequest: one is missing, unknown or of the wrong type; data: the known `parameters`.
-    """
-    try:
-        return msgspec.convert(params, kind)
-    except msgspec.ValidationError as error:
-        known = list(kind.__struct_fields__)
-        raise BadRequest(f"{method}: {error}", data={"parameters": known}) from error
 
 
 class OnNodes(Params, frozen=True):
@@ -272,140 +230,6 @@ class Restore(SavedState, frozen=True):
     """Accept a state that turns authentication off. An ephemeral cluster always does."""
 
 
-class Recover(Params, frozen=True):
-    """Bring back a cluster that has lost its majority for good, as `conclave recover --yes` does.
-    The recovery goes on if the client disconnects."""
-
-    dry_run: bool = False
-    """Only return the plan."""
-
-
-class Install(Params, frozen=True):
-    """Restart all nodes with the stores that `conclave snapshot restore` has built."""
-
-    name: str = ""
-    """Their directory; "" = wait for the latest recovery or restore, and return its result."""
-
-
-class OnSnapshot(Params, frozen=True):
-    """Base class of commands for a snapshot file."""
-
-    path: str
-    """An absolute path, as the supervisor sees it."""
-
-    def __post_init__(self) -> None:
-        _check_absolute("path", self.path)
-
-
-def _check_absolute(name: str, path: str) -> None:
-    if not path.startswith("/") or "\0" in path:
-        raise ValueError(f"{name!r} must be an absolute path, not {path!r}")
-
-
-class SaveSnapshot(OnSnapshot, frozen=True):
-    """Save a snapshot of the most current node, as `conclave snapshot save` does. The save goes on
-    if the client disconnects."""
-
-    compress: bool = False
-    """Compress the file with gzip."""
-
-    def __post_init__(self) -> None:
-        OnSnapshot.__post_init__(self)
-        if self.path.endswith("/"):
-            raise ValueError(f"'path' must name a file, not the directory {self.path!r}")
-
-
-class CheckSnapshot(OnSnapshot, frozen=True):
-    """Check the checksum and all pages of a snapshot, as `conclave snapshot status` does."""
-
-
-class ListSnapshots(Params, frozen=True):
-    """List the scheduled backups, as `conclave snapshot ls` does."""
-
-    directory: str | None = None
-    """An absolute path. Default: the directory of the cluster's backups."""
-
-    def __post_init__(self) -> None:
-        if self.directory is not None:
-            _check_absolute("directory", self.directory)
-
-
-class RestoreSnapshot(OnSnapshot, frozen=True):
-    """Replace the data of all nodes, as `conclave snapshot restore --yes` does. `path` may be a
-    directory that was set aside, or `latest` for the newest scheduled backup. The restore goes on
-    if the client disconnects."""
-
-    bump_revision: bool | Annotated[int, msgspec.Meta(ge=0, le=2**61)] = True
-    """Add at least this many revisions, and mark the history as compacted. `true` = pass every
-    revision that clients may have seen. `false` is the same as `keep_revisions`."""
-    keep_revisions: bool = False
-    """Keep the snapshot's revisions and history. Clients that resume a watch miss changes."""
-    skip_hash_check: bool = False
-    """Accept a file without a checksum."""
-    disable_auth: bool = False
-    """Accept a snapshot that turns authentication off."""
-    dry_run: bool = False
-    """Only check the snapshot, and return the warnings."""
-
-    def __post_init__(self) -> None:
-        if self.path != LATEST:
-            OnSnapshot.__post_init__(self)
-
-
-class RestoreKeys(Params, frozen=True):
-    """Write keys again as they were, as `conclave kv restore --yes` does. Give `revision`, `at` or
-    `snapshot`. If some keys were not written, the error's `data` has the fields of the result. The
-    restore goes on if the client disconnects."""
-
-    key: str | None = None
-    """The key, or with `prefix` the beginning of the keys. It or `key_base64` is required."""
-    key_base64: str | None = None
-    """Instead of `key`, if that is not UTF-8."""
-    prefix: bool = False
-    """Restore all keys that begin with `key`."""
-    revision: Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)] | None = None
-    """As they were at this revision. With `snapshot`, it is a revision in that file's history."""
-    at: str | None = None
-    """As they were at this time: RFC 3339, or a duration such as `10m` for ten minutes ago."""
-    snapshot: str | None = None
-    """As they are in the snapshot at this absolute path, or in the `latest` scheduled backup."""
-    until: Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)] | None = None
-    """Keep the keys that have changed after this revision."""
-    delete_extras: bool = False
-    """Delete the keys that were created since."""
-    skip_hash_check: bool = False
-    """Accept a `snapshot` without a checksum."""
-    dry_run: bool = False
-    """Only return what would change."""
-
-    def __post_init__(self) -> None:
-        if self.snapshot not in (None, LATEST):
-            _check_absolute("snapshot", self.snapshot)
-
-
-class FindRevision(Params, frozen=True):
-    """Look up the cluster's revision at a time, as `conclave kv restore --at` does."""
-
-    at: str
-    """RFC 3339, or a duration such as `10m` for ten minutes ago."""
-
-
-class Compact(Params, frozen=True):
-    """Discard the history of all keys before a revision."""
-
-    revision: Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)] | None = None
-    """Default: the latest revision."""
-    timeout_ms: Milliseconds | None = None
-    """Time out after this duration. Default: after 2 minutes without progress."""
-
-
-class Disarm(Params, frozen=True):
-    """Disarm the alarms, and return them."""
-
-    force: bool = False
-    """Also disarm CORRUPT, and NOSPACE while a database is full."""
-
-
 class Down(Params, frozen=True):
     """Stop all nodes and the supervisor."""
 
@@ -480,7 +304,7 @@ class AddService(Params, frozen=True):
 
     settings: ServiceSettings
     """The program and its checks."""
-    environment: dict[str, str] = {}
+    environment: dict[str, str] = msgspec.field(default_factory=dict)
     """The caller's environment variables. They are not stored."""
     start: bool = True
     """`false` = only declare it, and start its replicas later with `start`."""

@@ -7,10 +7,11 @@ from itertools import chain
 from msgspec.structs import replace
 
 from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.params import CloseTrace, OpenTrace, Params, SetTrap, Traces
+from conclave.cluster.management.params import CloseTrace, OpenTrace, SetTrap, Traces
 from conclave.cluster.model.digest import whole_hash
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
 from conclave.cluster.model.names import NAME, NODE_NAME
+from conclave.cluster.model.params import Params
 from conclave.cluster.model.point import Point, Trap, WritePattern
 
 WORD_MAX = 4_096

@@ -54,11 +54,19 @@ class BadRequest(ClusterError):
     exit_code = 2
 
 
+class Outdated(BadRequest):
+    """The supervisor lacks a command or a parameter, as after an upgrade without a restart."""
+
+
 class NotRunning(ClusterError):
     """No supervisor is running for this cluster."""
 
     code = "not-running"
     exit_code = 3
+
+
+class NoCluster(NotRunning):
+    """The cluster neither runs nor has data."""
 
 
 class Unreachable(NotRunning):
@@ -144,6 +152,15 @@ class Stopping(Conflict):
     """The cluster is being stopped; no more nodes can be started."""
 
     code = "stopping"
+
+
+class Interrupted(ClusterError):
+    """The caller has interrupted an operation; data: what was done."""
+
+    code = "interrupted"
+
+    def __init__(self, message: str = "interrupted: nothing was changed", **more: Any) -> None:
+        super().__init__(message, **more)
 
 
 class InvariantViolated(Exception):

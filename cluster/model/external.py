@@ -64,17 +64,10 @@ def only_observed(what: str, cluster: str) -> BadRequest:
     )
 
 
-def check_maintenance(status: StatusDocument, method: str) -> None:
-    """Check maintenance that a client sends to the members itself, if the cluster is connected.
-
-    Raises:
-        BadRequest: it is not permitted.
-        Degraded: there is no quorum.
-    """
-    if "connection" in status:
-        check_permitted(method, status["cluster"], status["connection"]["maintenance"])
-        if status["state"] != "READY":
-            raise Degraded(f"{method.replace('.', ' ')} requires a quorum", hint="conclave health")
+def check_quorum(status: StatusDocument, command: str) -> None:
+    """Raise `Degraded` if a connected cluster has no quorum. Its members would only time out."""
+    if "connection" in status and status["state"] != "READY":
+        raise Degraded(f"{command} requires a quorum", hint="conclave health")
 
 
 def known_endpoints(status: StatusDocument) -> list[str]:

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from typing import Final, Literal, TypeAlias, TypedDict
 
+from conclave.cluster.model.errors import Conflict, Degraded
+
 RECOVER_SCHEMA: Final = "conclave/recover.v1"
 BUMP: Final = 1_000_000_000
 """The usual jump of the revision: more than a week of 1,500 writes per second."""
+Bump: TypeAlias = int | Literal["auto"]
+"""The revisions to add to those of a snapshot; 0 = keep its revisions and its history."""
 Condition: TypeAlias = Literal["intact", "unverified", "corrupt", "foreign", "empty", "lost"]
 OperationName: TypeAlias = Literal["recover", "restore"]
 
@@ -81,6 +85,21 @@ class Recovery(TypedDict):
     """null = an earlier recovery or restore was unfinished, and takes the place of a new one."""
     result: Replaced | None
     """null = nothing was changed."""
+
+
+def check_plan(made: RecoveryPlan) -> None:
+    """Check that the cluster serves after a plan: because it is recovered, or does already.
+
+    Raises:
+        Degraded: no node has data.
+        Conflict: other commands bring the quorum back.
+    """
+    hint, data = ", then ".join(made["instead"]), {"plan": made}
+    if made["needed"] and made["survivor"] is None:
+        text = "no node has readable data of this cluster, so it needs a restore"
+        raise Degraded(text, hint=hint, data=data)
+    if not made["needed"] and not made["serving"] and hint:
+        raise Conflict("no recovery is needed, and nothing was changed", hint=hint, data=data)
 
 
 def command_for(cluster: str, words: str) -> str:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, Literal, NotRequired, TypeAlias, TypedDict, get_args
 
+from conclave.cluster.model.errors import BadRequest
+
 KeyOutcome: TypeAlias = Literal[
     "created",
     "changed",
@@ -75,5 +77,15 @@ class RestoredKeys(TypedDict):
     """The cluster's revision after the last write, or at the plan."""
     undo: str | None
     """The command that takes the restore back; null = nothing was written."""
+    advice: str
+    """The next step if there is nothing to write; "" = there is."""
     warnings: list[str]
     ms: float
+
+
+def as_bytes(text: str) -> bytes:
+    """The bytes of an argument. As in `sys.argv`, U+DC80 to U+DCFF stand for bytes."""
+    try:
+        return text.encode(errors="surrogateescape")
+    except UnicodeEncodeError:
+        raise BadRequest(f"{text!a} is not valid Unicode") from None

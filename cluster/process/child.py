@@ -30,7 +30,8 @@ STATUS_TIMEOUT_S = 1.0
 class ChildProcess:
     """One running process, or one that has just ended."""
 
-    def __init__(self, child: ForkedChild) -> None:
+    def __init__(self, child: ForkedChild, report_bytes_max: int = REPORT_BYTES_MAX) -> None:
+        self._report_bytes_max = report_bytes_max
         self._forked = child.forked
         self._lifeline = child.lifeline
         self._report = child.report
@@ -99,7 +100,7 @@ class ChildProcess:
         if not content:
             return None
         *lines, self._rest = (self._rest + content).split(b"\n")
-        if len(self._rest) > REPORT_BYTES_MAX:
+        if len(self._rest) > self._report_bytes_max:
             self._rest = b""
         return [report for line in lines if (report := _parse(line)) is not None]
 

@@ -61,7 +61,16 @@ def is_gzip(start: bytes, name: str) -> bool:
 
 @contextmanager
 def plain_copy(stream: IO[bytes], name: str, directory: Path | None) -> Iterator[IO[bytes]]:
-    """Read a stream to its end, into a file without a name. `directory`: None = $TMPDIR.
+    """As `unpack`, into a file without a name. `directory`: None = $TMPDIR."""
+    with ExitStack() as stack:
+        with _copying(name, directory):
+            file = stack.enter_context(TemporaryFile(dir=directory, buffering=0))
+        unpack(stream, name, file, directory)
+        yield file
+
+
+def unpack(stream: IO[bytes], name: str, file: IO[bytes], directory: Path | None) -> None:
+    """Read a stream to its end, into an unbuffered file on the disk of a directory.
 
     The copy never fills the disk. To leave the members their reserve, listen to `COPYING`.
 
@@ -72,21 +81,17 @@ def plain_copy(stream: IO[bytes], name: str, directory: Path | None) -> Iterator
     pieces = _unpacked(stream, name)
     piece = next(pieces, b"")
     size, done = _database_bytes(piece, name), 0
-    with ExitStack() as stack:
+    while piece:
+        total = max(size, done + len(piece))
+        if total > 2 * size + UNUSED_BYTES_MAX:
+            raise ConfigError(f"{name} continues far beyond the end of its database")
+        progress.report(COPYING, done, total)
+        check_room(name, directory, total - done + RESERVE_BYTES_MIN)
+        done += len(piece)
         with _copying(name, directory):
-            file = stack.enter_context(TemporaryFile(dir=directory, buffering=0))
-        while piece:
-            total = max(size, done + len(piece))
-            if total > 2 * size + UNUSED_BYTES_MAX:
-                raise ConfigError(f"{name} continues far beyond the end of its database")
-            progress.report(COPYING, done, total)
-            check_room(name, directory, total - done + RESERVE_BYTES_MIN)
-            done += len(piece)
-            with _copying(name, directory):
-                while piece:
-                    piece = piece[file.write(piece) :]
-            piece = next(pieces, b"")
-        yield file
+            while piece:
+                piece = piece[file.write(piece) :]
+        piece = next(pieces, b"")
 
 
 def check_room(name: str, directory: Path | None, needed_bytes: int) -> None:

@@ -141,13 +141,13 @@ class SnapshotFile:
             raise ConfigError(f"{self.name} is corrupt: SHA-256 checksum mismatch")
 
     @classmethod
-    def at(cls, path: Path, *, summarize: bool = False) -> SnapshotFile:
-        """Open a regular file. To open a pipe could block."""
+    def at(cls, path: Path, name: str = "", *, summarize: bool = False) -> SnapshotFile:
+        """Open a regular file. To open a pipe could block. `name` replaces the path in messages."""
         with _reading(str(path)):
             if not S_ISREG(path.stat().st_mode):
                 raise ConfigError(f"{path} is not a regular file")
             with open(path, "rb") as file:
-                return cls(file, str(path), summarize=summarize)
+                return cls(file, name or str(path), summarize=summarize)
 
     @classmethod
     def from_stream(

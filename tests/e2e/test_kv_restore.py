@@ -1,5 +1,6 @@
 """`kv restore` with a supervisor: times, backups, users, and connected clusters."""
 
+import json
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +15,17 @@ from conclave.node.proto import auth, rpc
 from conclave.tools.cli.framework.exit import Exit
 from tests.e2e.conftest import ENGINES
 from tests.support.polling import until
-from tests.support.recovery import client_of, conclave, document, follow, keys, put
+from tests.support.recovery import (
+    client_of,
+    conclave,
+    document,
+    follow,
+    keys,
+    put,
+    restore_keys,
+    restore_snapshot,
+)
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.e2e
 each_engine = pytest.mark.parametrize("engine", ENGINES)
@@ -32,6 +43,15 @@ def recorded_time(client, revision):
 
     until(seen, f"revision {revision} in the record")
     return datetime.now(UTC).isoformat()
+
+
+def put_many(cluster, count):
+    with client_of(cluster) as client:
+        for start in range(0, count, 100):
+            puts = (rpc.PutRequest(key=b"app/%d" % n) for n in range(start, start + 100))
+            request = rpc.TxnRequest(success=[rpc.RequestOp(request_put=each) for each in puts])
+            revision = client.txn(request).header.revision
+    return revision
 
 
 def delete_app(cluster):
@@ -53,14 +73,67 @@ def test_time_is_known_after_a_restart_but_not_after_a_restore(fresh, engine, tm
 
     assert document(cluster, "kv", "restore", *APP, "--at", before, "--dry-run")["created"] == 2
     with pytest.raises(BadRequest, match="no such key"):
-        cluster.client.restore_keys("app/", at=before)
-    restored = cluster.client.restore_keys(b"app/", prefix=True, at=before)
+        restore_keys(cluster.client, "app/", at=before)
+    restored = restore_keys(cluster.client, b"app/", prefix=True, at=before)
 
     assert keys(cluster) == {"app/a", "app/b", "later"}
     assert cluster.events(0, "keys.restored")[-1]["undo"] == restored["undo"]
-    cluster.client.restore_snapshot(str(file))
+    restore_snapshot(cluster.client, file)
     with pytest.raises(Conflict, match="is unknown"):
-        cluster.client.restore_keys("app/", prefix=True, at=before)
+        restore_keys(cluster.client, "app/", prefix=True, at=before)
+
+
+def test_command_line_restores_through_the_supervisor(fresh, tmp_path):
+    cluster = fresh(1)
+    put_many(cluster, 100)
+    cluster.client.save_snapshot(str(file := tmp_path / "s.db"))
+    delete_app(cluster)
+
+    listed = conclave(cluster, "kv", "restore", *APP, "--rev", "2", "--dry-run", "-v").stdout
+    follow(cluster, f"gzip < {file} | conclave kv restore app/ --prefix --from - --yes")
+
+    assert listed.count("  create  app/") == len(keys(cluster)) == 100
+    assert not list(cluster.data.glob("saved/.scratch-*"))
+    follow(cluster, cluster.events(0, "keys.restored")[-1]["undo"] + " --yes")
+    assert keys(cluster) == set()
+
+
+def test_key_that_changes_during_the_prompt_stays(fresh):
+    cluster = fresh(1)
+    put(cluster, "app/a", "app/b")
+    delete_app(cluster)
+    terminal = Terminal("kv", "restore", *APP, "--rev", "3", environment=cluster.home.environment)
+    try:
+        terminal.read_until("[y/N]")
+        document(cluster, "kv", "put", "app/b", "newer")
+    finally:
+        terminal.answer("y")
+        screen, exit_code = terminal.read_screen(), terminal.close()
+
+    assert (exit_code, keys(cluster)) == (Exit.PARTLY_DONE, {"app/a", "app/b"}), screen
+    assert conclave(cluster, "kv", "get", "app/b", "--print-value-only").stdout == "newer\n"
+
+
+def test_interruption_stops_the_worker_and_reports_its_writes(fresh):
+    cluster = fresh(1)
+    revision = put_many(cluster, 10_000)
+    delete_app(cluster)
+    cluster.client.slow(["n1"], fsync_ms=300)
+    first = rpc.WatchCreateRequest(key=b"app/0", start_revision=revision + 2)
+
+    restore = ("kv", "restore", *APP, "--rev", str(revision), "--yes", "--json")
+    with cluster.home.start(*restore) as command, client_of(cluster) as client:
+        with closing(client.watch(first)) as responses:
+            next(each for each in responses if each.events)
+        command.send_signal(signal.SIGINT)
+        error = json.loads(command.communicate(timeout=60)[1])
+
+    cluster.client.heal()
+    written = error["data"]["created"]
+    assert 0 < written == len(keys(cluster)) == 10_000 - error["data"]["remaining"] < 10_000
+    assert cluster.events(0, "keys.restored")[-1]["undo"] == error["data"]["undo"]
+    follow(cluster, error["hint"].removeprefix("to complete it: ") + " --yes")
+    assert len(keys(cluster)) == 10_000
 
 
 @pytest.mark.long
@@ -96,7 +169,9 @@ def test_error_after_a_compaction_names_the_backup(fresh, engine, tmp_path):
 
     assert error["exit"] == Exit.CONFLICT
     assert keys(cluster) == {"app/a", "app/\N{SNOWMAN}"}
-    plan = cluster.client.restore_keys("app/a", snapshot="latest", delete_extras=True, dry_run=True)
+    plan = restore_keys(
+        cluster.client, "app/a", snapshot="latest", delete_extras=True, dry_run=True
+    )
     assert plan["snapshot"]
 
 
@@ -134,7 +209,8 @@ def test_user_of_one_prefix_restores_it_over_tls(fresh, engine):
         client.change_auth("AuthEnable", rpc.AuthEnableRequest())
     restore = ("kv", "restore", "--prefix", "--rev", "3", "--yes")
 
-    assert "--user" in conclave(cluster, *restore, "app/").stderr
+    if engine == "etcd":  # conclave's nodes know their supervisor
+        assert "--user" in conclave(cluster, *restore, "app/").stderr
     assert "permission denied" in conclave(cluster, *restore, "", "--user", "app:secret").stderr
     done = document(cluster, *restore, "app/", "--user", "app:secret")
 
@@ -142,8 +218,8 @@ def test_user_of_one_prefix_restores_it_over_tls(fresh, engine):
     assert done["undo"].endswith(f"-c {cluster.name} --user app")
     cluster.client.authenticate("root", "secret")
     restored = recorded_time(cluster.client, 5)  # etcd 3.7 now refuses its status to the supervisor
-    assert cluster.client.restore_keys("app/a", revision=1, delete_extras=True)["deleted"] == 1
-    assert cluster.client.restore_keys("app/a", at=restored)["created"] == 1
+    assert restore_keys(cluster.client, "app/a", revision=1, delete_extras=True)["deleted"] == 1
+    assert restore_keys(cluster.client, "app/a", at=restored)["created"] == 1
 
 
 @pytest.mark.long
@@ -157,12 +233,12 @@ def test_connected_cluster_needs_the_permission_for_maintenance(fresh):
         delete_app(external)
         command = ("-c", "prod", "kv", "restore", *APP, "--at", before, "--yes")
         with pytest.raises(BadRequest, match="connected only for observation"):
-            home.client("prod").restore_keys("app/a", revision=2)
+            restore_keys(home.client("prod"), "app/a", revision=2)
 
         follow(external, home.document(*command)["hint"])
 
         assert home.document(*command)["created"] == 1
-        assert home.client("prod").restore_keys("app/a", revision=1, delete_extras=True)["deleted"]
+        assert restore_keys(home.client("prod"), "app/a", revision=1, delete_extras=True)["deleted"]
     finally:
         home("rm", "prod", "--yes")
 
@@ -171,18 +247,14 @@ def test_connected_cluster_needs_the_permission_for_maintenance(fresh):
 @pytest.mark.long
 def test_restore_goes_on_when_the_leader_is_killed(fresh, engine):
     cluster = fresh(3, *ENGINES[engine])
-    with client_of(cluster) as client:
-        for start in range(0, 20_000, 100):
-            puts = (rpc.PutRequest(key=b"app/%d" % n) for n in range(start, start + 100))
-            request = rpc.TxnRequest(success=[rpc.RequestOp(request_put=each) for each in puts])
-            revision = client.txn(request).header.revision
+    revision = put_many(cluster, 20_000)
     delete_app(cluster)
     leader = cluster.pid(cluster.leader)
     first = rpc.WatchCreateRequest(key=b"app/0", start_revision=revision + 2)
 
     with ThreadPoolExecutor() as threads, client_of(cluster) as client:
         restore = threads.submit(
-            cluster.client.restore_keys, "app/", prefix=True, revision=revision
+            restore_keys, cluster.client, "app/", prefix=True, revision=revision
         )
         with closing(client.watch(first)) as responses:
             next(each for each in responses if each.events)

@@ -7,15 +7,15 @@ import os
 import shutil
 import signal
 import socket
+from functools import partial
 from pathlib import Path
+from shlex import quote
 
 import pytest
 
 from conclave import BadRequest, Conflict, Degraded
 from conclave.cluster.model.recovery import BUMP
-from conclave.cluster.operations.backups.restore import Options, read_source
 from conclave.cluster.operations.keys import timeline_file
-from conclave.cluster.operations.stores.drive import Driver
 from conclave.node.proto import rpc
 from tests.support.etcdctl import Etcdctl
 from tests.support.etcdutl import etcdutl
@@ -28,9 +28,11 @@ from tests.support.recovery import (
     keys,
     lose_disks,
     put,
+    restore_snapshot,
     shape_of,
 )
 from tests.support.snapshots import snapshot_bytes
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.e2e
 
@@ -251,8 +253,8 @@ def test_restore_warns_beforehand_of_authentication_and_quota(fresh, file, engin
     file.write_bytes(snapshot_bytes([bytes(300_000)] * 4))
 
     with pytest.raises(Conflict, match="has authentication and the snapshot has none"):
-        cluster.client.restore_snapshot(str(file))
-    running = cluster.client.restore_snapshot(str(file), dry_run=True, disable_auth=True)
+        restore_snapshot(cluster.client, file)
+    running = restore_snapshot(cluster.client, file, dry_run=True, disable_auth=True)
     cluster.client.authenticate("root", "secret")
     saved = cluster.client.save_snapshot(str(file.with_name("root.db")))
     assert cluster.client.call("compact")["revision"] == saved["revision"] == 1
@@ -270,16 +272,33 @@ def test_restore_warns_beforehand_of_authentication_and_quota(fresh, file, engin
     assert not (cluster.data / "removed").exists()
 
 
-def test_restore_installs_the_bytes_that_it_has_checked(fresh, file):
+def test_file_that_changes_after_the_plan_is_not_restored(fresh, file):
     cluster = fresh(1)
+    put(cluster, "old")
     file.write_bytes(snapshot_bytes([b"checked"]))
-    driver = Driver(cluster.client)
-    source = read_source(driver.site(), file, Options())
-    file.write_bytes(snapshot_bytes([b"another", b"backup"]))
+    terminal = Terminal("snapshot", "restore", str(file), environment=cluster.home.environment)
+    try:
+        terminal.read_until("[y/N]")
+        file.write_bytes(snapshot_bytes([b"another", b"backup"]))
+    finally:
+        terminal.answer("y")
+        screen, exit_code = terminal.read_screen(), terminal.close()
 
-    driver.restore(source, 0)
+    assert (exit_code, keys(cluster)) == (7, {"old"}), screen
+    assert "has changed after the plan" in terminal.seen
 
-    assert keys(cluster) == {"k2"}
+
+def test_supervisor_restores_what_only_the_caller_can_open(fresh, file):
+    cluster = fresh(1)
+    file.write_bytes(snapshot_bytes([b"v"]))
+    os.link(file, os.fsencode(file.parent) + b"/\xff.db")
+
+    for source in (f"<(gzip < {file})", f"/dev/fd/7 7< {file}", f"{file.parent}/$'\\377'.db"):
+        put(cluster, "later")
+        follow(cluster, "bash -c " + quote(f"conclave snapshot restore --yes {source}"))
+        assert keys(cluster) == {"k2"}
+
+    assert not list(cluster.data.glob("saved/.scratch-*"))
 
 
 def test_restore_names_the_old_data_if_the_start_fails(fresh, file):
@@ -305,10 +324,10 @@ def test_socket_refuses_paths_that_it_cannot_use(fresh, file):
     for method in ("snapshot.save", "snapshot.status", "snapshot.restore"):
         with pytest.raises(BadRequest, match="must be an absolute path"):
             client.call(method, path="backup.db")
-    for check in (client.snapshot_status, client.restore_snapshot):
+    for check in (client.snapshot_status, partial(restore_snapshot, client)):
         with pytest.raises(BadRequest, match="is not an etcd snapshot"):
             check(str(file))
     file.write_bytes(lzma.compress(snapshot_bytes([])))
     with pytest.raises(BadRequest, match="compressed with xz") as refused:
-        client.restore_snapshot(str(file), dry_run=True)
+        restore_snapshot(client, file, dry_run=True)
     assert "snapshot restore - --dry-run -c" in refused.value.hint

@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from conclave.cluster.operations.params import key_params
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 
@@ -61,3 +62,12 @@ def shape_of(cluster):
     status = cluster.status()
     voters = {member["name"]: member["voter"] for member in status["health"]["members"]}
     return voters, status["endpoints"], status["tls"], status["settings"]
+
+
+def restore_snapshot(client, path, **params):
+    """Restore through the management socket alone."""
+    return client.call("snapshot.restore", path=str(path), **params)
+
+
+def restore_keys(client, key, **params):
+    return client.call("kv.restore", **key_params(key), **params)

@@ -53,9 +53,12 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, NoSuchNode, NotRunning, WaitTimeout
 from conclave.cluster.model.external import known_endpoints
 from conclave.cluster.model.link_selector import is_link
+from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.model.restored_keys import RestoredKeys
+from conclave.cluster.operations.entry import Operations
+from conclave.cluster.operations.params import RestoreKeys, RestoreSnapshot, key_params
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
 from conclave.tools.api.diagnostics import with_diagnostics
@@ -541,14 +544,17 @@ class Cluster(Nodes):
             disable_auth: accept a backup that turns authentication off.
             dry_run: only check the backup, and return the warnings.
         """
-        return self.client.restore_snapshot(
-            _backup(path),
-            bump_revision=bump_revision,
-            keep_revisions=keep_revisions,
-            skip_hash_check=skip_hash_check,
-            disable_auth=disable_auth,
-            dry_run=dry_run,
-        )
+        given = {
+            "path": _backup(path),
+            "bump_revision": bump_revision,
+            "keep_revisions": keep_revisions,
+            "skip_hash_check": skip_hash_check,
+            "disable_auth": disable_auth,
+            "dry_run": dry_run,
+        }
+        params = parse_params("snapshot.restore", given, RestoreSnapshot)
+        with Operations(self.client, conclave_command()) as operations:
+            return operations.restore_snapshot(params)
 
     def restore_keys(
         self,
@@ -577,17 +583,19 @@ class Cluster(Nodes):
         Raises:
             PartlyDone: some keys were not written. `data` has the fields of the result.
         """
-        return self.client.restore_keys(
-            key,
-            prefix=prefix,
-            revision=revision,
-            at=at,
-            snapshot=None if snapshot is None else _backup(snapshot),
-            until=until,
-            delete_extras=delete_extras,
-            skip_hash_check=skip_hash_check,
-            dry_run=dry_run,
-        )
+        given = {
+            **key_params(key),
+            "prefix": prefix,
+            "revision": revision,
+            "at": at,
+            "snapshot": None if snapshot is None else _backup(snapshot),
+            "until": until,
+            "delete_extras": delete_extras,
+            "skip_hash_check": skip_hash_check,
+            "dry_run": dry_run,
+        }
+        with Operations(self.client) as operations:
+            return operations.restore_keys(parse_params("kv.restore", given, RestoreKeys))
 
     def reconfigure(self, /, **settings: Any) -> Reconfigured:
         """Restart the nodes one at a time with other settings, as `conclave up --rolling`.
@@ -607,9 +615,7 @@ class Cluster(Nodes):
 
         Returns the `plan` and the `result`. For a stopped cluster, see also `conclave.recover`.
         """
-        from conclave.cluster.operations.stores.drive import Driver  # few programs need it
-
-        return Driver(self.client, conclave_command()).recover(dry_run=dry_run)
+        return Operations(self.client, conclave_command()).recover(dry_run=dry_run)
 
     def reset(self) -> Self:
         """Remove all faults, start all nodes and delete all keys. Only the history remains."""
@@ -783,13 +789,7 @@ def recover(name: str | None = None, *, dry_run: bool = False) -> Recovery:
         Conflict: other commands bring the quorum back; the hint names them.
         Degraded: no node has readable data.
     """
-    from conclave.cluster.operations.backups.catalogue import name_backup_in
-    from conclave.cluster.operations.stores.drive import Driver  # few programs need these
-
-    done = Driver(_client_of(name), conclave_command()).recover(dry_run=dry_run)
-    if done["plan"]:
-        name_backup_in(done["plan"], done["cluster"])
-    return done
+    return Operations(_client_of(name), conclave_command()).recover(dry_run=dry_run)
 
 
 def _client_of(name: str | None) -> ClusterClient:

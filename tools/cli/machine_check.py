@@ -36,9 +36,9 @@ from conclave.cluster.model.errors import (
     StartFailed,
     Unreachable,
 )
-from conclave.cluster.operations.stores import aside
+from conclave.cluster.operations.inspection import stores_set_aside
 from conclave.cluster.resources.ports import recall
-from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, load, open_to, reach_of
+from conclave.cluster.settings.config import ClusterConfig, load, open_to, reach_of
 from conclave.cluster.settings.reach import is_known
 from conclave.cluster.settings.tls import examine as examine_tls
 from conclave.cluster.supervisor.health_disks import disk_at
@@ -448,19 +448,16 @@ def check_etcdctl(found: str | None) -> Finding:
 def check_set_aside(data: Path) -> list[Finding]:
     """List the stores that were set aside. Those of nodes that still lack them may be the only
     copy of some writes, so the fix does not delete them."""
-    paths, taken = ClusterPaths(data.absolute(), Path()), None
-    with suppress(ClusterError, OSError):  # `check_files` reports it
-        taken = (stored := load(paths.config)) and aside.taken_disks(paths, stored[1])
     return [
         Finding(
             "set aside",
             "ok",
             f"{format_bytes(size)} in {place}",
-            f"keep it until {' '.join(sorted(taken.nodes))} can run again"
-            if taken and taken.place == place
+            f"keep it until {' '.join(lacking)} can run again"
+            if lacking
             else f"if you no longer need this data: rm -r {quote(str(place))}",
         )
-        for place, size in aside.sizes(paths).items()
+        for place, size, lacking in stores_set_aside(data)
     ]
 
 

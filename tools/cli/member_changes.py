@@ -9,7 +9,6 @@ from contextlib import contextmanager, suppress
 import click
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.session import Session
@@ -33,6 +32,13 @@ def root_login(user: str | None) -> tuple[str, str] | None:
     return read_login({"user": user, "password": None})
 
 
+def connect_as(session: Session, user: str | None, *, writes: bool = False) -> ClusterClient:
+    """A client whose calls have the rights of the user of `root_option`."""
+    client = connect(session, writes=writes)
+    client.call_login = root_login(user)
+    return client
+
+
 @contextmanager
 def changing(session: Session, command: str, user: str | None) -> Iterator[None]:
     """Log in before the block. If the block is interrupted, say what has happened."""
@@ -47,11 +53,14 @@ def changing(session: Session, command: str, user: str | None) -> Iterator[None]
         failure.cause = "a request that was sent may still take effect"
         if command in RECORDED:
             with suppress(ClusterError):
-                failure.cause = _progress(client.within(REPORT_S), began) or failure.cause
+                failure.cause = _progress(client.within(REPORT_S), began)
         session.fail(failure)
         raise
     except NotRunning as error:
-        if not isinstance(error, Unreachable) and (changes := _recorded(client.name)):
+        from conclave.cluster.operations.inspection import unfinished_changes  # rarely needed
+
+        changes = ", ".join(unfinished_changes(client.name))
+        if changes and not isinstance(error, Unreachable):
             error.message += (
                 f"; the next start completes '{changes}', or cancels it if it had no effect; "
                 "it changes no other node"
@@ -77,15 +86,3 @@ def _progress(client: ClusterClient, began: float) -> str:
     return "\n".join(
         [*lines, "all other nodes stay as they are"] if lines else ["nothing was changed"]
     )
-
-
-def _recorded(name: str) -> str:
-    """The unfinished changes of a stopped cluster."""
-    from conclave.cluster.operations.members.change import Changes  # only this failure needs them
-    from conclave.cluster.settings.config import ClusterPaths
-
-    known = describe(name)
-    with suppress(ClusterError, OSError):
-        changes = Changes(ClusterPaths(known.directory, known.socket.parent))
-        return ", ".join(map(str, changes.by_node.values()))
-    return ""

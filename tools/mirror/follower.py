@@ -22,9 +22,9 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Literal, TypeVar
 
-from conclave.cluster.operations.keys.ranges import is_transient, paged, pages
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.node.client.position import COMPACTED, Fingerprint, HistoryChanged, Position
+from conclave.node.client.ranges import is_transient, paged, pages
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv_pb2, rpc
 from conclave.tools.mirror.errors import (

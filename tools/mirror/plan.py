@@ -23,8 +23,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 
-from conclave.cluster.operations.keys.ranges import is_same, paired
 from conclave.node.client.position import Fingerprint
+from conclave.node.client.ranges import is_same, paired
 from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv_pb2, rpc
 from conclave.tools.mirror.errors import CheckpointConflict

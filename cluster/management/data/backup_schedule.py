@@ -11,18 +11,17 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
-from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.model.document import BackupsDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.hints import AS_ROOT, for_cluster
+from conclave.cluster.operations import jobs
 from conclave.cluster.operations.worker import Worker
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 if TYPE_CHECKING:
     from conclave.cluster.model.backup import ListedSnapshot
-    from conclave.cluster.operations.backups.scheduled import Outcome
 
 LOOK_S: Final = 0.25
 IDLE_LOOK_S: Final = 1.0
@@ -78,13 +77,11 @@ class BackupSchedule:
         self,
         supervisor: Supervisor,
         data: Path,
-        requests: Requests,
         worker: Worker,
         await_login: Callable[[str], Awaitable[None]],
     ) -> None:
         self._supervisor = supervisor
         self._data = data
-        self._requests = requests
         self._worker = worker
         self._await_login = await_login
         self._directory = ""
@@ -178,8 +175,7 @@ class BackupSchedule:
         may_repeat, self._may_repeat = self._may_repeat, True
         try:
             await self._await_login("snapshot.save")
-            order = {"directory": self._directory, "keep": keep, "login": self._requests.login}
-            outcome = cast("Outcome", await self._worker.run("backup", **order))
+            outcome = await self._worker.run(jobs.take_backup, Path(self._directory), keep)
         except (ClusterError, OSError) as error:
             if may_repeat and self._processes() != processes:
                 self._may_repeat = False

@@ -1,21 +1,23 @@
-"""The commands `recover`, `snapshot.restore` and `install`, which give all nodes new stores.
+"""The commands `recover` and `snapshot.restore`, which give all nodes new stores.
 
-A worker builds the stores, or for `install` the caller has. `replacement` does the rest.
+A worker builds the stores, and `replacement` does the rest. `install` waits for stores that were
+committed while the cluster was stopped.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import Any, cast
+from typing import Any
 
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.replacement import Replacement
-from conclave.cluster.management.params import Install, Recover, RestoreSnapshot
-from conclave.cluster.model.backup import LATEST, RestoredSnapshot, SnapshotList
-from conclave.cluster.model.errors import BadRequest, ClusterError
-from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, RecoveryPlan, Replaced
+from conclave.cluster.model.backup import RestoredSnapshot
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
+from conclave.cluster.operations import jobs
+from conclave.cluster.operations.params import Install, Recover, RestoreSnapshot
 from conclave.cluster.operations.stores import scratch
-from conclave.cluster.operations.stores.revisions import chosen_bump
+from conclave.cluster.operations.stores.revisions import has_done
 from conclave.cluster.operations.worker import Worker
 
 
@@ -27,7 +29,7 @@ class RecoveryCommands:
         self._supervisor = commands.supervisor
         self._replacement = replacement
         self._worker = worker
-        self._readings: object = {}
+        self._readings: dict[str, Any] = {}
         """The `Readings` of the last dry run. Only the next recovery may use them."""
         commands.register(
             recover=self._recover, install=self._install, snapshot_restore=self._restore
@@ -55,29 +57,24 @@ class RecoveryCommands:
             await replacement.complete()
             if replacement.last is before:  # else another command was first
                 readings, self._readings = self._readings, {}
-                made, readings = await self._run_step("before-stop", readings)
+                surveyed = await self._worker.run(jobs.check_recovery, readings)
+                made = surveyed["plan"]
                 if not made["needed"]:
                     return None
-                await self._commit_survivor(readings)
+                await self._commit_survivor(surveyed["readings"])
             return await replacement.result()
 
         if not params.dry_run:
             result = await replacement.alone("recover", recover)
         elif not replacement.unfinished():
-            made, self._readings = await self._run_step("plan", {})
+            surveyed = await self._worker.run(jobs.plan_recovery)
+            made, self._readings = surveyed["plan"], surveyed["readings"]
             if replacement.unfinished() or replacement.last is not before:
                 made = None  # another command has changed the stores meanwhile
         name = self._supervisor.config.name
         return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": made, "result": result}
 
-    async def _run_step(
-        self, job: str, readings: object, **order: object
-    ) -> tuple[RecoveryPlan, object]:
-        """Run a job that surveys the stores. Returns its plan, and its readings for the next."""
-        done = cast("dict[str, Any]", await self._worker.run(job, readings=readings, **order))
-        return done["plan"], done["readings"]
-
-    async def _commit_survivor(self, readings: object) -> None:
+    async def _commit_survivor(self, readings: dict[str, Any]) -> None:
         """Stop the nodes, so that their logs are final, and commit stores from the survivor."""
         supervisor, replacement = self._supervisor, self._replacement
         were_live = [node for node in supervisor.nodes if node.live]
@@ -85,7 +82,7 @@ class RecoveryCommands:
         try:
             await replacement.stop_nodes()
             with scratch.Scratch(replacement.paths) as folder:
-                await self._run_step("recover", readings, folder=str(folder.path))
+                await self._worker.run(jobs.build_recovery, readings, folder.path)
                 replacement.commit(folder.path)
         except (ClusterError, OSError):
             if replacement.intent is None:
@@ -96,43 +93,26 @@ class RecoveryCommands:
             replacement.is_preparing = False
 
     async def _restore(self, params: RestoreSnapshot) -> RestoredSnapshot:
-        replacement, began_ms = self._replacement, self._supervisor.events.now_ms()
-        options = {
-            "bump": chosen_bump(params.bump_revision, keep_revisions=params.keep_revisions),
-            "skip_hash_check": params.skip_hash_check,
-            "disable_auth": params.disable_auth,
-            "dry_run": params.dry_run,
-        }
-        path, warnings = params.path, list[str]()
-        if path == LATEST:
-            from conclave.cluster.operations.backups.catalogue import choose_latest
+        replacement, worker, clock = self._replacement, self._worker, self._supervisor.events.now_ms
+        began_ms, before, bump = clock(), replacement.last, params.bump
+        is_unfinished = bool(replacement.unfinished())
 
-            found = cast("SnapshotList", await self._worker.run("list", directory=None))
-            snapshot, warnings = choose_latest(self._supervisor.config.name, found)
-            path = snapshot["path"]
-        order = {"path": path, "options": options}
-
-        async def restore() -> Replaced:
+        async def restore() -> RestoredSnapshot:
             if params.dry_run:
-                return cast("Replaced", await self._worker.run("restore", **order))
+                return await worker.run(jobs.plan_restore, params)
             await replacement.complete()
+            if is_unfinished and (earlier := replacement.last) and earlier is not before:
+                planned = await worker.run(jobs.plan_restore, params)
+                if has_done(earlier, planned["sha256"], bump):
+                    return {**planned, **earlier}
             with scratch.Scratch(replacement.paths) as folder:
-                await self._worker.run("restore", folder=str(folder.path), **order)
+                planned = await worker.run(jobs.build_restore, params, folder.path)
+                worker.check_not_interrupted()
                 replacement.commit(folder.path)
-            return await replacement.result()
+            return {**planned, **await replacement.result()}
 
         result = await replacement.alone("snapshot restore", restore)
-        ms = round(self._supervisor.events.now_ms() - began_ms, 3)
-        return {"path": path, "ms": ms, **result, "warnings": [*warnings, *result["warnings"]]}
+        return {**result, "ms": round(clock() - began_ms, 3)}
 
-    async def _install(self, params: Install) -> Replaced:
-        replacement = self._replacement
-        if params.name and (not params.name.startswith(scratch.PREFIX) or "/" in params.name):
-            raise BadRequest(f"{params.name!r} is not a directory of conclave snapshot restore")
-
-        async def install() -> Replaced:
-            if params.name:
-                replacement.commit(replacement.paths.saved / params.name)
-            return await replacement.result()
-
-        return await replacement.alone("snapshot restore", install)
+    async def _install(self, _: Install) -> Replaced:
+        return await self._replacement.alone("snapshot restore", self._replacement.result)

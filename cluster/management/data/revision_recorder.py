@@ -10,9 +10,10 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.model.document import Event
+from conclave.cluster.model.moment import parse_moment
 from conclave.cluster.model.restored_keys import RevisionAt
 from conclave.cluster.operations.keys import timeline_file
-from conclave.cluster.operations.keys.moment import parse_moment, revision_at
+from conclave.cluster.operations.keys.moment import revision_at
 from conclave.cluster.operations.keys.timeline import Position
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor

@@ -10,7 +10,6 @@ The folders below `saved/`, and what the next start does with them after a crash
 
     NAME/        saved.json, and n1/db … of each node
     .replaced/   the earlier state of a name during a save; put back if the new one is missing
-    .next/       a state that version 0.8.0 or earlier was copying; deleted
 """
 
 from __future__ import annotations
@@ -142,7 +141,6 @@ class SavedStates:
         self._replaced = paths.saved / ".replaced"
         with usable(paths.saved):
             put_back(self._replaced)
-            shutil.rmtree(paths.saved / ".next", ignore_errors=True)
         commands.register(
             save=self._run("save", self._save), restore=self._run("restore", self._restore)
         )

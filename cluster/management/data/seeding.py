@@ -10,6 +10,7 @@ import os
 
 from conclave.cluster.host.refusal import usable
 from conclave.cluster.management.data.replacement import Replacement
+from conclave.cluster.operations import jobs
 from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.operations.worker import Worker
 from conclave.cluster.resources.served_nodes import read_served
@@ -54,6 +55,6 @@ class Seeding:
             if replacement.intent is None:
                 with Scratch(replacement.paths) as scratch:
                     report("reading the snapshot", 0)
-                    await self._worker.run("seed", folder=str(scratch.path))
+                    await self._worker.run(jobs.build_first_stores, scratch.path)
                     replacement.commit(scratch.path)
             await replacement.install_first()

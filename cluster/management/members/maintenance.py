@@ -32,6 +32,7 @@ from conclave.cluster.management.members.gain import Gain
 from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.management.rolling import Rolling
 from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe, WaitTimeout
+from conclave.cluster.model.params import Params
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.process.attendant import STILL_RUNS
@@ -90,7 +91,7 @@ class ConnectedMaintenance:
         )
 
     async def _in_turn(
-        self, name: str, handle: Callable[[Any], Awaitable[Result]], params: api.Params
+        self, name: str, handle: Callable[[Any], Awaitable[Result]], params: Params
     ) -> Result:
         async def work() -> Result:
             await self._tracker.refresh()

@@ -77,10 +77,10 @@ def write(
     return summary, warnings
 
 
-def hold(pieces: Iterable[bytes], directory: Path | None = None) -> tuple[SnapshotFile, Summary]:
-    """Write a snapshot to a file without a name, by default in $TMPDIR, and check it."""
-    with writing("a temporary file", "" if directory else "export TMPDIR=DIR"):
-        return receive_in(pieces, directory or Path(tempfile.gettempdir()))
+def hold(pieces: Iterable[bytes]) -> tuple[SnapshotFile, Summary]:
+    """Write a snapshot to a file without a name in $TMPDIR, and check it."""
+    with writing("a temporary file", "export TMPDIR=DIR"):
+        return receive_in(pieces, Path(tempfile.gettempdir()))
 
 
 def receive_in(pieces: Iterable[bytes], directory: Path) -> tuple[SnapshotFile, Summary]:

@@ -8,15 +8,15 @@ node.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from conclave.cluster.client.etcd_access import as_owner, open_client
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, WaitTimeout
 from conclave.cluster.model.node_choice import serving_first
+from conclave.cluster.operations.access import Access
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
@@ -36,46 +36,22 @@ class Newest(NamedTuple):
     pieces: Iterable[bytes]
 
 
-class Stalled(WaitTimeout):
-    """The member sends nothing. A snapshot needs neither a leader nor a quorum."""
-
-
 @contextmanager
-def newest_node(
-    status: StatusDocument, token: str, login: tuple[str, str] | None = None, *, stores: bool = True
-) -> Iterator[Newest]:
-    """Choose among the nodes of a cluster, with the rights of its supervisor, as `newest`.
+def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
+    """Choose among the members. Without `stores`, no node's files are read.
 
     Raises:
-        ClusterError: none gives a snapshot.
+        ClientError: the chosen member has failed.
+        WaitTimeout: it sends nothing. A snapshot needs neither a leader nor a quorum.
     """
-    everywhere = serving_first(status, status["endpoints"])
-    with (
-        as_owner("take a snapshot", status, token, login, endpoints=everywhere) as owner,
-        newest(
-            everywhere,
-            lambda at: open_client(status, [at], token=owner.token),
-            status,
-            stores=stores,
-        ) as found,
-    ):
-        yield found
+    status = access.status
+    endpoints = serving_first(status, status["endpoints"]) if status else access.endpoints
+    with access.logged_in(endpoints) as any_member:
+        token = any_member.token
 
+    def connect(endpoint: str) -> EtcdClient:
+        return access.open([endpoint], token)
 
-@contextmanager
-def newest(
-    endpoints: Sequence[str],
-    connect: Connect,
-    status: StatusDocument | None = None,
-    *,
-    stores: bool = True,
-) -> Iterator[Newest]:
-    """Choose among some endpoints. `status` is that of their cluster, if it is conclave's.
-    Without `stores`, no node's files are read.
-
-    Raises:
-        ClientError, Stalled: the chosen member has failed.
-    """
     listed = sorted(status["nodes"] if status else (), key=lambda n: n.get("reachable", True))
     nodes = {node["client"]: node for node in listed}  # several may advertise one URL
     if status is not None:
@@ -100,7 +76,7 @@ def newest(
                 "or its disk or its network is stalled"
             )
             data = {"cause": cause, "grpc_status": error.status}
-            raise Stalled(error.text, hint="conclave status", data=data) from error
+            raise WaitTimeout(error.text, hint="conclave status", data=data) from error
 
 
 def _most_current(endpoints: Iterable[str], connect: Connect) -> tuple[str, int, str]:

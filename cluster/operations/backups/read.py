@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from shlex import quote
-from typing import IO, Final
+from typing import IO, Final, NamedTuple
 
 from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.model.backup import SnapshotFacts, SnapshotStatus
@@ -23,8 +23,18 @@ WRITER_S: Final = 3.0
 NO_CHECKSUM: Final = (
     "the file has no checksum, like a copy of etcd's database, so its values cannot be verified"
 )
-Input = Path | IO[bytes]
-"""A file, a named pipe, or stdin."""
+
+
+class Copy(NamedTuple):
+    """A file that the caller of an operation has written for it, and does not change."""
+
+    path: Path
+    name: str
+    """Of the original."""
+
+
+Input = Path | IO[bytes] | Copy
+"""A file, a named pipe, stdin, or a copy of one."""
 
 
 def status(file: Input) -> SnapshotStatus:
@@ -97,6 +107,8 @@ def facts(path: str, summary: Summary, warnings: list[str]) -> SnapshotFacts:
 
 def name_of(file: Input) -> str:
     """The path of a snapshot, or `stdin`."""
+    if isinstance(file, Copy):
+        return file.name
     return str(file) if isinstance(file, Path) else "stdin"
 
 
@@ -106,17 +118,31 @@ def private_copy(file: Input, directory: Path | None) -> SnapshotFile:
     Raises:
         ConfigError: as `SnapshotFile`.
     """
-    if not isinstance(file, Path):
-        return SnapshotFile.from_stream(file, name_of(file), directory)
+    if isinstance(file, Copy):
+        return SnapshotFile.at(file.path, file.name)
+    with opened(file) as stream:
+        return SnapshotFile.from_stream(stream, name_of(file), directory)
+
+
+@contextmanager
+def opened(file: Path | IO[bytes]) -> Iterator[IO[bytes]]:
+    """Open a file or a named pipe.
+
+    Raises:
+        ConfigError: it, or the block, cannot read.
+    """
     try:
+        if not isinstance(file, Path):
+            yield file
+            return
         if file.exists() and not (file.is_file() or file.is_fifo()):
             raise ConfigError(f"{file} is not a regular file")
         with open(os.open(file, os.O_RDONLY | os.O_NONBLOCK), "rb") as stream:
             readable(stream.fileno(), timeout_s=WRITER_S)  # a pipe without a writer is empty
             os.set_blocking(stream.fileno(), True)
-            return SnapshotFile.from_stream(stream, str(file), directory)
+            yield stream
     except OSError as error:
-        raise ConfigError(f"cannot read {file}: {error.strerror}") from error
+        raise ConfigError(f"cannot read {name_of(file)}: {error.strerror}") from error
 
 
 @contextmanager

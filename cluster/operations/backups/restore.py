@@ -1,7 +1,9 @@
-"""Reads the source of a restore, and finds what the user has to know before it.
+"""Plans the restore of a snapshot, and builds its stores.
 
-The source is a private copy, so the restore installs the bytes that were checked and shown. The
-copy is on the disk of the data, because $TMPDIR is often small.
+    read and check the source ─► survey the nodes ─► warn of consequences ─► build the stores
+
+The source is a private copy, so the restore installs the bytes that were checked. The copy is on
+the disk of the data, because $TMPDIR is often small.
 """
 
 from __future__ import annotations
@@ -10,17 +12,31 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from conclave.cluster.client.etcd_access import connect
 from conclave.cluster.directories.space import check_room, stopping_at_reserve
+from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Conflict
 from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, for_cluster
-from conclave.cluster.operations.backups.read import Input, check_checksum, private_copy, reading
-from conclave.cluster.operations.stores.prepare import Source, bytes_for, source_in
-from conclave.cluster.operations.stores.revisions import Bump
+from conclave.cluster.operations.backups import catalogue
+from conclave.cluster.operations.backups.read import (
+    Copy,
+    Input,
+    check_checksum,
+    private_copy,
+    reading,
+)
+from conclave.cluster.operations.params import RestoreSnapshot
+from conclave.cluster.operations.stores import intent
+from conclave.cluster.operations.stores.prepare import (
+    Source,
+    bytes_for,
+    plan_restore,
+    prepare_restore,
+    source_in,
+)
 from conclave.cluster.operations.stores.scratch import disk_refusal
 from conclave.cluster.operations.stores.site import Site
+from conclave.cluster.operations.stores.survey import survey
 from conclave.cluster.operations.stores.survivor import Survey, choose
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.config import QUOTA_BYTES
@@ -38,27 +54,29 @@ AUTH_WARNINGS: Final = {
 """By whether the cluster and the snapshot have authentication; None = no store tells."""
 
 
-class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of a restore."""
+def restore(site: Site, params: RestoreSnapshot, folder: Path | None) -> RestoredSnapshot:
+    """Build new stores in a scratch directory; None = only plan that. The nodes may run.
 
-    bump: Bump = "auto"
-    skip_hash_check: bool = False
-    disable_auth: bool = False
-    dry_run: bool = False
+    Raises:
+        ClusterError: the snapshot cannot be restored.
+    """
+    bump = params.bump
+    path, doubts = catalogue.resolve(params.path, site.config.name, site.paths.data)
+    source = _read_source(
+        site, Copy(Path(params.copy), params.path) if params.copy else path, params
+    )
+    source = replace(source, warnings=[*doubts, *source.warnings])
+    with site.explaining():
+        is_moving = intent.pending(site.paths) is not None
+        found = Survey(cluster=site.config.name, nodes=()) if is_moving else survey(site)
+        source = _with_consequences(source, params, site, found)
+        result = plan_restore(site, source, bump, found)
+        if folder is not None:
+            result = prepare_restore(site, found, source, result, folder)
+    return {"path": str(path), "ms": 0.0, **result}
 
-    def words(self) -> str:
-        """The same on a command line that asks no question."""
-        bump = {"auto": "", 0: "--keep-revisions"}.get(self.bump, f"--bump-revision {self.bump}")
-        words = (
-            "--dry-run" if self.dry_run else "--yes",
-            bump,
-            "--skip-hash-check" * self.skip_hash_check,
-            "--disable-auth" * self.disable_auth,
-        )
-        return " ".join(filter(None, words))
 
-
-def read_source(site: Site, file: Input, options: Options) -> Source:
+def _read_source(site: Site, file: Input, params: RestoreSnapshot) -> Source:
     """Read and check a snapshot, or the stores in a directory.
 
     Raises:
@@ -67,10 +85,15 @@ def read_source(site: Site, file: Input, options: Options) -> Source:
     if isinstance(file, Path) and file.is_dir():
         with site.explaining():
             return source_in(site, file)
-    with reading(file, site.command(f"snapshot restore - {options.words()}")):
+    with reading(file, site.command(f"snapshot restore - {params.options()}")):
         snapshot = copy_for(site, file)
         summary = snapshot.summary()
-    warnings = check_checksum(snapshot, skip=options.skip_hash_check)
+    if params.sha256 not in (None, summary.sha256):
+        raise Conflict(
+            f"{snapshot.name} has changed after the plan was made, so nothing was restored",
+            hint="run the command again",
+        )
+    warnings = check_checksum(snapshot, skip=params.skip_hash_check)
     return Source(snapshot.name, snapshot, summary, warnings)
 
 
@@ -93,18 +116,19 @@ def copy_for(site: Site, file: Input) -> SnapshotFile:
         raise disk_refusal(error.error, site.paths) from error
 
 
-def with_consequences(source: Source, options: Options, site: Site, found: Survey) -> Source:
+def _with_consequences(
+    source: Source, params: RestoreSnapshot, site: Site, found: Survey
+) -> Source:
     """Add a warning for each way in which the restore changes more than the keys.
 
     Raises:
         ClusterError: the new stores do not fit on the disk, or it would turn authentication off.
     """
-    with site.explaining():
-        needed = bytes_for(site, site.stores.size_for(source.summary))
-        check_room("the new stores", site.paths.data, needed)
-        auth = _has_auth(site, found), source.snapshot.has_auth()
-        warnings = filter(None, (AUTH_WARNINGS.get(auth), _quota_warning(site, source)))
-    if auth == (True, False) and not options.disable_auth:
+    needed = bytes_for(site, site.stores.size_for(source.summary))
+    check_room("the new stores", site.paths.data, needed)
+    auth = _has_auth(site, found), source.snapshot.has_auth()
+    warnings = filter(None, (AUTH_WARNINGS.get(auth), _quota_warning(site, source)))
+    if auth == (True, False) and not params.disable_auth:
         raise Conflict(
             "the cluster has authentication and the snapshot has none, so nothing was restored",
             hint=f"to restore it anyway, add --disable-auth; afterwards, {ENABLE_AGAIN}",

@@ -1,26 +1,101 @@
-"""A restore of keys for the management socket. It runs in the supervisor's worker."""
+"""Turns the parameters of `kv.restore` into a `KeyRestore`, and runs it."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextlib import closing
-from typing import Any
+import tempfile
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager, closing
+from dataclasses import replace
 
-from conclave.cluster.client.etcd_access import as_owner
-from conclave.cluster.model.restored_keys import RestoredKeys
+import msgspec
+
+from conclave.cluster.client.etcd_access import serving_endpoints
+from conclave.cluster.client.interruption import add_response
+from conclave.cluster.client.permission import check_owned
+from conclave.cluster.model.errors import ClusterError, Interrupted
+from conclave.cluster.model.external import check_quorum
+from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys, RevisionAt
+from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.keys.request import Request
-from conclave.cluster.operations.keys.restore import KeyRestore, check_permitted
+from conclave.cluster.operations.keys.restore import KeyRestore
+from conclave.cluster.operations.params import RestoreKeys
+from conclave.cluster.settings.tls import files_of
+from conclave.transport.tls import ClientFiles
 
 
-def restore_keys(order: Mapping[str, Any]) -> RestoredKeys:
-    """Plan and apply the order of `KeyCommands`. Raises like `KeyRestore`."""
-    status, login = order["status"], tuple(order["login"]) if order["login"] else None
-    check_permitted(status)
-    key = bytes.fromhex(order["key"])
-    request = Request(key=key, connection=("-c", status["cluster"]), **order["request"])
+def run(
+    access: Access,
+    params: RestoreKeys,
+    at: RevisionAt | None,
+    uninterrupted: Callable[[], AbstractContextManager[object]],
+) -> RestoredKeys:
+    """Make the plan, and apply it unless this is a dry run. Raises like `KeyRestore`."""
+    status = access.status
+    if status is not None and "target" in status:
+        check_owned(status, "kv restore")
+    if status is not None:
+        check_quorum(status, "kv restore")
+    if params.tmpdir:
+        tempfile.tempdir = params.tmpdir
+    request = Request(
+        key=params.checked_key(),
+        prefix=params.prefix,
+        revision=at["revision"] if at else params.revision or 0,
+        snapshot=params.snapshot or "",
+        until=params.until or 0,
+        planned_at=params.planned_at or 0,
+        copy=params.copy or "",
+        delete_extras=params.delete_extras,
+        skip_hash_check=params.skip_hash_check,
+        connection=_options_for_hints(access, params),
+    )
+    endpoints = serving_endpoints(status) if status else access.endpoints
     with (
-        as_owner("read the keys", status, order["token"], login) as client,
-        closing(KeyRestore(client, request, status, order["at"])) as restore,
+        _as_asked(access, params).logged_in(endpoints) as client,
+        closing(KeyRestore(client, request, status, at)) as restore,
     ):
-        planned = restore.make_plan()
-        return planned if order["dry_run"] else restore.apply()
+        try:
+            plan = restore.make_plan()
+        except (KeyboardInterrupt, SystemExit) as interruption:
+            add_response(interruption, {"error": Interrupted().document()})
+            raise
+        if params.list_to:
+            _write_list(restore.planned_keys(), params.list_to)
+        if params.dry_run:
+            return plan
+        return restore.apply(uninterrupted)
+
+
+def _as_asked(access: Access, params: RestoreKeys) -> Access:
+    """A certificate names a user, whose rights then replace those of the supervisor."""
+    own = (files_of(access.status) if access.status else None) or ClientFiles()
+    cert, key = (params.cert, params.cert_key or "") if params.cert else (own.cert, own.key)
+    timeout_ms = params.request_timeout_ms
+    return replace(
+        access,
+        token="" if params.cert else access.token,
+        cluster_login=None if params.cert else access.cluster_login,
+        tls=ClientFiles(cacert=params.cacert or own.cacert, cert=cert, key=key),
+        timeout_s=access.timeout_s if timeout_ms is None else timeout_ms / 1e3,
+    )
+
+
+def _options_for_hints(access: Access, params: RestoreKeys) -> tuple[str, ...]:
+    """The options with which a command reaches the same members as the same user."""
+    options = {
+        "-c": access.status and access.status["cluster"],
+        "--endpoints": ",".join(access.endpoints),
+        "--user": access.login and access.login[0],
+        "--cacert": params.cacert,
+        "--cert": params.cert,
+        "--key": params.cert_key,
+    }
+    return tuple(word for name, value in options.items() if value for word in (name, str(value)))
+
+
+def _write_list(keys: Iterable[ListedKey], path: str) -> None:
+    try:
+        with open(path, "xb") as file:
+            file.writelines(msgspec.json.encode(key) + b"\n" for key in keys)
+    except OSError as error:
+        raise ClusterError(f"cannot write the list of keys to {path}: {error.strerror}") from error

@@ -11,8 +11,8 @@ import msgspec
 
 from conclave import progress
 from conclave.cluster.model.restored_keys import KeyOutcome, ListedKey
-from conclave.cluster.operations.keys.ranges import is_same, paired
 from conclave.cluster.operations.keys.spool import Spool
+from conclave.node.client.ranges import is_same, paired
 from conclave.node.proto import kv_pb2
 
 LISTED_MAX: Final = 20

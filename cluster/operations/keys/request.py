@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.restored_keys import as_bytes
 from conclave.node.machine.interval import prefix_range
 
 
@@ -21,6 +21,10 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     snapshot: str = ""
     until: int = 0
     """Keys that have changed after this revision of the cluster stay; 0 = the newest."""
+    planned_at: int = 0
+    """The plan compares the source with this revision of the cluster; 0 = the newest."""
+    copy: str = ""
+    """The file to read instead of `snapshot`, which then only names it."""
     delete_extras: bool = False
     skip_hash_check: bool = False
     connection: tuple[str, ...] = ()
@@ -55,26 +59,6 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         return joined(("conclave", "kv", verb, *words))
 
 
-def check_arguments(
-    key: str | bytes, prefix: bool, revision: int | None, at: str | None, snapshot: str | None
-) -> None:
-    """Raise `BadRequest` unless the arguments name some keys and one source."""
-    if not key and not prefix:
-        raise BadRequest("the key is empty", hint="for all keys, use '' with --prefix")
-    if revision is None and at is None and snapshot is None:
-        raise BadRequest(
-            "a revision, a time or a snapshot is required",
-            hint="add --at 10m for ten minutes ago, --rev N, or --from SNAPSHOT",
-        )
-    if at is not None and revision is not None:
-        raise BadRequest("a time and a revision are mutually exclusive", hint="omit --at or --rev")
-    if at is not None and snapshot is not None:
-        raise BadRequest(
-            "a time and a snapshot are mutually exclusive",
-            hint="omit --from; after a compaction, the error names the backup for that time",
-        )
-
-
 def joined(words: Iterable[str]) -> str:
     """A command line for a POSIX shell, in printable characters."""
     return " ".join(map(quoted, words))
@@ -89,11 +73,3 @@ def quoted(word: str) -> str:
         return shlex.quote(word)
     plain = (chr(b) if 32 < b < 127 and b not in b"\\'#:" else f"\\{b:03o}" for b in as_bytes(word))
     return f"$'{''.join(plain)}'"
-
-
-def as_bytes(text: str) -> bytes:
-    """The bytes of an argument. As in `sys.argv`, U+DC80 to U+DCFF stand for bytes."""
-    try:
-        return text.encode(errors="surrogateescape")
-    except UnicodeEncodeError:
-        raise BadRequest(f"{text!a} is not valid Unicode") from None

@@ -16,17 +16,17 @@ from typing import Any, Final, cast
 import msgspec
 
 from conclave import progress
-from conclave.cluster.client.permission import check_owned
+from conclave.cluster.client.interruption import add_response
 from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     Degraded,
+    Interrupted,
     OutcomeUnknown,
     PartlyDone,
 )
-from conclave.cluster.model.external import check_maintenance
 from conclave.cluster.model.hints import NOSPACE
 from conclave.cluster.model.restored_keys import (
     OUTCOMES,
@@ -37,25 +37,17 @@ from conclave.cluster.model.restored_keys import (
 )
 from conclave.cluster.operations.keys import backup_choice
 from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, listed
-from conclave.cluster.operations.keys.ranges import is_transient
 from conclave.cluster.operations.keys.request import Request, joined
 from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot
 from conclave.cluster.operations.keys.writer import Limits, Writer, is_out_of_space, operations_max
 from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.client.ranges import is_transient
 from conclave.wording import counted
 
 OTHERS_WROTE: Final = (
     "other clients wrote during the restore, and the undo also takes back their changes to these "
     "keys; to list each key first, add --dry-run -v"
 )
-
-
-def check_permitted(status: StatusDocument) -> None:
-    """Raise a `ClusterError` unless conclave may restore keys in a cluster."""
-    if "connection" in status:
-        check_maintenance(status, "kv.restore")
-    else:
-        check_owned(status, "kv restore")
 
 
 class KeyRestore:
@@ -78,7 +70,7 @@ class KeyRestore:
         if request.snapshot == LATEST:
             path, self._warnings = backup_choice.latest(status)
             request = msgspec.structs.replace(request, snapshot=path)
-        client.keep_logged_in()  # a token may expire while the user reads the plan
+        client.keep_logged_in()  # a token may expire during a long restore
         self._request, self._status, self._at = request, status, at
         self._history = History(client, request)
         self._plan, self._limits = Plan(), Limits()
@@ -103,7 +95,8 @@ class KeyRestore:
         """
         request, history = self._request, self._history
         snapshot = Snapshot(request) if request.snapshot else None
-        self._planned_at = history.newest()
+        newest = history.newest()
+        self._planned_at = min(request.planned_at or newest, newest)
         self._source_revision = revision = request.revision or (snapshot.newest if snapshot else 0)
         self._check_revisions(snapshot)
 
@@ -209,6 +202,9 @@ class KeyRestore:
                 progress.report("writing the keys", self._done.counts.total(), total)
         except (ClientError, ClusterError) as error:
             raise self._stopped_by(error) from error
+        except (KeyboardInterrupt, SystemExit) as interruption:
+            add_response(interruption, {"error": self._interrupted().document()})
+            raise
         report = self.report()
         if report["conflicts"]:
             text = f"{counted(report['conflicts'], 'key')} changed after the plan was made"
@@ -224,6 +220,15 @@ class KeyRestore:
     def completion(self) -> str:
         """The command that sends the rest of this plan, and keeps the changes since."""
         return self._request.command(until=self._request.until or self._planned_at)
+
+    def _interrupted(self) -> Interrupted:
+        report = self.report()
+        unknown = f", and {report['unknown']} may have been" if report["unknown"] else ""
+        return Interrupted(
+            f"interrupted: {report['remaining']} of the keys were not written{unknown}",
+            hint=f"to complete it: {self.completion()}",
+            data={**report},
+        )
 
     def _stopped_by(self, error: ClientError | ClusterError) -> ClusterError:
         report = self.report()
@@ -276,10 +281,15 @@ class KeyRestore:
             "transactions": transactions,
             "revision": writer.after if writer else self._planned_at,
             "undo": self._undo(writer) if writer else None,
+            "advice": "" if self._transactions else self._advice(),
             "warnings": [*self._warnings, *(self._late_warnings(writer) if writer else ())],
             "ms": round((time.monotonic() - self._began_s) * 1e3, 3),
         }
         return cast("RestoredKeys", report)
+
+    def _advice(self) -> str:
+        first = "" if self._request.prefix else "For all keys that begin with KEY, add --prefix. "
+        return first + self._request.source_advice()
 
     def _undo(self, writer: Writer) -> str | None:
         """With `--until`, the command keeps all writes after the restore."""

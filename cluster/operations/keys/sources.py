@@ -16,12 +16,12 @@ from google.protobuf.message import DecodeError
 
 from conclave import progress
 from conclave.cluster.model.errors import BadRequest, Conflict
-from conclave.cluster.operations.backups.read import check_checksum, open_snapshot, reading
-from conclave.cluster.operations.keys.ranges import is_transient, paged
+from conclave.cluster.operations.backups.read import Copy, check_checksum, open_snapshot, reading
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.spool import RECORD_BYTES, Spool
 from conclave.node.client.etcd_client import PAGE_BYTES_MAX, CallFailed, ClientError, EtcdClient
 from conclave.node.client.position import COMPACTED
+from conclave.node.client.ranges import is_transient, paged
 from conclave.node.machine.interval import contains, interval, prefix_range
 from conclave.node.machine.versions import SnapshotUnusable, compact_revision
 from conclave.node.proto import kv_pb2, rpc
@@ -117,7 +117,8 @@ class Snapshot:
     def __init__(self, request: Request) -> None:
         self._request = request
         with self._reading():
-            self._file = open_snapshot(Path(request.snapshot))
+            copy = Copy(Path(request.copy), request.snapshot)
+            self._file = open_snapshot(copy if request.copy else Path(request.snapshot))
         database = self._file.database
         with self._decoding():
             self.oldest = compact_revision(database.items) or 1

@@ -25,9 +25,9 @@ from typing import Final
 from conclave.cluster.client.etcd_access import is_unanswered
 from conclave.cluster.model.restored_keys import KeyOutcome
 from conclave.cluster.operations.keys.plan import Tally, Write
-from conclave.cluster.operations.keys.ranges import is_transient
 from conclave.cluster.operations.keys.sources import ATTEMPTS, PAUSE_S, History
 from conclave.node.client.etcd_client import CallFailed, ClientError
+from conclave.node.client.ranges import is_transient
 from conclave.node.proto import kv_pb2, rpc
 
 OPERATIONS: Final = 128

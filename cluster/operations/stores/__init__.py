@@ -6,6 +6,6 @@
                                              stores      (`intent`)  and the new ones in
 
 No store changes before the commit. After it, the supervisor completes the work, also in its next
-run, by the steps of `next_step`. `drive` is the side of a command, and
-`cluster.management.data.replacement` that of the supervisor. See docs/adr/0046.
+run, by the steps of `next_step`. `cluster.management.data.replacement` is the supervisor's
+side, and `operations.stopped` takes its place while there is none. See docs/adr/0046.
 """

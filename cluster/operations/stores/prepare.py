@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from conclave.cluster.directories.space import DiskLow, check_room, keeping_reserve
-from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
-from conclave.cluster.model.recovery import OperationName, RecoveryPlan, Replaced
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.recovery import Bump, OperationName, RecoveryPlan, Replaced, check_plan
 from conclave.cluster.operations.stores import aside, intent
-from conclave.cluster.operations.stores.revisions import Bump, bumped, highest_seen
+from conclave.cluster.operations.stores.revisions import bumped, highest_seen
 from conclave.cluster.operations.stores.scratch import Scratch, give_to_owner
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survey import database_in, export_store, read_store, survey
@@ -58,21 +58,6 @@ def source_in(site: Site, place: Path) -> Source:
     return Source(chosen, snapshot, snapshot.summary(), list(doubt(chosen, stores[chosen])))
 
 
-def check_plan(made: RecoveryPlan) -> None:
-    """Check that the cluster serves after a plan: because it is recovered, or does already.
-
-    Raises:
-        Degraded: no node has data.
-        Conflict: other commands bring the quorum back.
-    """
-    hint, data = ", then ".join(made["instead"]), {"plan": made}
-    if made["needed"] and made["survivor"] is None:
-        text = "no node has readable data of this cluster, so it needs a restore"
-        raise Degraded(text, hint=hint, data=data)
-    if not made["needed"] and not made["serving"] and hint:
-        raise Conflict("no recovery is needed, and nothing was changed", hint=hint, data=data)
-
-
 def before_stop(site: Site) -> RecoveryPlan:
     """Plan the recovery of a running cluster, and check that it can succeed.
 
@@ -110,12 +95,11 @@ def prepare_recovery(site: Site, folder: Path) -> RecoveryPlan:
 
 
 def prepare_restore(
-    site: Site, source: Source, bump: Bump, folder: Path, found: Survey | None = None
+    site: Site, found: Survey, source: Source, planned: Replaced, folder: Path
 ) -> Replaced:
-    """Build stores from a snapshot. The nodes may run. `found` is a recent survey."""
+    """Build the stores of `plan_restore`. The nodes may run."""
     _check_site(site)
-    found = found or survey(site)
-    return _convert(site, found, source, plan_restore(site, source, bump, found), folder)
+    return _convert(site, found, source, planned, folder)
 
 
 def plan_restore(site: Site, source: Source, bump: Bump, found: Survey) -> Replaced:

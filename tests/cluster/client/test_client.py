@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 import json
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -76,23 +75,6 @@ def test_command_has_more_time_than_its_own_timeout(monkeypatch: pytest.MonkeyPa
     stopping.wait("ready", timeout_ms=30_000)
 
     assert [call["deadline_ms"] > call["params"]["timeout_ms"] for call in sent] == [True, True]
-
-
-def test_status_of_an_earlier_version_has_no_services(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(client, "request_json", lambda *_, **__: {"state": "READY"})
-
-    assert ClusterClient("default", socket=Path("/nowhere")).status()["services"] == []
-
-
-def test_snapshot_of_an_earlier_version_has_no_services(monkeypatch: pytest.MonkeyPatch) -> None:
-    line = b'{"type": "snapshot", "seq": 1, "status": {"state": "READY"}}'
-    answer = SimpleNamespace(lines=lambda: iter([line]))
-    monkeypatch.setattr(client, "request", lambda *_, **__: answer)
-    monkeypatch.setattr(client, "checked", lambda found: found)
-
-    (event,) = ClusterClient("default", socket=Path("/nowhere")).events(follow=True)
-
-    assert event["status"]["services"] == []
 
 
 def test_command_that_an_earlier_version_lacks_is_refused_with_a_hint(

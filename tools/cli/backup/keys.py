@@ -1,112 +1,162 @@
-"""`conclave kv restore`: shows the plan of `cluster.operations.keys`, asks, and applies it."""
+"""`conclave kv restore`: gets the plan, asks, and has it applied."""
 
 from __future__ import annotations
 
+import json
 import os
-from collections.abc import Iterable, Mapping
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import datetime
-from typing import Any, cast
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, NamedTuple, cast
 
+from msgspec.structs import replace
+
+from conclave.cluster.client.interruption import response_to
 from conclave.cluster.model.backup import LATEST
-from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
-from conclave.cluster.operations.keys.moment import parse_moment
-from conclave.cluster.operations.keys.request import Request, as_bytes, check_arguments
-from conclave.cluster.operations.keys.restore import KeyRestore, check_permitted
+from conclave.cluster.model.errors import ClusterError, error_from
+from conclave.cluster.model.moment import parse_moment
+from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys
+from conclave.cluster.operations import jobs
+from conclave.cluster.operations.entry import Operations
+from conclave.cluster.operations.params import RestoreKeys, key_params
 from conclave.tools.cli.deletion import confirm
-from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect, status_after_election
+from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import QUIET, STEPS, Session, write_error
-from conclave.tools.cli.options.connection import connected
+from conclave.tools.cli.options.user_options import read_login
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.signals import Terminated, held_signals
 from conclave.tools.terminal.view import restore_view
 
 SCHEMA = "conclave/kv.restore.v1"
-FILES = {"cacert": "--cacert", "cert": "--cert", "key_file": "--key"}
+GOES_ON = "conclave events --type keys.restored has the command that undoes it"
+
+
+class Route(NamedTuple):
+    """The way to the keys: through the supervisor, or for `--endpoints` from this process."""
+
+    place: str
+    restore: Callable[[RestoreKeys], RestoredKeys]
+    directory: Callable[[], Path]
+    """Returns a temporary directory in which `restore` can write."""
 
 
 def restore_keys(session: Session, options: Mapping[str, Any]) -> None:
     """Run the command."""
-    check_arguments(*(options[name] for name in ("key", "prefix", "rev", "at", "snapshot")))
-    if not options["endpoints"]:
-        chosen_name(session, writes=not options["dry_run"])
-    at = None if options["at"] is None else _revision_at(session, options)
-    status: StatusDocument | None = None
-    if not options["endpoints"]:
-        status = status_after_election(session, options["timeout"] / 1_000)
-        check_permitted(status)
-    request = Request(
-        key=as_bytes(options["key"]),
-        prefix=options["prefix"],
-        revision=at["revision"] if at else options["rev"] or 0,
-        snapshot=_path(options["snapshot"]),
-        until=options["until"] or 0,
-        delete_extras=options["delete_extras"],
-        skip_hash_check=options["skip_hash_check"],
-        connection=_connection(options, status),
-    )
-    with (
-        connected(session, options) as client,
-        closing(KeyRestore(client, request, status, at)) as restore,
-    ):
-        with WorkBar("comparing the keys", shown=session.draws):
-            plan = restore.make_plan()
-        session.warn(plan["warnings"])
-        keys = restore.planned_keys() if session.verbosity >= STEPS else None
-        lines = restore_view.plan_lines(plan, keys)
-        if options["dry_run"] or not plan["transactions"]:
-            document = {"schema": SCHEMA, **plan, "dry_run": options["dry_run"]}
-            if session.json:
-                session.result(document, ())
-            elif options["dry_run"] or session.verbosity > QUIET:
-                _print(session, lines)
-                if not plan["transactions"]:
-                    session.note(_advice(request))
-            return
-        if not session.json and (session.verbosity > QUIET or not options["yes"]):
-            for line in lines:  # beside the prompt, also if stdout is redirected
-                write_error(session.err.clean(line))
-        place = status["cluster"] if status else options["endpoints"]
-        question = f"{restore_view.writes_text(plan)} in {place}"
-        confirm(session, question, options["yes"], no="nothing was changed")
-        _apply(session, restore, plan)
+    params = _params(options)
+    params.checked_key()
+    lists_all = session.verbosity >= STEPS and not session.json
+    with _route(session, options) as route:
+        plan = None
+        if params.dry_run or lists_all or not options["yes"]:
+            plan, keys = _make_plan(session, route, params, lists_all=lists_all)
+            lines = restore_view.plan_lines(plan, keys)
+            session.warn(plan["warnings"])
+            if params.dry_run or not plan["transactions"]:
+                _show_plan(session, {**plan, "dry_run": params.dry_run}, lines)
+                return
+            _note_plan(session, lines)
+            question = f"{restore_view.writes_text(plan)} in {route.place}"
+            confirm(session, question, options["yes"], no="nothing was changed")
+            params = params.for_plan(plan)
+        _apply(session, partial(route.restore, params), plan)
 
 
-def _apply(session: Session, restore: KeyRestore, plan: RestoredKeys) -> None:
+@contextmanager
+def _route(session: Session, options: Mapping[str, Any]) -> Iterator[Route]:
+    if options["endpoints"]:
+        from conclave.tools.cli.backup.access import accessing  # loads etcd's messages
+
+        with accessing(session, options) as access, ExitStack() as files:
+            yield Route(
+                options["endpoints"],
+                partial(jobs.restore_keys, access, uninterrupted=held_signals),
+                lambda: Path(files.enter_context(TemporaryDirectory())),
+            )
+        return
+    client = connect(session, writes=not options["dry_run"])
+    client.call_login = read_login(options)
+    status_after_election(session, options["timeout"] / 1_000)
+    with Operations(client) as operations:
+        yield Route(client.name, operations.restore_keys, operations.directory)
+
+
+def _make_plan(
+    session: Session, route: Route, params: RestoreKeys, *, lists_all: bool
+) -> tuple[RestoredKeys, Iterator[ListedKey] | None]:
+    """The plan names only its first keys. A file has all of them, because they may be millions."""
+    path = str(route.directory() / "keys.jsonl") if lists_all else None
+    with WorkBar("comparing the keys", shown=session.draws):
+        plan = route.restore(replace(params, dry_run=True, list_to=path))
+    return plan, _listed_in(path) if path else None
+
+
+def _apply(session: Session, apply: Callable[[], RestoredKeys], plan: RestoredKeys | None) -> None:
+    """`plan` is the one that was shown. With --yes, a single call makes it and applies it."""
+
     def show(report: RestoredKeys) -> None:
         """The data of an error has the same with `--json`."""
         if not session.json:
             _print(session, restore_view.result_lines(report, plan))
-        session.warn(text for text in report["warnings"] if text not in plan["warnings"])
+        _warn(session, report, plan)
 
     try:
-        with WorkBar("writing the keys", shown=session.draws):
-            report = restore.apply(held_signals)
-    except ClusterError:
-        show(restore.report())
+        with WorkBar("restoring the keys", shown=session.draws):
+            report = apply()
+    except ClusterError as error:
+        if "undo" in error.data:
+            show(cast("RestoredKeys", error.data))
         raise
     except (KeyboardInterrupt, Terminated) as interruption:
-        report = restore.report()
-        with suppress(BrokenPipeError):  # the terminal is closed
-            show(report)
-        unknown = f", and {report['unknown']} may have been" if report["unknown"] else ""
-        failure = Failure(
-            f"interrupted: {report['remaining']} of the keys were not written{unknown}",
-            code=Exit(getattr(interruption, "code", Exit.INTERRUPTED)),
-            hint=f"to complete it: {restore.completion()}",
-            data=report,
-        )
-        session.fail(failure)
+        end = _end_of(response_to(interruption))
+        if "undo" in end.data:
+            with suppress(BrokenPipeError):  # the terminal is closed
+                show(cast("RestoredKeys", end.data))
+        code = Exit(getattr(interruption, "code", Exit.INTERRUPTED))
+        session.fail(Failure(end.message, code=code, hint=end.hint, data=end.data))
         raise
+    if plan is None:
+        plan = report  # all of it was applied
+        session.warn(plan["warnings"])
+        if not report["undo"]:
+            _show_plan(session, plan, restore_view.plan_lines(plan))
+            return
+        if session.verbosity > QUIET:
+            _note_plan(session, restore_view.plan_lines(plan))
     if session.json:
         session.result({"schema": SCHEMA, **report}, ())
     elif session.verbosity > QUIET:
         show(report)
     else:
-        session.warn(text for text in report["warnings"] if text not in plan["warnings"])
+        _warn(session, report, plan)
+
+
+def _end_of(response: Mapping[str, Any]) -> ClusterError:
+    """What has become of an interrupted restore."""
+    if "error" in response:
+        return error_from(response["error"])
+    if "result" in response:
+        return ClusterError("interrupted after the restore had ended", data=response["result"])
+    return ClusterError("interrupted, and the restore may go on", hint=GOES_ON)
+
+
+def _show_plan(session: Session, plan: RestoredKeys, lines: Iterable[str]) -> None:
+    """Print a plan as the command's result."""
+    if session.json:
+        session.result({"schema": SCHEMA, **plan}, ())
+    elif plan["dry_run"] or session.verbosity > QUIET:
+        _print(session, lines)
+        if not plan["transactions"]:
+            session.note(plan["advice"])
+
+
+def _note_plan(session: Session, lines: Iterable[str]) -> None:
+    """Print a plan beside the prompt, also if stdout is redirected."""
+    for line in () if session.json else lines:
+        write_error(session.err.clean(line))
 
 
 def _print(session: Session, lines: Iterable[str]) -> None:
@@ -114,37 +164,46 @@ def _print(session: Session, lines: Iterable[str]) -> None:
         session.line(line)
 
 
-def _advice(request: Request) -> str:
-    """The next step after a plan without writes."""
-    first = "" if request.prefix else "For all keys that begin with KEY, add --prefix. "
-    return first + request.source_advice()
+def _warn(session: Session, report: RestoredKeys, plan: RestoredKeys | None) -> None:
+    session.warn(text for text in report["warnings"] if not plan or text not in plan["warnings"])
 
 
-def _revision_at(session: Session, options: Mapping[str, Any]) -> RevisionAt:
-    """Ask the supervisor. Its time zone may differ from this command's."""
+def _listed_in(path: str) -> Iterator[ListedKey]:
+    with open(path, "rb") as file:
+        yield from map(json.loads, file)
+
+
+def _params(options: Mapping[str, Any]) -> RestoreKeys:
+    files = {"cacert": options["cacert"], "cert": options["cert"], "cert_key": options["key_file"]}
+    same = ("prefix", "until", "delete_extras", "skip_hash_check", "dry_run")
+    given: dict[str, Any] = {
+        **key_params(options["key"]),
+        **{name: options[name] for name in same},
+        **{name: os.path.abspath(path) for name, path in files.items() if path},
+    }
+    return RestoreKeys(
+        revision=options["rev"],
+        at=None if options["at"] is None else _moment(options),
+        snapshot=_path(options["snapshot"]),
+        request_timeout_ms=round(options["timeout"]),
+        **given,
+    )
+
+
+def _moment(options: Mapping[str, Any]) -> str:
+    """A time with its zone, because that of the supervisor may differ from this command's."""
     moment = parse_moment(options["at"])
-    if options["endpoints"]:
+    if options["endpoints"] and options["rev"] is None and options["snapshot"] is None:
         raise Failure(
             "--at does not work with --endpoints",
             code=Exit.USAGE,
             cause="etcd does not record the times of revisions; only a supervisor does",
             hint="use --rev N or --from SNAPSHOT; for the next time: conclave connect NAME",
         )
-    text = moment.isoformat() if isinstance(moment, datetime) else options["at"]
-    return cast("RevisionAt", connect(session).call("kv.revision", at=text))
+    return moment.isoformat() if isinstance(moment, datetime) else str(options["at"])
 
 
-def _path(snapshot: str | None) -> str:
+def _path(snapshot: str | None) -> str | None:
     if snapshot is None or (snapshot == LATEST and not os.path.lexists(snapshot)):
-        return snapshot or ""
+        return snapshot
     return "/dev/stdin" if snapshot == "-" else os.path.abspath(snapshot)
-
-
-def _connection(options: Mapping[str, Any], status: StatusDocument | None) -> tuple[str, ...]:
-    """The options for a hint, without a password."""
-    words = ["-c", status["cluster"]] if status else ["--endpoints", options["endpoints"]]
-    if (user := options["user"]) is not None:
-        words += ["--user", user.partition(":")[0] if options["password"] is None else user]
-    for name, option in FILES.items():
-        words += [option, os.path.abspath(options[name])] if options[name] else []
-    return tuple(words)

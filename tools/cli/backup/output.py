@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
+from conclave.cluster.client.interruption import response_to
 from conclave.cluster.model.backup import ListedSnapshot, SnapshotList
-from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.errors import Interrupted, NoCluster, NotRunning, Unreachable
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -17,9 +17,6 @@ from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.event_view import parse_time
 from conclave.tools.terminal.view.table import columns, printable
 from conclave.wording import counted, format_bytes, noun_for
-
-if TYPE_CHECKING:
-    from conclave.cluster.operations.stores.drive import Driver
 
 HEADINGS = ("NODE", "STATE", "TERM", "INDEX", "REVISION", "STORE")
 LIST_HEADINGS = ("TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "FILE")
@@ -102,20 +99,25 @@ def result_lines(cluster: str, result: Replaced) -> list[str]:
 
 
 @contextmanager
-def working(session: Session, driver: Driver, text: str, late: str = "") -> Iterator[None]:
-    """Show a progress bar. `late` is the message for an interruption after the work has begun."""
+def working(session: Session, text: str, late: str = "") -> Iterator[None]:
+    """Show a progress bar, and say how an interruption has ended the work.
+
+    Args:
+        late: the message if the work goes on; "" = it changes nothing.
+    """
     try:
         with WorkBar(text, shown=session.draws):
             yield
     except NotRunning as error:
-        if not driver.has_begun:
+        if not late or isinstance(error, NoCluster | Unreachable):
             raise
         raise Failure(
             "the supervisor has exited before the work was complete",
             code=Exit.NOT_RUNNING,
             hint="run the same command again",
         ) from error
-    except (KeyboardInterrupt, Terminated):
-        message = late if driver.has_begun else "interrupted: no data was replaced"
+    except (KeyboardInterrupt, Terminated) as interruption:
+        has_stopped = response_to(interruption).get("error", {}).get("code") == Interrupted.code
+        message = late if late and not has_stopped else "interrupted: no data was replaced"
         session.note(session.safe_hint(message))
         raise

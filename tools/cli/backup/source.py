@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
+from typing import IO
 
-from conclave.cluster.operations.backups.read import Input
 from conclave.tools.cli.framework.exit import Exit, Failure
 
 
-def input_of(file: str) -> Input:
+def input_of(file: str) -> Path | IO[bytes]:
     """A path, or stdin for `-`.
 
     Raises:

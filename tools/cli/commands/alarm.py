@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import click
 
-from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.member_changes import root_login, root_option
+from conclave.tools.cli.member_changes import connect_as, root_option
 
 NONE = "no alarm is active"
 
@@ -22,7 +21,7 @@ def alarm_command() -> None:
 @pass_session
 def list_command(session: Session, user: str | None) -> None:
     """List the active alarms, each with the member that raised it."""
-    alarms = connect(session).alarms(login=root_login(user))
+    alarms = connect_as(session, user).alarms()
     lines = [f"{each['alarm']} on {each['member']}" for each in alarms]
     session.done({"schema": "conclave/alarm.list.v1", "alarms": alarms}, lines or [NONE])
 
@@ -39,6 +38,6 @@ def disarm_command(session: Session, force: bool, user: str | None) -> None:
     Free space first, with `conclave compact` and `conclave defrag followers leader`. The exit code
     is 7 if a database still exceeds the quota, or if the CORRUPT alarm is active.
     """
-    alarms = connect(session).disarm(force=force, login=root_login(user))
+    alarms = connect_as(session, user).disarm(force=force)
     lines = [f"disarmed {each['alarm']} on {each['member']}" for each in alarms]
     session.done({"schema": "conclave/alarm.disarm.v1", "alarms": alarms}, lines or [NONE])

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import click
 
-from conclave.cluster.client.patience import IDLE_MS
-from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.member_changes import root_login, root_option
+from conclave.tools.cli.member_changes import connect_as, root_option
 from conclave.tools.settings.click_types import whole_duration
 from conclave.tools.terminal.progress_bar import WorkBar
 
@@ -31,10 +29,8 @@ def compact_command(
     Current values are kept. Reads and watches of earlier revisions fail afterwards. To free the
     disk space, run `conclave defrag followers leader` next.
     """
-    client, login = connect(session, writes=True), root_login(user)
+    client = connect_as(session, user, writes=True)
     with WorkBar("compacting", shown=session.draws):
-        done = client.compact_to(
-            revision, timeout_ms=timeout_ms, idle_ms=IDLE_MS["compact"], login=login
-        )
+        done = client.compact(revision, timeout_ms=timeout_ms)
     document = {"schema": "conclave/compact.v1", "revision": done}
     session.done(document, [f"compacted revision {done}"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from conclave.cluster.model.recovery import check_plan
 from conclave.tools.cli.backup.output import plan_lines, result_lines, working
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect
@@ -32,18 +33,14 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
     If other commands are enough, the plan names them and nothing changes. The exit code is then 7
     if the cluster needs them to serve. It is 6 if no node has readable data.
     """
-    from conclave.cluster.operations.backups.catalogue import name_backup_in
-    from conclave.cluster.operations.stores.drive import Driver
-    from conclave.cluster.operations.stores.prepare import check_plan
+    from conclave.cluster.operations.entry import Operations  # so that `--help` stays fast
 
     if session.cluster is None:
         session.require_settings()  # they may name the cluster
-    driver = Driver(connect(session, writes=not dry_run), conclave_command())
-    with working(session, driver, "reading the stores"):
-        planned = driver.recover(dry_run=True)
+    operations = Operations(connect(session, writes=not dry_run), conclave_command())
+    with working(session, "reading the stores"):
+        planned = operations.recover(dry_run=True)
     plan, name = planned["plan"], planned["cluster"]
-    if plan:
-        name_backup_in(plan, name)
     lines, warned = (plan_lines(plan), plan["warnings"]) if plan else ([UNFINISHED], [])
     if not session.json:
         (session.done if yes and not dry_run else session.result)(planned, lines)
@@ -55,8 +52,8 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
             session.result(planned, ())
         return
     confirm(session, f"recover {name}", yes, no="nothing was changed")
-    with working(session, driver, "recovering", INTERRUPTED):
-        done = driver.recover()
+    with working(session, "recovering", INTERRUPTED):
+        done = operations.recover()
     if result := done["result"]:
         session.done(done, result_lines(name, result))
         session.warn(text for text in result["warnings"] if text not in warned)

@@ -3,39 +3,32 @@
 from __future__ import annotations
 
 import sys
-import time
-from dataclasses import replace
 from pathlib import Path
-from shlex import quote
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.model.errors import NotRunning, Unreachable
 from conclave.cluster.model.hints import AS_ROOT
-from conclave.cluster.model.recovery import BUMP, command_for
+from conclave.cluster.model.recovery import BUMP
 from conclave.tools.cli.backup.latest import chosen_file
-from conclave.tools.cli.backup.output import contents_text, list_lines, result_lines, working
-from conclave.tools.cli.deletion import confirm
+from conclave.tools.cli.backup.output import contents_text, list_lines
 from conclave.tools.cli.framework.chosen_cluster import (
     DEFAULT,
     checked_name,
     chosen_name,
     connect,
-    is_guess,
 )
 from conclave.tools.cli.framework.command import Command, CommandGroup
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.cli.framework.session import QUIET, Session, pass_session, write_bytes
+from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
 from conclave.tools.cli.member_changes import root_login, root_option
 from conclave.tools.cli.options.connection import connection_options
-from conclave.tools.own_program import conclave_command
 from conclave.tools.settings.click_types import PathType, SnapshotPath, click_type
 from conclave.tools.terminal.progress_bar import WorkBar
 
 if TYPE_CHECKING:
     from conclave.cluster.model.backup import SnapshotFacts
-    from conclave.cluster.operations.stores.revisions import Bump
+    from conclave.cluster.model.recovery import Bump
     from conclave.node.storage.snapshot_file import Summary
 
 # The commands import most modules themselves, so that `--help` stays fast.
@@ -43,13 +36,8 @@ if TYPE_CHECKING:
 SCHEMA = "conclave/snapshot.save.v1"
 STATUS_SCHEMA = "conclave/snapshot.status.v1"
 LIST_SCHEMA = "conclave/snapshot.ls.v1"
-RESTORE_SCHEMA = "conclave/snapshot.restore.v1"
 DIRECTORY = PathType(exists=True, file_okay=False, resolve_path=True)
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
-RESTORE_GOES_ON = (
-    "interrupted too late: the restore goes on, and replaces the data; conclave doctor lists the "
-    "old stores; to wait for its end: conclave up, then conclave wait healthy"
-)
 
 
 @click.group("snapshot", cls=CommandGroup)
@@ -74,9 +62,8 @@ def save_command(session: Session, /, **options: Any) -> None:
 
     Without a quorum, the snapshot may lack acknowledged writes. The exit code is then 5.
     """
-    from conclave.cluster.operations.backups.compression import compressed
-    from conclave.cluster.operations.backups.files import hold, save
-    from conclave.tools.cli.backup.arguments import chosen_member
+    from conclave.cluster.operations import jobs
+    from conclave.tools.cli.backup.access import accessing_snapshot
 
     path, to_stdout = Path(options["file"]), options["file"] in STDOUT
     is_text = session.json or sys.stdout.isatty()
@@ -89,21 +76,21 @@ def save_command(session: Session, /, **options: Any) -> None:
             code=Exit.USAGE,
             hint="conclave snapshot save FILE, or conclave snapshot save - | gzip > FILE.gz",
         )
-    with chosen_member(session, options) as member, WorkBar("saving", shown=session.draws):
+    with accessing_snapshot(session, options) as access, WorkBar("saving", shown=session.draws):
         if to_stdout:
-            snapshot, summary = hold(member.pieces)  # so that no reader gets a damaged snapshot
+            held = jobs.hold_snapshot(access)  # so that no reader gets a damaged snapshot
         else:
-            saved = save(member, path, compress=options["compress"])
+            saved = jobs.save_snapshot(access, path, compress=options["compress"])
     if to_stdout:
-        for piece in compressed(snapshot.pieces()) if options["compress"] else snapshot.pieces():
+        for piece in held.pieces(compress=options["compress"]):
             write_bytes(piece)
-        session.note(f"Snapshot of node {member.node}, {summary_text(summary)}")
-        session.warn(filter(None, [member.doubt]))
+        session.note(f"Snapshot of node {held.node}, {summary_text(held.summary)}")
+        session.warn(filter(None, [held.doubt]))
     else:
         lines = [f"Snapshot saved at {path}", f"  node {saved['node']}, {facts_text(saved)}"]
         session.done({"schema": SCHEMA, **saved}, lines)
         session.warn(saved["warnings"])
-    if member.doubt:
+    if held.doubt if to_stdout else not saved["quorum"]:
         click.get_current_context().exit(Exit.PARTLY_DONE)
 
 
@@ -122,10 +109,13 @@ def ls_command(session: Session, directory: str | None, user: str | None) -> Non
     from conclave.cluster.operations.backups.catalogue import WITHOUT_DIRECTORY, listing
 
     if login := root_login(user):
-        from conclave.cluster.operations.backups.rights import lacks_root
+        from conclave.cluster.operations.access import Access
+        from conclave.cluster.operations.jobs import lacks_root
 
         client = connect(session)
-        if (status := client.status())["engine"] == "etcd" and lacks_root(status, "", login):
+        if (status := client.status())["engine"] == "etcd" and lacks_root(
+            Access(status, login=login)
+        ):
             raise Failure(
                 f"backups require the role root, which the user {login[0]!r} lacks",
                 code=Exit.USAGE,
@@ -150,12 +140,13 @@ def status_command(session: Session, file: str) -> None:
     FILE may be compressed with gzip. Use `-` for stdin, or `latest` for the newest scheduled
     backup. The exit code is 2 for a corrupt file.
     """
-    from conclave.cluster.operations.backups.read import status
+    from conclave.cluster.operations.access import Access
+    from conclave.cluster.operations.jobs import check_snapshot
     from conclave.tools.cli.backup.source import input_of
 
     file, doubts = chosen_file(session, file)
     with WorkBar("reading the snapshot", shown=session.draws):
-        found = status(input_of(file))
+        found = check_snapshot(Access(), input_of(file))
     found["warnings"] += doubts
     verdict = "intact" if found["checksum"] else "readable"
     lines = [f"{found['path']} is {verdict}: {facts_text(found)}", f"  sha256 {found['sha256']}"]
@@ -206,59 +197,9 @@ def restore_command(session: Session, /, file: str, **given: Any) -> None:
     FILE may be compressed with gzip, or be a directory that was set aside. Use `-` for stdin.
     `latest` is the newest scheduled backup that has keys, unless a file has that name.
     """
-    from conclave.cluster.operations.backups.restore import Options, read_source, with_consequences
-    from conclave.cluster.operations.stores.drive import Driver
-    from conclave.cluster.operations.stores.prepare import plan_restore
-    from conclave.cluster.operations.stores.revisions import chosen_bump
-    from conclave.tools.cli.backup.source import input_of
+    from conclave.tools.cli.backup.restore import restore_snapshot
 
-    bump: Bump | None = given["bump"]
-    if given["mark_compacted"]:
-        bump = bump or "auto"
-    options = Options(
-        bump=chosen_bump(bump, keep_revisions=given["keep_revisions"]),
-        **{name: given[name] for name in ("skip_hash_check", "disable_auth", "dry_run")},
-    )
-    client = connect(session, writes=not options.dry_run)
-    file, doubts = chosen_file(session, file)
-    driver = Driver(client, conclave_command())
-    try:
-        site = driver.site()
-    except Unreachable:
-        raise
-    except NotRunning as error:
-        create = command_for(client.name, f"up --from-snapshot {quote(file)}")
-        raise Failure(
-            f"cluster {client.name!r} does not exist",
-            code=Exit.NOT_RUNNING,
-            cause="\n".join(doubts),
-            hint=f"conclave ls, or {create}" if Path(file).is_file() else "conclave ls",
-        ) from error
-    with working(session, driver, "reading the snapshot"):
-        source = read_source(site, input_of(file), options)
-        site, found = driver.examine()
-        source = with_consequences(source, options, site, found)
-    source = replace(source, warnings=[*doubts, *source.warnings])
-    planned = plan_restore(site, source, options.bump, found)
-    session.warn(planned["warnings"])
-    contents = summary_text(source.summary)
-    question = f"replace all data in {client.name} with the snapshot {file} ({contents})"
-    document = {"schema": RESTORE_SCHEMA, "path": str(Path(file)), "ms": 0.0}
-    if options.dry_run:
-        session.result({**document, **planned}, [f"Plan: {question}."])
-        return
-    confirm(session, question, given["yes"], no="nothing was changed")
-    began = time.monotonic()
-    with working(session, driver, "restoring", RESTORE_GOES_ON):
-        result = driver.restore(source, options.bump)
-    ms = round((time.monotonic() - began) * 1e3, 3)
-    session.done({**document, "ms": ms, **result}, result_lines(client.name, result))
-    if is_guess(session) and session.verbosity <= QUIET and result["undo"]:
-        session.name_guess(
-            f"cluster {client.name} was not named with -c, and its data was replaced\n"
-            f"  to bring it back: {result['undo']}"
-        )
-    session.warn(text for text in result["warnings"] if text not in planned["warnings"])
+    restore_snapshot(session, file, given)
 
 
 def summary_text(summary: Summary) -> str:

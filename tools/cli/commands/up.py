@@ -185,13 +185,13 @@ def ignored_snapshot(config: ClusterConfig) -> list[str]:
     if not config.seed_digest:  # the cluster is new
         return []
     from conclave.cluster.directories.space import DiskLow
-    from conclave.cluster.operations.backups.read import open_regular
+    from conclave.cluster.operations.jobs import digest_of
     from conclave.node.errors import ConfigError
     from conclave.node.storage.snapshot_copy import NoCopy
 
     path = config.seed_path
     try:
-        if open_regular(Path(path)).digest == config.seed_digest:
+        if digest_of(Path(path)) == config.seed_digest:
             return []
     except (DiskLow, NoCopy) as error:
         return [f"{path} was not compared with the file that created the cluster: {error}"]

@@ -89,9 +89,10 @@ class Connection:
             self._check_backup_rights()
 
     def _check_backup_rights(self) -> None:
-        from conclave.cluster.operations.backups.rights import lacks_root  # few connections need it
+        from conclave.cluster.operations.access import Access  # few connections need them
+        from conclave.cluster.operations.jobs import lacks_root
 
-        if lacks_root(self.client.status(), self.client.token()):
+        if lacks_root(Access(self.client.status(), self.client.token())):
             self.warnings.append(
                 "the backups will fail, because the user lacks the role root; "
                 f"try: conclave connect {self._name} --user root"

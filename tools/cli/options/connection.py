@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from shlex import quote
 from typing import TYPE_CHECKING, Any
@@ -24,6 +24,7 @@ from conclave.tools.cli.options.user_options import read_login, user_options
 from conclave.tools.settings.click_types import duration
 
 if TYPE_CHECKING:
+    from conclave.cluster.model.document import StatusDocument
     from conclave.node.client.etcd_client import EtcdClient
 
 
@@ -51,7 +52,6 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
         Failure: a call of the client failed.
     """
     from conclave.cluster.client.permission import client_for
-    from conclave.node.client.etcd_client import CallFailed, ClientError
 
     endpoints, tls, status = destination(session, options)
     if status is not None:
@@ -61,11 +61,24 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     if status and "connection" in status and login is None and not options["cert"]:
         supervisor = connect(session)  # a connected cluster has its own user
         access |= {"token": supervisor.token(), "login": supervisor.login()}
+    with (
+        explaining_calls(options, endpoints, status),
+        client_for(status, endpoints, **access) as client,
+    ):
+        if login is not None:
+            client.log_in(*login)
+        yield client
+
+
+@contextmanager
+def explaining_calls(
+    options: Mapping[str, Any], endpoints: Sequence[str], status: StatusDocument | None
+) -> Iterator[None]:
+    """Turn the errors of a block's requests to etcd into a `Failure`."""
+    from conclave.node.client.etcd_client import CallFailed, ClientError
+
     try:
-        with client_for(status, endpoints, **access) as client:
-            if login is not None:
-                client.log_in(*login)
-            yield client
+        yield
     except CallFailed as error:
         raise call_failure(
             error.status,

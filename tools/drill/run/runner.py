@@ -259,6 +259,7 @@ def _run_steps(
             say("interrupted; interrupt again to exit without a report")
         finally:
             performer.stop()
+            performer.data.close()
             last = undo(client, drill.always, names, clock.now_ms, say)
             guardian.dismiss()
     result.done_steps = [*performer.done_steps, *last.done_steps]

@@ -30,8 +30,8 @@ import msgspec
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import COMPACTION_HINT
-from conclave.cluster.management.params import parse_params
 from conclave.cluster.model.errors import BadRequest, Unsafe
+from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.recovery import Recovery
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.plan.source import (
@@ -146,7 +146,7 @@ class RecordingClient(ClusterClient):
             hint = "a target does not allow that" if "target" in self.status() else CONSENT_HINT
             raise Unsafe(f"{method} would lose data of {self.name!r}; {hint}")
         if method == "compact":
-            return {"revision": self.compact_to(params.get("revision"))}
+            return {"revision": self._compact(params.get("revision"))}
         if method == "snapshot.restore" and not params.get("dry_run"):
             raise BadRequest(
                 "a drill cannot restore a file, because its checks do not know that data",
@@ -171,7 +171,7 @@ class RecordingClient(ClusterClient):
         send = partial(super().call, method, deadline_ms=deadline_ms, **sent)
         return self._performer.record(step, send)
 
-    def compact_to(self, revision: int | None, **_: Any) -> int:
+    def _compact(self, revision: int | None) -> int:
         """Compact as a step does, so that the checks know of it."""
         if not self._consent.allow_compaction:
             raise Unsafe(f"compact would discard the history of {self.name!r}; {COMPACTION_HINT}")

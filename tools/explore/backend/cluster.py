@@ -17,9 +17,9 @@ from conclave.cluster.client.contents import advance
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
 from conclave.cluster.host.log_file import all_lines, error_lines, failure_lines, lines_before
 from conclave.cluster.host.trace_file import TraceReader, settled
-from conclave.cluster.management.params import MILLISECONDS_MAX
 from conclave.cluster.model.document import Event, PromisesDocument, ServiceDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.params import MILLISECONDS_MAX
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import Record
 from conclave.node.client.etcd_client import CallFailed

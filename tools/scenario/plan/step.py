@@ -21,6 +21,7 @@ import msgspec
 from conclave.cluster.client.client import RESTORE_MS, ROLLING_MS
 from conclave.cluster.client.patience import IDLE_MS
 from conclave.cluster.management import params as api
+from conclave.cluster.model.params import ignore_case
 
 COMMAND_MS = 10_000.0
 """The longest time of one call on a busy machine. Part of the lifetime that faults get."""
@@ -57,7 +58,7 @@ class Command(Step, frozen=True, kw_only=True):
     """Fields that are not sent to the supervisor."""
 
     def __post_init__(self) -> None:
-        api.ignore_case(self)
+        ignore_case(self)
 
     def params(self, lifetime_ms: float) -> dict[str, Any]:
         """Return the parameters of the call. A fault without a duration gets `lifetime_ms`."""

@@ -21,12 +21,13 @@ from conclave.cluster.management.commands import check_node_options
 from conclave.cluster.management.condition import HINT, NODE, parse
 from conclave.cluster.management.fault_commands import check_point, check_slow, impairment_of
 from conclave.cluster.management.methods import METHODS
-from conclave.cluster.management.params import OnNodes, parse_params
+from conclave.cluster.management.params import OnNodes
 from conclave.cluster.management.process_commands import signal_of
 from conclave.cluster.model.document import CLIENT
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.cluster.model.link_selector import part, resolve_links, side_of
 from conclave.cluster.model.names import NAME
+from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.service_settings.validation import TAKEN_NAME
 from conclave.cluster.model.state import State

@@ -18,8 +18,8 @@ from conclave.cluster.host.digest_key import digest_key
 from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.trace import CUT, Record
-from conclave.cluster.operations.keys.ranges import pages
 from conclave.node.client.etcd_client import ClientError, EtcdClient
+from conclave.node.client.ranges import pages
 from conclave.node.proto import kv, rpc
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 from conclave.tools.scenario.secret.fields import Named

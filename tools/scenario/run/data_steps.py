@@ -6,14 +6,18 @@ import time
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.etcd_access import open_client
+from conclave.cluster.client.etcd_access import failing_to, open_client
 from conclave.cluster.client.permission import LOAD_KEYS
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.recovery import Replaced
+from conclave.cluster.operations.access import Access
+from conclave.cluster.operations.entry import Operations
+from conclave.cluster.operations.jobs import save_snapshot
+from conclave.cluster.operations.params import RestoreSnapshot
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.check.convert import message_of, response_of
@@ -21,9 +25,6 @@ from conclave.tools.check.history import Operation, Range
 from conclave.tools.scenario.errors import StepFailed
 from conclave.tools.scenario.measure.rollback import READER, Rollback
 from conclave.tools.scenario.plan.step import DataStep, Restore, Snapshot
-
-if TYPE_CHECKING:
-    from conclave.cluster.operations.stores.prepare import Source
 
 READ_IDS: Final = 1 << 41
 """Above the IDs of the load and of compactions."""
@@ -34,12 +35,17 @@ class DataSteps:
 
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
-        self._snapshots: dict[str, tuple[Source, int]] = {}
+        self._operations = Operations(cluster)
+        self._snapshots: dict[str, tuple[Path, int]] = {}
         """The snapshots by name, each with the time of its request; "" = the latest."""
         self._ids = count(READ_IDS)
         self.rollbacks: list[Rollback] = []
         self.reads: list[Operation] = []
         """The data with which the members started after each rollback, for the history."""
+
+    def close(self) -> None:
+        """Delete the snapshots."""
+        self._operations.close()
 
     def execute(self, step: DataStep) -> dict[str, Any]:
         """Execute a step, and return a response like that of a command on nodes.
@@ -52,33 +58,27 @@ class DataSteps:
         return self._restore(step.name) if isinstance(step, Restore) else self._recover()
 
     def _snapshot(self, name: str) -> dict[str, Any]:
-        # Imported here: few drills need the stores.
-        from conclave.cluster.operations.backups.files import hold
-        from conclave.cluster.operations.backups.newest import newest_node
-        from conclave.cluster.operations.stores.prepare import Source
-
         status, asked_ns = self._cluster.status(), time.monotonic_ns()
-        hint = "take the snapshot while the cluster has a quorum"
         try:
-            with newest_node(status, self._cluster.token()) as member:
-                if member.doubt:
-                    raise ClusterError(member.doubt, hint=hint)
-                snapshot, summary = hold(member.pieces, Path(status["directory"]))
+            path = self._operations.directory() / "snapshot.db"
+            with failing_to("take a snapshot"):
+                saved = save_snapshot(Access(status, self._cluster.token()), path, compress=False)
         except ClusterError as error:
             raise StepFailed(error.message, hint=error.hint) from error
-        source = Source("the drill's snapshot", snapshot, summary)
-        self._snapshots[name] = self._snapshots[""] = source, asked_ns
-        return {"done": [member.node], "output": f"revision {summary.revision}"}
+        if not saved["quorum"]:
+            hint = "take the snapshot while the cluster has a quorum"
+            raise StepFailed(saved["warnings"][0], hint=hint)
+        self._snapshots[name] = self._snapshots[""] = path, asked_ns
+        return {"done": [saved["node"]], "output": f"revision {saved['revision']}"}
 
     def _restore(self, name: str) -> dict[str, Any]:
-        from conclave.cluster.operations.stores import drive
-
         if name not in self._snapshots:
             raise StepFailed("no step has taken this snapshot", hint="add a 'snapshot' step")
-        driver, began_ns = drive.Driver(self._cluster), time.monotonic_ns()
-        source, asked_ns = self._snapshots[name]
-        result = driver.restore(source, "auto")
-        return self._record(result, began_ns, source.summary.revision, snapshot_ns=asked_ns)
+        (path, asked_ns), began_ns = self._snapshots[name], time.monotonic_ns()
+        # The snapshot is the cluster's own, so its authentication is what the drill has had.
+        params = RestoreSnapshot(path=str(path), disable_auth=True)
+        result = self._operations.restore_snapshot(params)
+        return self._record(result, began_ns, result["revision"], snapshot_ns=asked_ns)
 
     def _recover(self) -> dict[str, Any]:
         began_ns = time.monotonic_ns()

@@ -60,12 +60,12 @@ def plan_lines(plan: RestoredKeys, all_keys: Iterable[ListedKey] | None = None) 
         )
 
 
-def result_lines(report: RestoredKeys, plan: RestoredKeys) -> Iterator[str]:
+def result_lines(report: RestoredKeys, plan: RestoredKeys | None) -> Iterator[str]:
     """What was written, what has turned out differently from the plan, and the undo."""
     done = ", ".join(f"{report[each]} {each}" for each in WRITTEN if report[each])
     written = counted(sum(report[each] for each in WRITTEN), "key")
     yield f"Restored {written} to {source_text(report)}{f': {done}' if done else ''}."
-    is_new = report["expired"] > plan["expired"]
+    is_new = report["expired"] > (plan["expired"] if plan else 0)
     yield from _left_out(report, {**FAILED, **({"expired": LEFT_OUT["expired"]} if is_new else {})})
     if report["undo"]:
         yield f"  to undo: {report['undo']}"

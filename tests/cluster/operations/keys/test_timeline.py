@@ -6,8 +6,9 @@ from datetime import UTC, datetime
 import pytest
 
 from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.model.moment import parse_moment
 from conclave.cluster.operations.keys import timeline_file
-from conclave.cluster.operations.keys.moment import parse_moment, revision_at
+from conclave.cluster.operations.keys.moment import revision_at
 from conclave.cluster.operations.keys.timeline import ENTRIES_MAX, Position, Timeline
 
 START = 1_800_000_000.0

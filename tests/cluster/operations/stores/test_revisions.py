@@ -4,8 +4,9 @@ import pytest
 
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.recovery import BUMP
+from conclave.cluster.operations.params import RestoreSnapshot
 from conclave.cluster.operations.stores import revisions
-from conclave.cluster.operations.stores.revisions import bumped, chosen_bump
+from conclave.cluster.operations.stores.revisions import bumped
 from conclave.cluster.settings.config import ClusterPaths
 
 
@@ -51,8 +52,8 @@ def test_revision_leaves_room_for_writes():
 
 
 def test_options_choose_the_bump():
-    assert chosen_bump(None, keep_revisions=False) == "auto"
-    assert chosen_bump(None, keep_revisions=True) == 0
-    assert chosen_bump(7, keep_revisions=False) == 7
+    assert RestoreSnapshot(path="/s", keep_revisions=False).bump == "auto"
+    assert RestoreSnapshot(path="/s", keep_revisions=True).bump == 0
+    assert RestoreSnapshot(path="/s", bump_revision=7, keep_revisions=False).bump == 7
     with pytest.raises(BadRequest, match="mutually exclusive"):
-        chosen_bump(7, keep_revisions=True)
+        _ = RestoreSnapshot(path="/s", bump_revision=7, keep_revisions=True).bump

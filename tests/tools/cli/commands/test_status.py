@@ -76,19 +76,6 @@ def test_health_prints_a_line_and_the_reasons(
     assert (text.stdout, quiet.stdout, json.loads(document.stdout)) == (printed, "", health)
 
 
-def test_rolling_restart_sends_force_only_if_given(
-    run: RunConclave, server: ManagementServer
-) -> None:
-    """The supervisor of an earlier version refuses the parameter."""
-    server.verbs["restart"] = raising(WaitTimeout("enough"))
-
-    run("restart", "all", "--rolling")
-    run("restart", "all", "--rolling", "--force")
-
-    sent = [params for method, params in server.calls if method == "restart"]
-    assert [params.get("force") for params in sent] == [None, True]
-
-
 @pytest.mark.parametrize("arguments", [["status"], ["kill", "n1"], ["metrics"], ["env"]])
 def test_command_without_a_cluster_exits_3(run: RunConclave, arguments: list[str]) -> None:
     result = run(*arguments)

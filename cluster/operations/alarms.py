@@ -3,30 +3,28 @@
 from __future__ import annotations
 
 import re
-import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
-from conclave.cluster.client.etcd_access import as_owner
+from conclave.cluster.client.etcd_access import serving_endpoints
 from conclave.cluster.client.permission import check_owned
 from conclave.cluster.model.document import Alarm, StatusDocument
 from conclave.cluster.model.errors import Conflict
-from conclave.cluster.model.external import check_maintenance
+from conclave.cluster.model.external import check_quorum
 from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA
+from conclave.cluster.operations.access import Access
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.config import QUOTA_BYTES
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
-REPORT_S = 2.0
-"""The longest wait until the nodes report that their alarms are gone."""
-PAUSE_S = 0.02
 IN_STATUS = re.compile(r"\s*(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)\s*")
 """An alarm among the errors of a status. Source: etcd's v3rpc/maintenance.go (Status)."""
 
 
-def active(status: StatusDocument, token: str, login: tuple[str, str] | None) -> list[Alarm]:
-    """The active alarms. The arguments and errors are those of `as_owner`."""
-    with as_owner("list the alarms", status, token, login) as client:
+def active(access: Access) -> list[Alarm]:
+    """The active alarms."""
+    status = access.running
+    with access.as_owner(serving_endpoints(status)) as client:
         return _documents(status, _observed(client) if "connection" in status else client.alarms())
 
 
@@ -42,23 +40,17 @@ def _observed(client: EtcdClient) -> Iterable[rpc.AlarmMember]:
     return [rpc.AlarmMember(memberID=int(each[1] or 0), alarm=each[2]) for each in found]
 
 
-def disarm(
-    read_status: Callable[[], StatusDocument],
-    token: str,
-    login: tuple[str, str] | None,
-    *,
-    force: bool,
-) -> list[Alarm]:
+def disarm(access: Access, *, force: bool) -> list[Alarm]:
     """Disarm all alarms, and return them.
 
     Raises:
         Conflict: without `force`, a database is still full, or may be corrupt.
     """
-    status = read_status()
-    check_maintenance(status, "alarm.disarm")
+    status = access.running
+    check_quorum(status, "alarm disarm")
     if "target" in status:
         check_owned(status, "disarming alarms")
-    with as_owner("disarm the alarms", status, token, login) as client:
+    with access.as_owner(serving_endpoints(status)) as client:
         alarms = client.alarms()
         if not force and any(each.alarm == rpc.AlarmType.CORRUPT for each in alarms):
             raise Conflict(
@@ -66,26 +58,21 @@ def disarm(
                 hint="conclave status; after replacing that member: conclave alarm disarm --force",
             )
         if alarms and not force:
-            _check_space(status, token, login)
+            _check_space(access)
         for alarm in alarms:
             client.disarm(alarm)
-    deadline = time.monotonic() + REPORT_S
-    while time.monotonic() < deadline and any(
-        node["state"] == "running" and "alarm" in node["faults"] for node in read_status()["nodes"]
-    ):
-        time.sleep(PAUSE_S)
     return _documents(status, alarms)
 
 
-def _check_space(status: StatusDocument, token: str, login: tuple[str, str] | None) -> None:
+def _check_space(access: Access) -> None:
     """Check that the next write does not raise the alarm again."""
+    status = access.running
     quota = int(status["settings"].get("quota-backend-bytes", 0)) or QUOTA_BYTES
     for node in status["nodes"]:
         serves = node["state"] == "running" and node["health"] != "unavailable"
         if not (serves and node.get("reachable", True)) or node["role"] == "learner":
             continue
-        what = f"read the database size of {node['name']}"
-        with as_owner(what, status, token, login, endpoints=[node["client"]]) as client:
+        with access.as_owner([node["client"]]) as client:
             size = client.status().dbSize
         if 0 < quota <= size:
             larger = (

@@ -2,8 +2,8 @@
 
 import pytest
 
-from conclave.cluster.operations.keys.ranges import PAGE_KEYS, pages
 from conclave.node.client.etcd_client import PAGE_BYTES_MAX, EtcdClient
+from conclave.node.client.ranges import PAGE_KEYS, pages
 from conclave.node.config import Limits
 from conclave.node.proto import rpc
 from tests.support.api_member import ApiMember, ServedMember

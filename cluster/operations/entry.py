@@ -1,0 +1,157 @@
+"""The entry to the operations on data, for the command line, Python and drills.
+
+    Operations ──► management socket ──► queue ──► worker ──► jobs      the cluster runs
+         └──────────────────────────────────────────────────► jobs      there is no supervisor
+
+Without a supervisor, `stopped` runs the job of a recovery or a restore. For `--endpoints`,
+and for a snapshot file that needs the caller's rights, the caller runs a function of `jobs` itself.
+`compact` and the alarms always need a supervisor, so they are plain calls of `ClusterClient`.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Any, Self, cast
+
+import msgspec
+from msgspec.structs import replace
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.backup import LATEST, RestoredSnapshot
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import Held, NoCluster, NotRunning, Outdated, Unreachable
+from conclave.cluster.model.params import Params
+from conclave.cluster.model.recovery import Recovery
+from conclave.cluster.model.restored_keys import RestoredKeys
+from conclave.cluster.operations.params import RestoreKeys, RestoreSnapshot
+
+if TYPE_CHECKING:
+    from conclave.cluster.operations.stopped import Stopped
+
+# The methods import most modules themselves, because a call of the supervisor needs none of them.
+
+
+class Operations:
+    """The operations of one caller on one cluster. All methods may raise `ClusterError`.
+
+    A plan and its application may be two calls. Close the object to delete what they share.
+    """
+
+    def __init__(self, client: ClusterClient, conclave: Sequence[str] = ()) -> None:
+        """`conclave` is as for `launch`."""
+        self._client = client
+        self._conclave = conclave
+        self._files = ExitStack()
+        self._copies: dict[object, str] = {}
+        """The copies for the worker, by their original. A pipe can be read only once."""
+        self._readings: dict[str, Any] = {}
+        """Of the last dry run of a recovery without a supervisor."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Delete the temporary files."""
+        self._files.close()
+
+    def recover(self, *, dry_run: bool = False) -> Recovery:
+        """Recover a lost quorum, or complete an unfinished operation."""
+        if isinstance(cluster := self._find(), dict):
+            return self._client.recover(dry_run=dry_run)
+        return cluster.recover(self._readings, dry_run=dry_run)
+
+    def restore_snapshot(
+        self, params: RestoreSnapshot, stream: IO[bytes] | None = None
+    ) -> RestoredSnapshot:
+        """Replace the data of all nodes. `stream` has the snapshot instead of `params.path`."""
+        began_s, cluster = time.monotonic(), self._find()
+        status = cluster if isinstance(cluster, dict) else None
+        command = f"conclave snapshot restore - {params.options()} -c {self._client.name}"
+        if copy := self._copy_for(cluster, stream or params.path, command):
+            params = replace(params, copy=copy, path="stdin" if stream else _printable(params.path))
+        if not isinstance(cluster, dict) and (done := cluster.restore(params)):
+            return {**done, "ms": round((time.monotonic() - began_s) * 1e3, 3)}
+        return cast("RestoredSnapshot", self._call("snapshot.restore", params, status))
+
+    def restore_keys(self, params: RestoreKeys) -> RestoredKeys:
+        """Write keys again as they were."""
+        status = self._client.status()
+        command = "conclave kv restore KEY --from - --dry-run"
+        if params.snapshot and (copy := self._copy_for(status, params.snapshot, command)):
+            params = replace(params, copy=copy, snapshot=_printable(params.snapshot))
+        if (tmpdir := os.environ.get("TMPDIR")) and self._can_read(os.path.abspath(tmpdir)):
+            params = replace(params, tmpdir=os.path.abspath(tmpdir))
+        return cast("RestoredKeys", self._call("kv.restore", params, status))
+
+    def directory(self) -> Path:
+        """A temporary directory in which the worker can write for this process."""
+        from conclave.cluster.operations.handover import shared_directory
+
+        return self._files.enter_context(shared_directory(Path(self._client.status()["directory"])))
+
+    def _find(self) -> StatusDocument | Stopped:
+        """The status of the cluster, or its data if it is stopped. May raise `NoCluster`."""
+        try:
+            return self._look()
+        except Held:  # the supervisor of an interrupted command may have been starting
+            return self._look()
+
+    def _look(self) -> StatusDocument | Stopped:
+        try:
+            return self._client.status()
+        except Unreachable:
+            raise
+        except NotRunning as error:
+            from conclave.cluster.operations.stopped import Stopped, stopped_site
+
+            if (site := stopped_site(self._client.name)) is None:
+                raise NoCluster(error.message, hint=error.hint, data=error.data) from None
+            return Stopped(site, self._client, self._conclave)
+
+    def _call(self, method: str, params: Params, status: StatusDocument | None) -> object:
+        try:
+            return self._client.call(method, **msgspec.structs.asdict(params))
+        except Outdated as error:
+            from conclave.cluster.operations.stores.rescue import hint_before_restart
+
+            error.hint = (status and hint_before_restart(status)) or error.hint
+            raise
+
+    def _copy_for(
+        self, cluster: StatusDocument | Stopped, source: str | IO[bytes], command: str
+    ) -> str | None:
+        """The path of a copy for the job; None = it can read the source itself."""
+        if isinstance(source, str):
+            if source == LATEST or os.path.isdir(source) or not os.path.exists(source):
+                return None
+            if self._can_read(source) if isinstance(cluster, dict) else os.path.isfile(source):
+                return None
+        if source not in self._copies:
+            from conclave.cluster.operations.handover import copy_in
+
+            data = Path(cluster["directory"]) if isinstance(cluster, dict) else cluster.data
+            file = Path(source) if isinstance(source, str) else source
+            self._copies[source] = str(self._files.enter_context(copy_in(data, file, command)))
+        return self._copies[source]
+
+    def _can_read(self, path: str) -> bool:
+        """Whether the supervisor reads the same under an absolute path as this process."""
+        if path.startswith(("/dev/", "/proc/")) or path != _printable(path) or Path(path).is_fifo():
+            return False
+        with self._client.supervisor_process() as supervisor, suppress(OSError):
+            process = f"/proc/{supervisor.pid}"  # 0 = it is in another container
+            is_mine = os.stat(process).st_uid == os.geteuid()
+            return is_mine and os.path.samefile(f"{process}/root{path}", path)
+        return False
+
+
+def _printable(path: str) -> str:
+    """The socket carries only UTF-8."""
+    return os.fsencode(path).decode(errors="backslashreplace")

@@ -1,0 +1,50 @@
+"""Gives the supervisor's worker the snapshot that its caller has named.
+
+The worker cannot read the caller's pipes, nor the files of another account or container. For those,
+the caller writes a copy into the cluster's directory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO
+
+from conclave.cluster.directories.space import stopping_at_reserve
+from conclave.cluster.operations.backups.read import name_of, opened, reading
+from conclave.cluster.operations.stores.scratch import Scratch, disk_refusal, give_to_owner
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.node.storage.snapshot_copy import COPYING, NoCopy, unpack
+
+
+@contextmanager
+def shared_directory(data: Path) -> Iterator[Path]:
+    """A temporary directory that this process and the supervisor of a data directory can use."""
+    paths = ClusterPaths(data, Path())
+    with Scratch(paths) as scratch:
+        give_to_owner(paths, scratch.path)
+        yield scratch.path
+
+
+@contextmanager
+def copy_in(data: Path, file: Path | IO[bytes], command: str) -> Iterator[Path]:
+    """A copy of a snapshot for the supervisor of a data directory. `command` is as for `reading`.
+
+    Raises:
+        ClusterError: it is not a snapshot, or there is no room for it.
+    """
+    paths = ClusterPaths(data, Path())
+    with shared_directory(data) as directory:
+        copy = directory / "snapshot.db"
+        with reading(file, command), open(copy, "xb", buffering=0) as target:
+            try:
+                with (
+                    opened(file) as stream,
+                    stopping_at_reserve("a copy of the snapshot", data, COPYING),
+                ):
+                    unpack(stream, name_of(file), target, data)
+            except NoCopy as error:
+                raise disk_refusal(error.error, paths) from error
+        give_to_owner(paths, copy)
+        yield copy

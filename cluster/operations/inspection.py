@@ -1,0 +1,42 @@
+"""Reads the records and files of operations for a command's message. It changes nothing."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.operations.members.change import Changes
+from conclave.cluster.operations.stores import aside
+from conclave.cluster.settings.config import ClusterPaths, load
+
+
+class SetAside(NamedTuple):
+    """A directory with old stores."""
+
+    place: Path
+    size_bytes: int
+    lacking: list[str]
+    """The nodes that have no store since these were taken. They may be the only copy of writes."""
+
+
+def stores_set_aside(data: Path) -> list[SetAside]:
+    """Those of the cluster with this data directory."""
+    paths, taken = ClusterPaths(data.absolute(), Path()), None
+    with suppress(ClusterError, OSError):  # the sizes need no `cluster.json`
+        taken = (stored := load(paths.config)) and aside.taken_disks(paths, stored[1])
+    return [
+        SetAside(place, size, sorted(taken.nodes) if taken and taken.place == place else [])
+        for place, size in aside.sizes(paths).items()
+    ]
+
+
+def unfinished_changes(name: str) -> list[str]:
+    """The membership changes that the next start of a stopped cluster completes."""
+    known = describe(name)
+    with suppress(ClusterError, OSError):
+        changes = Changes(ClusterPaths(known.directory, known.socket.parent))
+        return list(map(str, changes.by_node.values()))
+    return []

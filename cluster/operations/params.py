@@ -1,0 +1,235 @@
+"""The parameters of the operations on data. The socket, Python and the command line share them.
+
+A restore has a plan, which `dry_run` returns. To apply that plan, the caller sends the parameters
+again with the facts that fix it, such as `sha256`. So the supervisor keeps no state while a user
+reads the plan.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from typing import Annotated
+
+import msgspec
+
+from conclave.cluster.model.backup import LATEST
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.params import Milliseconds, Params
+from conclave.cluster.model.recovery import Bump
+from conclave.cluster.model.restored_keys import RestoredKeys, as_bytes
+
+EXCLUSIVE_BUMP = "--keep-revisions and --bump-revision are mutually exclusive"
+Revision = Annotated[int, msgspec.Meta(ge=1, le=2**63 - 1)]
+
+
+class Recover(Params, frozen=True):
+    """Bring back a cluster that has lost its majority for good, as `conclave recover --yes` does.
+    The recovery goes on if the client disconnects."""
+
+    dry_run: bool = False
+    """Only return the plan."""
+
+
+class Install(Params, frozen=True):
+    """Complete an unfinished recovery or restore, and return the result of the latest one."""
+
+
+class OnSnapshot(Params, frozen=True):
+    """Base class of commands for a snapshot file."""
+
+    path: str
+    """An absolute path, as the supervisor sees it."""
+
+    def __post_init__(self) -> None:
+        _check_absolute(self, "path")
+
+
+def _check_absolute(params: Params, *names: str) -> None:
+    for name in names:
+        path = getattr(params, name)
+        if path is not None and (not path.startswith("/") or "\0" in path):
+            raise ValueError(f"{name!r} must be an absolute path, not {path!r}")
+
+
+class SaveSnapshot(OnSnapshot, frozen=True):
+    """Save a snapshot of the most current node, as `conclave snapshot save` does. The save goes on
+    if the client disconnects."""
+
+    compress: bool = False
+    """Compress the file with gzip."""
+
+    def __post_init__(self) -> None:
+        OnSnapshot.__post_init__(self)
+        if self.path.endswith("/"):
+            raise ValueError(f"'path' must name a file, not the directory {self.path!r}")
+
+
+class CheckSnapshot(OnSnapshot, frozen=True):
+    """Check the checksum and all pages of a snapshot, as `conclave snapshot status` does."""
+
+
+class ListSnapshots(Params, frozen=True):
+    """List the scheduled backups, as `conclave snapshot ls` does."""
+
+    directory: str | None = None
+    """An absolute path. Default: the directory of the cluster's backups."""
+
+    def __post_init__(self) -> None:
+        _check_absolute(self, "directory")
+
+
+class RestoreSnapshot(OnSnapshot, frozen=True):
+    """Replace the data of all nodes, as `conclave snapshot restore --yes` does. `path` may be a
+    directory that was set aside, or `latest` for the newest scheduled backup. The restore goes on
+    if the client disconnects."""
+
+    bump_revision: bool | Annotated[int, msgspec.Meta(ge=0, le=2**61)] = True
+    """Add at least this many revisions, and mark the history as compacted. `true` = pass every
+    revision that clients may have seen. `false` is the same as `keep_revisions`."""
+    keep_revisions: bool = False
+    """Keep the snapshot's revisions and history. Clients that resume a watch miss changes."""
+    skip_hash_check: bool = False
+    """Accept a file without a checksum."""
+    disable_auth: bool = False
+    """Accept a snapshot that turns authentication off."""
+    dry_run: bool = False
+    """Only check the snapshot, and return the warnings."""
+    sha256: str | None = None
+    """That of a dry run. Nothing is restored if the file has changed since."""
+    copy: str | None = None
+    """The absolute path of a copy to read instead. `path` then only names the snapshot."""
+
+    def __post_init__(self) -> None:
+        _check_absolute(self, "copy")
+        if self.path != LATEST and self.copy is None:
+            OnSnapshot.__post_init__(self)
+
+    @property
+    def bump(self) -> Bump:
+        """Both options as one. Raises `BadRequest` if they contradict each other."""
+        if self.keep_revisions and self.bump_revision and self.bump_revision is not True:
+            raise BadRequest(EXCLUSIVE_BUMP)
+        if self.keep_revisions or not self.bump_revision:
+            return 0
+        return "auto" if self.bump_revision is True else self.bump_revision
+
+    def options(self) -> str:
+        """The same on a command line that asks no question."""
+        words = (
+            "--dry-run" if self.dry_run else "--yes",
+            {"auto": "", 0: "--keep-revisions"}.get(self.bump, f"--bump-revision {self.bump}"),
+            "--skip-hash-check" * self.skip_hash_check,
+            "--disable-auth" * self.disable_auth,
+        )
+        return " ".join(filter(None, words))
+
+
+class RestoreKeys(Params, frozen=True):
+    """Write keys again as they were, as `conclave kv restore --yes` does. Give `revision`, `at` or
+    `snapshot`. If some keys were not written, the error's `data` has the fields of the result. The
+    restore goes on if the client disconnects."""
+
+    key: str | None = None
+    """The key, or with `prefix` the beginning of the keys. It or `key_base64` is required."""
+    key_base64: str | None = None
+    """Instead of `key`, if that is not UTF-8."""
+    prefix: bool = False
+    """Restore all keys that begin with `key`."""
+    revision: Revision | None = None
+    """As they were at this revision. With `snapshot`, it is a revision in that file's history."""
+    at: str | None = None
+    """As they were at this time: RFC 3339, or a duration such as `10m` for ten minutes ago."""
+    snapshot: str | None = None
+    """As they are in the snapshot at this absolute path, or in the `latest` scheduled backup."""
+    until: Revision | None = None
+    """Keep the keys that have changed after this revision."""
+    delete_extras: bool = False
+    """Delete the keys that were created since."""
+    skip_hash_check: bool = False
+    """Accept a `snapshot` without a checksum."""
+    dry_run: bool = False
+    """Only return what would change."""
+    planned_at: Revision | None = None
+    """The `revision` of a dry run. Keys that have changed since stay, and count as `conflicts`."""
+    list_to: str | None = None
+    """The absolute path of a new file for all keys that the plan writes, one JSON line each."""
+    copy: str | None = None
+    """The absolute path of a copy to read instead of `snapshot`."""
+    tmpdir: str | None = None
+    """The directory for temporary files. Default: the supervisor's `$TMPDIR`."""
+    request_timeout_ms: Milliseconds | None = None
+    """Timeout of each request to a member. Default: 5 s."""
+    cacert: str | None = None
+    """The CA certificate that verifies the members. Default: the cluster's."""
+    cert: str | None = None
+    """A client certificate. The restore then has the rights of its user."""
+    cert_key: str | None = None
+    """The private key of `cert`."""
+
+    def __post_init__(self) -> None:
+        _check_absolute(self, "list_to", "copy", "tmpdir", "cacert", "cert", "cert_key")
+        if self.snapshot != LATEST:
+            _check_absolute(self, "snapshot")
+
+    def for_plan(self, plan: RestoredKeys) -> RestoreKeys:
+        """The parameters that apply the plan of a dry run. `at` and `latest` would move on."""
+        source = {"at": None, "revision": plan["source_revision"]}
+        snapshot = plan["snapshot"] if self.snapshot == LATEST else self.snapshot
+        return msgspec.structs.replace(
+            self, **source, snapshot=snapshot, planned_at=plan["revision"]
+        )
+
+    def checked_key(self) -> bytes:
+        """The key. Raises `BadRequest` unless the parameters name some keys and one source."""
+        if (self.key is None) == (self.key_base64 is None):
+            raise BadRequest("kv.restore requires either 'key' or 'key_base64'")
+        try:
+            key = as_bytes(self.key or "") + b64decode(self.key_base64 or "", validate=True)
+        except ValueError:
+            raise BadRequest("'key_base64' is not valid base64") from None
+        if not key and not self.prefix:
+            raise BadRequest("the key is empty", hint="for all keys, use '' with --prefix")
+        if self.revision is None and self.at is None and self.snapshot is None:
+            raise BadRequest(
+                "a revision, a time or a snapshot is required",
+                hint="add --at 10m for ten minutes ago, --rev N, or --from SNAPSHOT",
+            )
+        if self.at is not None and self.revision is not None:
+            raise BadRequest(
+                "a time and a revision are mutually exclusive", hint="omit --at or --rev"
+            )
+        if self.at is not None and self.snapshot is not None:
+            raise BadRequest(
+                "a time and a snapshot are mutually exclusive",
+                hint="omit --from; after a compaction, the error names the backup for that time",
+            )
+        return key
+
+
+def key_params(key: str | bytes) -> dict[str, str]:
+    """The parameter of `RestoreKeys` for any key."""
+    content = as_bytes(key) if isinstance(key, str) else key
+    return {"key_base64": b64encode(content).decode()}
+
+
+class FindRevision(Params, frozen=True):
+    """Look up the cluster's revision at a time, as `conclave kv restore --at` does."""
+
+    at: str
+    """RFC 3339, or a duration such as `10m` for ten minutes ago."""
+
+
+class Compact(Params, frozen=True):
+    """Discard the history of all keys before a revision."""
+
+    revision: Revision | None = None
+    """Default: the latest revision."""
+    timeout_ms: Milliseconds | None = None
+    """Time out after this duration. Default: after 2 minutes without progress."""
+
+
+class Disarm(Params, frozen=True):
+    """Disarm the alarms, and return them."""
+
+    force: bool = False
+    """Also disarm CORRUPT, and NOSPACE while a database is full."""
