@@ -57,6 +57,7 @@ from conclave.cluster.management.members.commands import MemberCommands
 from conclave.cluster.management.members.controller import Controller
 from conclave.cluster.management.members.reconfiguration import Reconfiguration
 from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
@@ -81,6 +82,7 @@ from conclave.cluster.model.state import LIVE
 from conclave.cluster.operations import miscount
 from conclave.cluster.operations.access import Access as JobAccess
 from conclave.cluster.operations.members.change import Changes
+from conclave.cluster.operations.reconciliation import Reconciliation
 from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
@@ -120,7 +122,6 @@ from conclave.progress import Step, listening, throttled
 from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
-    from conclave.cluster.engine.external.tracker import Tracker
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
@@ -209,18 +210,18 @@ class Daemon:
         ServiceRelay(self._services, self.supervisor.faults, config.host)
         self._commands = Commands(self.supervisor, self._services, SystemRandom(), engine)
         ClusterCommands(self._commands, self, self._tracker)
-        ProcessCommands(self._commands, self)
+        processes = ProcessCommands(self._commands, self)
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
         self._diagnosis = DiagnosisCommands(self._commands, paths, self.status, self._access)
-        self._turns = Turns()
+        turns = Turns()
         self._requests = requests = Requests(self.supervisor, self._load_members)
         controller = Controller(self.supervisor, self._registry, paths, requests)
         self._member_commands = MemberCommands(
-            self._commands, self._registry, requests, controller, self._turns
+            self._commands, self._registry, requests, controller, turns
         )
-        replacement = Replacement(self._commands, self._registry, paths, self._turns)
+        replacement = Replacement(self._commands, self._registry, paths, turns)
         worker = Worker(
             self._forker.fork, paths.supervisor_log, self._job_access, caller_interrupts
         )
@@ -233,13 +234,10 @@ class Daemon:
         )
         KeyCommands(self._commands, worker, self._revisions)
         self._backups = BackupSchedule(self.supervisor, paths.data, worker, engine.await_login)
-        if self._tracker is not None:
-            self._permit_maintenance(self._tracker)
+        self._register_maintenance(processes)
         self._seeding = Seeding(config, replacement, worker)
-        reconfiguration = Reconfiguration(
-            self._commands, self._registry, paths, requests, self._turns
-        )
-        self._turns.reconcilers += [replacement, controller, reconfiguration]
+        reconfiguration = Reconfiguration(self._commands, self._registry, paths, requests, turns)
+        self._reconciliation = Reconciliation(turns, [replacement, controller, reconfiguration])
         self._certificates: ConnectionCheck | None = None
         if credentials is not None and not config.target:
             from conclave.cluster.settings import connection_check  # loads cryptography
@@ -256,14 +254,20 @@ class Daemon:
         self.failure = ""
         """Why the cluster ends, if no command stopped it."""
 
-    def _permit_maintenance(self, tracker: Tracker) -> None:
-        """Use the stricter commands of a connected cluster."""
+    def _register_maintenance(self, processes: ProcessCommands) -> None:
+        """`restart`, `defrag` and `transfer` have stricter handlers on a connected cluster."""
+        commands, engine, tracker = self._commands, self._engine, self._tracker
+        transfers = Transfers(commands, self._requests.move_leader, self._diagnosis.note_transfer)
+        if tracker is None:
+            defrag = self._member_commands.defrag
+            commands.register(restart=processes.restart, defrag=defrag, transfer=transfers.transfer)
+            return
         from conclave.cluster.engine.external.engine import ConnectedEngine  # few clusters need it
         from conclave.cluster.management.members.maintenance import ConnectedMaintenance
 
-        assert isinstance(self._engine, ConnectedEngine)
+        assert isinstance(engine, ConnectedEngine)
         ConnectedMaintenance(
-            self._commands, self._engine, tracker, self._requests, self._forker.fork
+            commands, engine, tracker, self._requests, transfers, self._forker.fork
         )
 
     # Start and stop.
@@ -335,7 +339,7 @@ class Daemon:
             progress.close()
             return
         await self._start(progress, launched_at)
-        await self._turns.keep_trying()
+        await self._reconciliation.keep_trying()
 
     async def _start(self, progress: ProgressPipe, launched_at: float) -> None:
         startup = Startup(
@@ -360,13 +364,13 @@ class Daemon:
             self._trial.abandon()
             progress.fail(error)
             self.events.append("cluster.start_failed", reason=error.message)
-            await self._turns.attempt()
+            await self._reconciliation.attempt()
             return
         finally:
             progress.close()
             self.supervisor.health.record(not self.supervisor.closing)
         await self._member_commands.compare()
-        await self._turns.attempt()
+        await self._reconciliation.attempt()
         await self._services.resume_all()
 
     async def _seed(self) -> None:
@@ -533,7 +537,9 @@ class Daemon:
             services,
             self._registry.reach_document(),
         )
-        document["operation"] = next((each.name for each in self._turns.unfinished()), None)
+        document["operation"] = next(
+            (each.name for each in self._reconciliation.unfinished()), None
+        )
         if backups := self._backups.document():
             document["backups"] = backups
         document["groups"] = self._services.group_documents()
@@ -678,22 +684,13 @@ class Daemon:
         request = (await asyncio.to_thread(self._load_members)).confirms_leader
         return await asyncio.to_thread(request, node.direct_endpoint, timeout_ms / 1e3)
 
-    async def move_leader(self, leader: Node, to: Node, timeout_ms: int) -> None:
-        """Ask the leader to transfer leadership.
-
-        Raises:
-            ClusterError: it refused or did not answer.
-        """
-        request = (await self._requests.client()).move_leader
-        await asyncio.to_thread(request, leader.direct_endpoint, to.member_id, timeout_ms / 1e3)
-
     # Parts.
 
     def _concerns(self) -> Concerns:
         check, now_s = self._certificates, time.time()
         expiring = check.expiries.expiring(self._config, now_s) if check else []
         return Concerns(
-            unfinished=[each.text for each in self._turns.unfinished()],
+            unfinished=[each.text for each in self._reconciliation.unfinished()],
             access=check.reasons(now_s) if check else [],
             backups=self._backups.document(),
             certificates=[Certificate(*each) for each in expiring],

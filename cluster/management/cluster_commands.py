@@ -1,4 +1,4 @@
-"""Commands for the whole cluster: ping, status, health, leader, resolve, transfer, wait, down."""
+"""Commands for the whole cluster: ping, status, health, leader, resolve, wait, down."""
 
 from __future__ import annotations
 
@@ -15,12 +15,11 @@ from conclave.cluster.management.condition import (
     parse,
     without_contact,
 )
-from conclave.cluster.management.params import Down, Health, Resolve, Transfer, Wait
+from conclave.cluster.management.params import Down, Health, Resolve, Wait
 from conclave.cluster.model.document import HealthDocument, StatusDocument
-from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, Degraded, WaitTimeout
 from conclave.cluster.model.params import Params
-from conclave.cluster.model.selector import Candidate, resolve
-from conclave.cluster.model.state import State
+from conclave.cluster.model.selector import resolve
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.health import of_members
 from conclave.cluster.supervisor.health_warnings import strictly
@@ -47,13 +46,6 @@ class DaemonPort(Protocol):
     async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
         """Whether a majority confirms the leader that a node knows."""
 
-    async def move_leader(self, leader: Node, to: Node, timeout_ms: int) -> None:
-        """Ask the leader to transfer leadership.
-
-        Raises:
-            ClusterError: it refused or did not answer.
-        """
-
     async def shut_down(self, *, wipe: bool, timeout_ms: int) -> None:
         """Stop all nodes. The supervisor ends after the answer was sent."""
 
@@ -75,7 +67,6 @@ class ClusterCommands:
             health=self._health,
             leader=self._leader,
             resolve=self._resolve,
-            transfer=self._transfer,
             wait=self._wait,
             down=self._down,
         )
@@ -141,29 +132,6 @@ class ClusterCommands:
         names = resolve(params.selector, self._commands.candidates(), self._commands.random)
         return {"selector": params.selector, "resolved": names}
 
-    async def _transfer(self, params: Transfer) -> Result:
-        leadership = self._supervisor.readiness.leadership
-        if leadership.leader is None:
-            raise Degraded("there is no leader right now", hint="conclave wait leader")
-        leader = self._supervisor.nodes.get(leadership.leader)
-        if leader is None:
-            raise Conflict(
-                f"member {leadership.leader} is the leader, and conclave does not manage it",
-                hint="etcdctl --endpoints ITS_ADDRESS move-leader ID",
-            )
-        to = self._next_leader(leader, params.to)
-        began_ms = self._supervisor.events.now_ms()
-        if to is not leader:
-            self._commands.check_permitted("transfer", [leader.name])
-            await self._daemon.move_leader(leader, to, params.timeout_ms)
-            await self._supervisor.until(
-                lambda: leadership.leader == to.name,
-                params.timeout_ms,
-                f"waiting for {to.name} to be elected",
-            )
-        ms = round(self._supervisor.events.now_ms() - began_ms, 3)
-        return {"from": leader.name, "to": to.name, "term": leadership.term, "ms": ms}
-
     async def _wait(self, params: Wait) -> Result:
         began_ms = self._supervisor.events.now_ms()
         nodes = self._supervisor.nodes
@@ -176,31 +144,6 @@ class ClusterCommands:
         names = [node.name for node in self._supervisor.nodes if node.live and node.starts]
         await self._daemon.shut_down(wipe=params.wipe, timeout_ms=params.timeout_ms)
         return {"stopped": names, "wiped": params.wipe}
-
-    def _next_leader(self, leader: Node, selector: str | None) -> Node:
-        """The requested follower, by default the one that has caught up most."""
-        if selector is None:
-            rows = sorted(self._commands.candidates(), key=lambda row: row.lag)
-            selector = next((row.name for row in rows if _can_lead(row)), None)
-            if selector is None:
-                raise Degraded("no running follower can become leader", hint="conclave status")
-        names = resolve(selector, self._commands.candidates(), self._commands.random)
-        if len(names) != 1:
-            raise BadRequest(
-                f"{selector!r} matches {len(names)} nodes, but only one can be the leader"
-            )
-        node = self._supervisor.nodes[names[0]]
-        if node.learner:
-            raise BadRequest(
-                f"{node.name} is a learner and cannot become the leader",
-                hint=f"conclave promote {node.name}",
-            )
-        if node.state is not State.RUNNING and node is not leader:
-            verb = "resume" if node.state is State.PAUSED else "start"
-            raise Degraded(
-                f"{node.name} is {node.state.value}", hint=f"conclave {verb} {node.name}"
-            )
-        return node
 
     async def _until(self, params: Wait) -> None:
         condition = parse(params.condition)
@@ -269,7 +212,3 @@ class ClusterCommands:
                 error.message, error.hint = "; ".join([error.message, *reasons]), "conclave health"
                 error.hint += "" if limit_ms is None else f" --heartbeat-max {limit_ms:g}ms"
             raise
-
-
-def _can_lead(row: Candidate) -> bool:
-    return row.state is State.RUNNING and not row.leads and not row.learner

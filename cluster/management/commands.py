@@ -4,7 +4,7 @@ A *selector* names nodes or services (programs of the user): `n2`, `leader`, `do
 resolved once, when the command acts, and the answer names what they matched. A *wave* is a group of
 processes on which a command acts at the same time. A *subject* is a node, a service, or a part of a
 service (`cluster.management.parts`). A command *hits* a node if it keeps the node
-from serving clients, as `kill` does. Hits are checked on a *target*, an etcd that others run.
+from serving clients, as `kill` does. Hits are checked on a *target*, an external etcd.
 
 Unknown commands and parameters are refused, so that a misspelt option is noticed. If the client
 disconnects, what the command has started continues. A command that acts on one node at a time
@@ -92,11 +92,11 @@ class Commands:
         """Add handlers by the names of their commands, with `_` for a dot."""
         for name, handler in handlers.items():
             name = name.replace("_", ".")
-            assert name in METHODS
+            assert name in METHODS.keys() - self._handlers.keys()  # none is replaced
             self._handlers[name] = handler
 
     def handler(self, method: str) -> Handler:
-        """The present handler of a command."""
+        """The handler of a command, for a call with checked parameters."""
         return self._handlers[method]
 
     async def call(self, method: str, params: Mapping[str, Any]) -> Result:
@@ -230,8 +230,8 @@ class Commands:
         return answer
 
     def _note_silence(self, node: Node) -> None:
-        """Record since when a member that others run has not answered. The shell command that hit
-        it began before that moment, and returned after it."""
+        """Record since when an external member has not responded. The shell command that hit it
+        began before that moment, and returned after it."""
         page = node.page.status()
         if page is not None and node.state not in (State.STARTING, State.RUNNING):
             silent_ms = (time.monotonic_ns() - page.updated_at_ns) / 1e6
@@ -368,7 +368,7 @@ def check_node_options(params: OnNodes, services: Sequence[str]) -> None:
 def check_led(node: Node) -> None:
     """Check that a member that was selected as `leader` still led when it was hit.
 
-    The shell commands for a member that others run take time, in which the leader may change. The
+    The shell commands for an external member take time, in which the leader may change. The
     member's last status page shows its role.
 
     Raises:

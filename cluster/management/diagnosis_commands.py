@@ -14,7 +14,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.params import Diagnose, Transfer
+from conclave.cluster.management.params import Diagnose
 from conclave.cluster.model.diagnosis import Cause
 from conclave.cluster.model.document import HealthDocument, Reign, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
@@ -46,8 +46,7 @@ class DiagnosisCommands:
         self._access = access
         self._running = 0
         self._is_recording = False
-        self._usual_transfer = commands.handler("transfer")
-        commands.register(diagnose=self._diagnose, transfer=self._transfer)
+        commands.register(diagnose=self._diagnose)
 
     @cached_property
     def _recorder(self) -> Recorder:
@@ -90,13 +89,10 @@ class DiagnosisCommands:
             self._recorder.flush()
         return with_causes(reigns, self._paths)
 
-    async def _transfer(self, params: Transfer) -> Result:
-        """The events of a real etcd do not show that an election was a transfer."""
-        done = await self._usual_transfer(params)
-        if done["from"] != done["to"]:
-            with _only_logged():
-                self._recorder.timeline.take_transfer(time.time())
-        return done
+    def note_transfer(self) -> None:
+        """Record that the latest election was a transfer, and so needs no cause."""
+        with _only_logged():
+            self._recorder.timeline.take_transfer(time.time())
 
     async def _diagnose(self, params: Diagnose) -> Result:
         if params.for_ms is not None and params.since_ms is not None:

@@ -78,7 +78,6 @@ class ProcessCommands:
         commands.register(
             start=self._start,
             stop=self._stop,
-            restart=self._restart,
             kill=self._kill,
             pause=self._pause,
             resume=self._resume,
@@ -120,7 +119,9 @@ class ProcessCommands:
         patience_s = params.timeout_ms / 1e3 / (len(self._services.names) + 1)
         return await self._commands.on_each(params, act, self._stop_waves, patience_s, harmful=True)
 
-    async def _restart(self, params: RestartNodes) -> Result:
+    async def restart(self, params: RestartNodes) -> Result:
+        """The handler for the nodes that the supervisor starts, and for services."""
+
         async def act(process: Subject) -> bool:
             if isinstance(process, Part):
                 await self._start_service_of(process)

@@ -1,43 +1,21 @@
 """Runs the operations of a supervisor one at a time, in the order of their arrival.
 
 An operation whose client disconnects while it waits never runs. Once its turn has come, it goes on
-without the client. One that fails after it has recorded its intent is *unfinished*. It is tried
-again between the other operations, because they may remove its obstacle.
+without the client.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext, suppress
-from itertools import chain, repeat
-from typing import Final, NamedTuple, Protocol, TypeVar
+from contextlib import nullcontext
+from typing import TypeVar
 
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.model.document import Operation
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.progress import Step, also_listening, current_listener
 
-PAUSES_S: Final = (1.0, 1.0, 2.0, 4.0)
-"""Before each attempt at an unfinished operation. The last value repeats."""
 T = TypeVar("T")
-
-
-class Unfinished(NamedTuple):
-    """An operation that has begun and not ended."""
-
-    name: Operation
-    text: str
-    """A sentence for `health`, with the obstacle and the next command if there is one."""
-
-
-class Reconciler(Protocol):
-    """Brings the cluster to the state that the intents of one kind describe."""
-
-    def unfinished(self) -> list[Unfinished]: ...
-
-    async def attempt(self) -> None:
-        """Take the steps that are possible now. Called with the turn."""
 
 
 class Turns:
@@ -49,28 +27,11 @@ class Turns:
         self._has_ended = asyncio.Event()
         self._waiting: list[Callable[[Step], object]] = []
         """The listeners of the operations that wait."""
-        self.reconcilers: list[Reconciler] = []
 
-    def unfinished(self) -> list[Unfinished]:
-        """The operations that `status` and `health` show."""
-        return [each for reconciler in self.reconcilers for each in reconciler.unfinished()]
-
-    async def attempt(self) -> None:
-        """Try each unfinished operation once."""
-        for reconciler in self.reconcilers:
-            if found := reconciler.unfinished():
-                with suppress(ClusterError, OSError):
-                    await self.run(found[0].name, reconciler.attempt)
-
-    async def keep_trying(self) -> None:
-        """Repeat `attempt` whenever an operation is left unfinished. Runs until it is cancelled."""
-        while True:
-            pauses = chain(PAUSES_S, repeat(PAUSES_S[-1]))
-            while self.unfinished():
-                await asyncio.sleep(next(pauses))
-                await self.attempt()
-            self._has_ended.clear()
-            await self._has_ended.wait()
+    async def next_end(self) -> None:
+        """Wait until an operation ends."""
+        self._has_ended.clear()
+        await self._has_ended.wait()
 
     async def run(
         self, name: str, work: Callable[[], Awaitable[T]], deadline: Deadline | None = None

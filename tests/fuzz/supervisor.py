@@ -26,6 +26,7 @@ from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
+from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.model.document import HealthDocument, HistoryDocument, StatusDocument
@@ -311,7 +312,9 @@ class DaemonPort:
         )
         self._verbs = Commands(supervisor, services, Random(1))
         ClusterCommands(self._verbs, self)
-        ProcessCommands(self._verbs, self)
+        processes = ProcessCommands(self._verbs, self)
+        transfers = Transfers(self._verbs, self.move_leader, lambda: None)
+        self._verbs.register(restart=processes.restart, transfer=transfers.transfer)
         FaultCommands(self._verbs)
         ServiceCommands(self._verbs)
 

@@ -22,11 +22,12 @@ from conclave.cluster.model.document import Operation
 from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
 from conclave.cluster.model.recovery import Replaced, command_for
 from conclave.cluster.model.state import State
+from conclave.cluster.operations.reconciliation import Unfinished
 from conclave.cluster.operations.stores import intent, scratch
 from conclave.cluster.operations.stores.intent import Intent
 from conclave.cluster.operations.stores.next_step import Actual, Step, next_step
 from conclave.cluster.operations.stores.rescue import rescue
-from conclave.cluster.operations.turns import Turns, Unfinished
+from conclave.cluster.operations.turns import Turns
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.health import obstacles
 from conclave.progress import report

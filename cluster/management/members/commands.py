@@ -64,9 +64,12 @@ class MemberCommands:
             promote=partial(self._in_turn, "promote", self._promote),
             remove=partial(self._in_turn, "remove", partial(self._on_each, self._remove)),
             replace=partial(self._in_turn, "replace", self._replace_all),
-            defrag=partial(self._in_turn, "defrag", self._defrag),
             authenticate=self._authenticate,
         )
+
+    async def defrag(self, params: api.Defrag) -> Result:
+        """The handler for all clusters except connected ones."""
+        return await self._in_turn("defrag", self._defrag, params)
 
     async def compare(self) -> None:
         """Stop nodes whose member was removed while no supervisor ran, and count added members."""

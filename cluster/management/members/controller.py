@@ -36,7 +36,7 @@ from conclave.cluster.operations.members.next_step import (
     has_begun,
     next_step,
 )
-from conclave.cluster.operations.turns import Unfinished
+from conclave.cluster.operations.reconciliation import Unfinished
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.catching_up import reporting

@@ -30,6 +30,7 @@ from conclave.cluster.management import params as api
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.members.gain import Gain
 from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.rolling import Rolling
 from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe, WaitTimeout
 from conclave.cluster.model.params import Params
@@ -66,7 +67,7 @@ class Bystanders:
 
 
 class ConnectedMaintenance:
-    """Replaces the usual handlers of these commands."""
+    """Registers these commands."""
 
     def __init__(
         self,
@@ -74,6 +75,7 @@ class ConnectedMaintenance:
         engine: ConnectedEngine,
         tracker: Tracker,
         requests: Requests,
+        transfers: Transfers,
         fork: Fork,
     ) -> None:
         self._commands = commands
@@ -83,7 +85,7 @@ class ConnectedMaintenance:
         self._requests = requests
         self._fork = fork
         self._turns = Turns()
-        self._usual_transfer = commands.handler("transfer")
+        self._transfers = transfers
         commands.register(
             restart=partial(self._in_turn, "restart", self._restart),
             defrag=partial(self._in_turn, "defrag", self._defrag),
@@ -130,7 +132,7 @@ class ConnectedMaintenance:
             text = supervisor.with_obstacles("only a healthy voter can become the leader")
             raise Unsafe(text, hint="conclave health")
         to = ",".join(chosen) if params.to else able[0]
-        return await self._usual_transfer(msgspec.structs.replace(params, to=to))
+        return await self._transfers.transfer(msgspec.structs.replace(params, to=to))
 
     async def _defrag(self, params: api.Defrag) -> Result:
         rolling = self._rolling(params, "defragmented")

@@ -38,7 +38,8 @@ from conclave.cluster.model.hints import FREE_SPACE, NOSPACE, for_cluster
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.members.settings_change import SettingsChange
-from conclave.cluster.operations.turns import Turns, Unfinished
+from conclave.cluster.operations.reconciliation import Unfinished
+from conclave.cluster.operations.turns import Turns
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, check_new_backup_directory
 from conclave.cluster.settings.live_change import differences, needs_restart, refusal
 from conclave.cluster.supervisor.table import Node

@@ -53,6 +53,15 @@ class Requests:
         members = await asyncio.to_thread(self._load_members)
         return members.as_user(self.login) if self.login else members
 
+    async def move_leader(self, leader: Node, to: Node, timeout_ms: int) -> None:
+        """Ask the leader to transfer leadership.
+
+        Raises:
+            ClusterError: it refused or did not answer.
+        """
+        request = (await self.client()).move_leader
+        await asyncio.to_thread(request, leader.direct_endpoint, to.member_id, timeout_ms / 1e3)
+
     async def database_bytes(self, node: Node) -> tuple[int, int]:
         """Ask one node for the size of its database, and its size after a defragmentation.
 

@@ -1,0 +1,83 @@
+"""Moves the leadership to another member: for `transfer`, and before a rolling restart."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.params import Transfer
+from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
+from conclave.cluster.model.selector import Candidate, resolve
+from conclave.cluster.model.state import State
+from conclave.cluster.supervisor.table import Node
+
+MoveLeader = Callable[[Node, Node, int], Awaitable[None]]
+"""Asks a leader to transfer leadership to a node, within some milliseconds."""
+
+
+class Transfers:
+    """The transfers of one cluster."""
+
+    def __init__(
+        self, commands: Commands, move_leader: MoveLeader, on_transfer: Callable[[], None]
+    ) -> None:
+        """`on_transfer` is called after each. The events of a real etcd do not show that an
+        election was a transfer."""
+        self._commands = commands
+        self._supervisor = commands.supervisor
+        self._move_leader = move_leader
+        self._on_transfer = on_transfer
+
+    async def transfer(self, params: Transfer) -> Result:
+        """Return when the new leader leads."""
+        leadership = self._supervisor.readiness.leadership
+        if leadership.leader is None:
+            raise Degraded("there is no leader right now", hint="conclave wait leader")
+        leader = self._supervisor.nodes.get(leadership.leader)
+        if leader is None:
+            raise Conflict(
+                f"member {leadership.leader} is the leader, and conclave does not manage it",
+                hint="etcdctl --endpoints ITS_ADDRESS move-leader ID",
+            )
+        to = self._next_leader(leader, params.to)
+        began_ms = self._supervisor.events.now_ms()
+        if to is not leader:
+            self._commands.check_permitted("transfer", [leader.name])
+            await self._move_leader(leader, to, params.timeout_ms)
+            await self._supervisor.until(
+                lambda: leadership.leader == to.name,
+                params.timeout_ms,
+                f"waiting for {to.name} to be elected",
+            )
+            self._on_transfer()
+        ms = round(self._supervisor.events.now_ms() - began_ms, 3)
+        return {"from": leader.name, "to": to.name, "term": leadership.term, "ms": ms}
+
+    def _next_leader(self, leader: Node, selector: str | None) -> Node:
+        """The requested follower, by default the one that has caught up most."""
+        if selector is None:
+            rows = sorted(self._commands.candidates(), key=lambda row: row.lag)
+            selector = next((row.name for row in rows if _can_lead(row)), None)
+            if selector is None:
+                raise Degraded("no running follower can become leader", hint="conclave status")
+        names = resolve(selector, self._commands.candidates(), self._commands.random)
+        if len(names) != 1:
+            raise BadRequest(
+                f"{selector!r} matches {len(names)} nodes, but only one can be the leader"
+            )
+        node = self._supervisor.nodes[names[0]]
+        if node.learner:
+            raise BadRequest(
+                f"{node.name} is a learner and cannot become the leader",
+                hint=f"conclave promote {node.name}",
+            )
+        if node.state is not State.RUNNING and node is not leader:
+            verb = "resume" if node.state is State.PAUSED else "start"
+            raise Degraded(
+                f"{node.name} is {node.state.value}", hint=f"conclave {verb} {node.name}"
+            )
+        return node
+
+
+def _can_lead(row: Candidate) -> bool:
+    return row.state is State.RUNNING and not row.leads and not row.learner
