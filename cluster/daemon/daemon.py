@@ -79,7 +79,7 @@ from conclave.cluster.model.errors import (
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.state import LIVE
-from conclave.cluster.operations import miscount
+from conclave.cluster.operations import old_forms
 from conclave.cluster.operations.access import Access as JobAccess
 from conclave.cluster.operations.members.change import Changes
 from conclave.cluster.operations.reconciliation import Reconciliation
@@ -789,6 +789,7 @@ def _run_locked(
     wipe, failure, trial = wanted.ephemeral, "", Trial(paths)
     try:
         roll_back(paths)
+        old_forms.convert_restore(paths)
         intent.resume(paths)
         changes = Changes(paths)
         with _reading_snapshot(progress):
@@ -866,7 +867,7 @@ def _resolve_config(
     if identity is not None:
         if wanted.nodes in changes.sizes(identity.names):
             wanted = wanted.resized(len(identity.names))
-        identity = miscount.repaired(paths, identity, changes)
+        identity = old_forms.repaired(paths, identity, changes)
     config = configuration.settle(wanted, stored)
     if config.port_base == ANY_PORTS:
         return replace(config, port_base=0), identity, ANY_PORTS

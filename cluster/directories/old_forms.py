@@ -1,7 +1,7 @@
 """Reads the old forms of a cluster's directory. The data of every release has to open.
 
     cluster.json      in format 1, or with a node that is counted twice
-    saved/.restore/   committed stores without an intent
+    saved/.restore/   committed stores without an intent; saved/.next/ before their commit
     kube/             without a kubeconfig for programs
     elsewhere.json    without the mount point of the directory
 

@@ -24,7 +24,7 @@ from conclave.cluster.directories.removal import is_half_wiped
 from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.errors import ClusterError, Interrupted
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
-from conclave.cluster.operations import jobs
+from conclave.cluster.operations import jobs, old_forms
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.backups.catalogue import name_backup_in
 from conclave.cluster.operations.params import RestoreSnapshot
@@ -54,6 +54,7 @@ def stopped_site(name: str) -> Site | None:
     if not intent.lacks_only_files(site.paths):
         return site
     with site.explaining(), closing(claim(site.paths.lock, data)):
+        old_forms.convert_restore(site.paths)
         intent.resume(site.paths)
     return Site(data)
 

@@ -23,6 +23,7 @@ from typing import Final
 import msgspec
 
 from conclave.atomic_file import sync_path
+from conclave.cluster.directories.old_forms import restore_without_intent
 from conclave.cluster.directories.space import check_room
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
@@ -85,7 +86,7 @@ def read(folder: Path) -> Intent | None:
 
 def pending(paths: ClusterPaths) -> Intent | None:
     """The intent that is committed and not finished; None = there is none."""
-    return read(_committed(paths))
+    return read(committed(paths))
 
 
 def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> Intent:
@@ -113,14 +114,13 @@ def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> I
     check_movable(paths, intent.new.names)
     _check_room(paths, folder, intent)
     sync_path(paths.data)  # `saved` may be new
-    aside.move(folder, _committed(paths))
+    aside.move(folder, committed(paths))
     return intent
 
 
 def resume(paths: ClusterPaths) -> None:
     """Take the remaining steps on files, before a new supervisor reads `cluster.json`. An intent
     with a result stays, until the nodes have started and its command can report that."""
-    _convert_earlier(paths)
     if (intent := pending(paths)) is not None:
         move_stores(paths, intent)
         for folder in filter(Path.is_dir, map(paths.folder, intent.new.names)):
@@ -133,12 +133,12 @@ def resume(paths: ClusterPaths) -> None:
 def lacks_only_files(paths: ClusterPaths) -> bool:
     """Whether a replacement is unfinished that `resume` completes without a start."""
     intent = pending(paths)
-    return _earlier(paths).exists() if intent is None else intent.result is None
+    return restore_without_intent(paths.saved).exists() if intent is None else intent.result is None
 
 
 def unmoved(paths: ClusterPaths, intent: Intent) -> list[str]:
     """The nodes whose new store is not in its place yet."""
-    new = _committed(paths)
+    new = committed(paths)
     return [
         name
         for name in intent.new.names
@@ -163,7 +163,7 @@ def move_stores(paths: ClusterPaths, intent: Intent) -> None:
     place = _place_of_old(paths, intent.result) if intent.result else None
     (paths.data / timeline_file.NAME).unlink(missing_ok=True)  # it describes the old history
     for name in unmoved(paths, intent):
-        new, folder = _committed(paths) / name, paths.folder(name)
+        new, folder = committed(paths) / name, paths.folder(name)
         if place and not aside.cluster_id_of(place):
             aside.create(place, intent.old.cluster_id)
         is_new = not folder.exists()
@@ -194,7 +194,7 @@ def record_ids(paths: ClusterPaths, intent: Intent) -> None:
 
 def finish(paths: ClusterPaths) -> None:
     """Forget an intent that is installed."""
-    discard(_committed(paths))
+    discard(committed(paths))
 
 
 def check_movable(paths: ClusterPaths, names: tuple[str, ...]) -> None:
@@ -242,25 +242,8 @@ def _clear(path: Path, place: Path | None) -> None:
         path.unlink(missing_ok=True)
 
 
-def _convert_earlier(paths: ClusterPaths) -> None:
-    """Up to version 0.8.0, the stores of a saved state or a first start were committed as
-    `saved/.restore`, without an intent. One beside them is newer."""
-    folder = _earlier(paths)
-    if not folder.exists() or (stored := configuration.load(paths.config)) is None:
-        return
-    if pending(paths):
-        discard(folder)
-        return
-    config, identity = stored
-    write(folder, Intent(old=identity, new=identity, seed_digest=config.seed_digest))
-    aside.move(folder, _committed(paths))
-
-
-def _earlier(paths: ClusterPaths) -> Path:
-    return paths.saved / ".restore"
-
-
-def _committed(paths: ClusterPaths) -> Path:
+def committed(paths: ClusterPaths) -> Path:
+    """The directory of the new stores after `commit`."""
     return paths.saved / ".operation"
 
 

@@ -12,6 +12,7 @@ import pytest
 from conclave.cluster.directories.removal import remove_data
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.recovery import Replaced
+from conclave.cluster.operations.old_forms import convert_restore
 from conclave.cluster.operations.stores import aside, intent
 from conclave.cluster.operations.stores.scratch import Scratch, sweep
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity, load, save
@@ -178,6 +179,7 @@ def test_interrupted_saved_state_without_an_intent_is_completed(tmp_path, moved)
         os.replace(committed / name, tmp_path / name)
 
     assert intent.lacks_only_files(paths)
+    convert_restore(paths)
     intent.resume(paths)
 
     assert (read(tmp_path), list(paths.saved.iterdir())) == (stores("new"), [])
