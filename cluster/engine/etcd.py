@@ -24,7 +24,7 @@ import msgspec
 from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
-from conclave.cluster.engine.observer import Observed, Observer, Tls
+from conclave.cluster.engine.observer import Observed, Observer
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.stores.etcd_log import join_refusal, start_refusal
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
@@ -32,6 +32,7 @@ from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
+from conclave.cluster.observe.tls import Tls
 from conclave.cluster.process.child import REPORT_BYTES_MAX, readable, wait_exit
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, advertised_urls

@@ -4,16 +4,16 @@ conclave's nodes write a *status page* (figures in shared memory) and *reports* 
 "leader.elected"). The observer writes both for an etcd:
 
     request              when                                 gives
-    Maintenance.Status   20 times a second                    the page, and most reports
-    /debug/vars          instead, while that needs a user     the same, without alarms and revision
-    /health              then also once a second              the alarms
-    Cluster.MemberList   at the leader, after new entries     the report "members"
-    linearizable read    at a follower, 10 times a second     its contact with the leader
-    linearizable read    at the leader, 10 times a second     by difference, their round trip
-    /metrics             at the leader, 4 times a second,     its contact with external members,
+    the status           20 times a second                    the page, and most reports
+    the members          at the leader, after new entries     the report "members"
+    a linearizable read  at a follower, 10 times a second     its contact with the leader
+    a linearizable read  at the leader, 10 times a second     by difference, their round trip
+    the metrics          at the leader, 4 times a second,     its contact with external members,
                          while there are external members     which the supervisor did not start
-    /metrics             every 5 seconds                      disk syncs, other round trips, totals,
-                                                              a revision for /debug/vars
+    the metrics          every 5 seconds                      disk syncs, other round trips, totals,
+                                                              a revision if the status has none
+
+`cluster.observe` has the requests.
 
 It runs on the supervisor's event loop and never blocks it. There is no timeout for a paused member
 of this machine, because the end of its process ends the connection.
@@ -24,31 +24,28 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Container
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Container, Mapping
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
-from ssl import SSLContext
-from typing import Final, Protocol
+from math import inf
+from typing import Final, Protocol, TypeVar
 
 import msgspec
 
-from conclave.cluster.engine import figures
-from conclave.cluster.engine.totals import Lateness, totals_of
-from conclave.cluster.model.errors import USER_NAME_EMPTY
-from conclave.node.client.async_connection import AsyncConnection, Endpoint
-from conclave.node.client.connection import Address, ClientError, tls_context
-from conclave.node.client.http import http_context
+from conclave.cluster.engine.figures import Lateness, status_of, totals_of
+from conclave.cluster.observe.errors import NeedsUser, Refused
+from conclave.cluster.observe.login import Session
+from conclave.cluster.observe.metrics import Metrics
+from conclave.cluster.observe.observation import MemberList, Observation
+from conclave.cluster.observe.rates import added, middle_ns, percentile_ns
+from conclave.cluster.observe.reader import Reader
+from conclave.cluster.observe.tls import Tls
+from conclave.node.client.connection import Address
 from conclave.node.metrics.status_page import NodeStatus as Page
 from conclave.node.metrics.status_page import StatusPage
 from conclave.node.metrics.totals import Totals
-from conclave.node.proto import rpc
 from conclave.node.raft.ready import Role
-from conclave.transport.errors import ConnectionLost
-from conclave.transport.grpc import Status
-from conclave.transport.http1_client import Answer, fetch
 from conclave.transport.local_socket import is_listening
-from conclave.transport.tls import ClientFiles
-from conclave.transport.tls.stamp import file_stamp
 
 LOOK_S: Final = 0.05
 """Time between two requests, and so the delay until a new leader is noticed."""
@@ -64,15 +61,11 @@ REVISION_S: Final = 1.5
 takes it for the present one."""
 EXTERNAL_S: Final = 0.25
 STOPPING_S: Final = 0.25
+REFUSED_S: Final = 0.2
+"""The pause after a refusal that no login has resolved. Each attempt also reads the metrics."""
 ALARMS_S: Final = 1.0
-"""During an alarm, etcd logs each request for /health."""
-STATUS: Final = "/etcdserverpb.Maintenance/Status"
-MEMBER_LIST: Final = "/etcdserverpb.Cluster/MemberList"
-RANGE: Final = "/etcdserverpb.KV/Range"
-READ: Final = rpc.RangeRequest(key=b"health", count_only=True).SerializeToString()
-NOT_PERMITTED: Final = (Status.INVALID_ARGUMENT, Status.PERMISSION_DENIED)
-"""A read without a user or without rights. etcd checks that after the leader has confirmed it.
-Source: etcd server/etcdserver/v3_server.go (Range)."""
+"""The time between two readings of the alarms, while etcd refuses the status."""
+T = TypeVar("T")
 
 
 class ReportCallback(Protocol):
@@ -84,52 +77,17 @@ class ReportCallback(Protocol):
 class Outsider(Protocol):
     """Callbacks for a member that others run. They may restart it, or enable authentication."""
 
-    def token(self) -> str:
-        """The token for requests; "" = none."""
+    session: Session
+    """Has the token for its status."""
 
-    async def refused(self, token: str) -> None:
-        """Called when the member has refused a request with this token."""
-
-    def answered(self, status: rpc.StatusResponse) -> None:
-        """Called with each answer."""
+    def answered(self, seen: Observation) -> None:
+        """Called with each complete observation."""
 
     def started_at(self, process_start: float) -> None:
         """Called with the start time of the process, each time that its metrics are read."""
 
     def replaced(self) -> None:
         """Called when another process answers at the endpoint."""
-
-
-class Refused(ConnectionLost):
-    """The member has answered with an error."""
-
-
-class Tls:
-    """A context for gRPC, and one for HTTP/1: etcd expects the protocol of the handshake."""
-
-    def __init__(self, files: ClientFiles) -> None:
-        self._files = files
-        self._stamps = self._file_stamps()
-        self._contexts = tls_context(files), http_context(files)
-
-    @property
-    def grpc(self) -> SSLContext:
-        return self._current()[0]
-
-    @property
-    def http(self) -> SSLContext:
-        return self._current()[1]
-
-    def _current(self) -> tuple[SSLContext, SSLContext]:
-        """Follow renewed files, but keep the contexts while the files are unusable."""
-        if (stamps := self._file_stamps()) != self._stamps:
-            self._stamps = stamps
-            with suppress(ClientError):
-                self._contexts = tls_context(self._files), http_context(self._files)
-        return self._contexts
-
-    def _file_stamps(self) -> list[tuple[int, int, int]]:
-        return [*map(file_stamp, (self._files.cacert, self._files.cert, self._files.key))]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -164,7 +122,8 @@ class Observer:
         """`tell` takes the reports that etcd does not write."""
         self.pid = observed.pid
         self._observed = observed
-        self._address = Address.parse(observed.endpoint)
+        session = observed.outsider.session if observed.outsider else None
+        self._reader = Reader(observed.endpoint, tls, session, alarms_s=ALARMS_S)
         self._tls = tls
         self._tell = tell
         self._page = StatusPage(observed.page_path)
@@ -176,20 +135,17 @@ class Observer:
         """Whether it has known no leader since it led."""
         self._followed = asyncio.Event()
         """Set by each status that names another member as the leader."""
-        self._syncs: figures.Buckets = {}
-        self._trips: dict[str, dict[float, int]] = {}
+        self._metrics = Metrics(asked_s=-inf)
+        """The last reading."""
         self._sync_p99_ns = 0
         self._totals = Totals()
-        self._revision, self._revision_until_s = 0, 0.0
-        """That of the last metrics, and the time from which it is too old."""
         self._lateness = Lateness()
-        self._process_start: float | None = None
-        """When the process has started, by its own metrics."""
         self._connected = False
+        """Whether the present connection has had a status."""
         self._replaced = False
+        """Whether another process has responded at the endpoint."""
         self._refusal = ""
-        self._alarms: list[str] | None = None
-        self._alarms_due = 0.0
+        """The last one that was reported."""
         self._read_index = 0
         """The member has served a linearizable read since its commit index was this one."""
         self._listed: dict[int, bool] = {}
@@ -214,6 +170,7 @@ class Observer:
                     group.create_task(self._repeat(self._check_external_members, EXTERNAL_S))
                     group.create_task(self._repeat(self._time_leader_reads, CONTACT_S))
         finally:
+            self._reader.close()
             self._page.close()
 
     async def _repeat(self, ask: Callable[[], Awaitable[None]], pause_s: float) -> None:
@@ -221,7 +178,7 @@ class Observer:
             if self._observed.leaving():
                 await asyncio.sleep(STOPPING_S)
                 continue
-            with suppress(OSError, ConnectionLost):
+            with suppress(OSError):
                 await ask()
             await asyncio.sleep(pause_s)
 
@@ -233,79 +190,53 @@ class Observer:
                 with suppress(OSError):
                     await self._ask_for_metrics()
 
-    async def _connect(self, token: str = "") -> AsyncConnection:
-        address = replace(self._address, secure=self._tls is not None)
-        connection = AsyncConnection(
-            Endpoint(address, self._tls.grpc if self._tls else None, token)
-        )
+    async def _in_time(self, request: Awaitable[T]) -> T:
         async with asyncio.timeout(self._observed.silence_s):
-            await connection.connect()
-        return connection
-
-    async def _get(self, path: str) -> Answer:
-        address, tls = self._address, self._tls.http if self._tls else None
-        async with asyncio.timeout(self._observed.silence_s):
-            return await fetch(address.host, address.port, "GET", path, tls=tls)
+            return await request
 
     # The status.
 
     async def _ask_for_status(self) -> None:
-        """Repeat the request on one connection until it is lost."""
-        outsider = self._observed.outsider
+        """Repeat the request on one connection until it is lost, or the member refuses."""
+        reader, outsider = self._reader, self._observed.outsider
         if outsider is not None:
             await self._ask_for_metrics()  # they show whether it is still the same process
-        token = outsider.token() if outsider else ""
-        connection = await self._connect(token)
         try:
+            await self._in_time(reader.connect())
             while not (self._replaced or self._observed.leaving()):
-                began_ns = time.monotonic_ns()
-                async with asyncio.timeout(self._observed.silence_s):
-                    status = rpc.StatusResponse.FromString(await _ask(connection, STATUS))
-                self._time_status(began_ns)
+                # A target has a user, and its limits need the size of the database. For its own
+                # etcds, the supervisor has no password.
+                seen = await self._in_time(reader.status() if outsider else reader.observe())
+                self._time_status(seen)
                 self._connected = True
-                self._handle_status(status)
-                self._take_refusal("")
+                self._take_observation(seen)
+                self._take_refusal(seen.refusal if seen.alarms is None else "")
+                if seen.refusal:
+                    return  # only a new connection notices that authentication was disabled
                 if outsider is not None:
-                    outsider.answered(status)
-                elif status.leader != status.header.member_id:
-                    self._listed, self._listed_at = {}, 0
-                elif status.raftAppliedIndex != self._listed_at and not self._observed.leaving():
-                    self._take_members(await _ask(connection, MEMBER_LIST, also=NOT_PERMITTED))
-                    self._listed_at = status.raftAppliedIndex
+                    outsider.answered(seen)
+                else:
+                    await self._follow_members(seen)
                 await asyncio.sleep(LOOK_S)
         except Refused as refusal:
-            needs_user = outsider is None and str(refusal).endswith(USER_NAME_EMPTY)
-            is_known = needs_user and not self._observed.leaving() and await self._ask_for_pages()
-            self._take_refusal("" if is_known else str(refusal))
+            self._take_refusal(str(refusal))
             if outsider is not None:
-                await outsider.refused(token)
+                await outsider.session.renewed()
+                await asyncio.sleep(0 if reader.has_new_token else REFUSED_S)
         finally:
             self._connected = False
-            connection.drop()
+            reader.disconnect()
 
-    async def _ask_for_pages(self) -> bool:
-        """Take the status from pages that need no user, and return whether it is complete. With
-        users, etcd 3.7 refuses Maintenance.Status to the supervisor, which has no password."""
-        if time.monotonic() > self._alarms_due:
-            health = await self._get("/health?serializable=true")
-            self._alarms = figures.alarms_from_health(health.body)
-            self._alarms_due = time.monotonic() + ALARMS_S
-        learner = self._last is None or bool(self._last.is_learner)
-        if learner:  # a voter never becomes a learner
-            learner = bool(figures.gauge((await self._get("/metrics")).body, figures.LEARNER))
-        began_ns = time.monotonic_ns()
-        text = (await self._get("/debug/vars")).body
-        self._time_status(began_ns)
-        if (status := figures.status_from_variables(text, learner=learner)) is not None:
-            status.errors.extend(self._alarms or ())
-            # Members are read at different times, so a follower's lag would look like a rollback.
-            if status.leader == status.header.member_id and began_ns < self._revision_until_s * 1e9:
-                status.header.revision = self._revision
-            self._handle_status(status)
-        return status is not None and self._alarms is not None
+    async def _follow_members(self, seen: Observation) -> None:
+        if not seen.leads:
+            self._listed, self._listed_at = {}, 0
+        elif seen.applied != self._listed_at and not self._observed.leaving():
+            with suppress(NeedsUser):
+                self._take_members(await self._reader.members())
+            self._listed_at = seen.applied
 
-    def _time_status(self, began_ns: int) -> None:
-        self._lateness.add(time.monotonic_ns() - began_ns)
+    def _time_status(self, seen: Observation) -> None:
+        self._lateness.add(round(seen.duration_s * 1e9))
         self._page.publish_totals(self._lateness.added_to(self._totals, self._started_at_ns))
 
     def _take_refusal(self, refusal: str) -> None:
@@ -313,26 +244,27 @@ class Observer:
             self._refusal = refusal
             self._tell("status.refusal", reason=refusal)
 
-    def _take_members(self, answer: bytes) -> None:
+    def _take_members(self, found: MemberList) -> None:
         """Report the members if they have changed, because etcdctl can add some."""
-        members = rpc.MemberListResponse.FromString(answer).members
-        listed = {member.ID: member.isLearner for member in members}
+        listed = {member.id: member.is_learner for member in found.members}
         if listed and listed != self._listed:
             self._listed = listed
             self._tell("members", learners=list(listed.items()))
 
-    def _handle_status(self, answer: rpc.StatusResponse) -> None:
-        observed, before = self._observed, self._last
-        page = figures.page_of(
-            answer,
+    def _take_observation(self, seen: Observation) -> None:
+        observed, before, now_ns = self._observed, self._last, time.monotonic_ns()
+        # Members are read at different times, so a follower's lag would look like a rollback.
+        if seen.refusal and seen.leads and seen.asked_s < self._metrics.asked_s + REVISION_S:
+            seen = replace(seen, revision=self._metrics.revision)
+        status = status_of(
+            seen, at_ns=now_ns, read_index=self._read_index, sync_p99_ns=self._sync_p99_ns
+        )
+        page = Page(
+            **msgspec.structs.asdict(status),
             pid=observed.pid,
             incarnation=observed.incarnation,
             started_at_ns=self._started_at_ns,
-            now_ns=time.monotonic_ns(),
         )
-        # After a snapshot from the leader, etcd reports its old applied index until the next entry.
-        applied = max(page.applied, min(self._read_index, page.commit))
-        page = msgspec.structs.replace(page, sync_p99_ns=self._sync_p99_ns, applied=applied)
         if page.role != Role.LEADER:
             # A member of conclave reports the term in which it campaigns, and may win that term.
             if page.leader or before is None:
@@ -379,33 +311,27 @@ class Observer:
     # The contact with the leader.
 
     async def _check_contact(self) -> None:
-        """Repeat a linearizable read on one connection, while the member is a follower.
-
-        The status of a member that is cut off in one direction still names the leader. A read needs
-        both directions.
-        """
+        """Repeat a linearizable read on one connection, while the member is a follower."""
         self._followed.clear()
         await self._followed.wait()
-        connection = await self._connect()
-        try:
+        with closing(Reader(self._observed.endpoint, self._tls)) as reader:
+            await self._in_time(reader.connect())
             while (page := self._last) and _is_follower(page) and not self._observed.leaving():
                 began_ns = time.monotonic_ns()
                 if page.leader in self._observed.leader_reads_ns:
                     self._page.link(page.leader).log_request(began_ns)
                 # A stopping etcd waits for open requests, so none may stay open for long.
                 async with asyncio.timeout(READ_S_MAX):
-                    if page.is_learner:  # it refuses reads, but its /health makes one
-                        confirmed = (await self._get("/health?exclude=NOSPACE")).status == 200
+                    if page.is_learner:
+                        confirmed = bool(await reader.learner_reads())
                     else:
-                        await _ask(connection, RANGE, READ, also=NOT_PERMITTED)
+                        await reader.read_key()
                         confirmed = True
                 if confirmed:
                     now_ns, self._read_index = time.monotonic_ns(), page.commit
                     self._page.link(page.leader).record_exchange(now_ns, now_ns - began_ns)
                     self._record_round_trip(page, now_ns, now_ns - began_ns)
                 await asyncio.sleep(CONTACT_S)
-        finally:
-            connection.drop()
 
     def _record_round_trip(self, before: Page, now_ns: int, read_ns: int) -> None:
         """A follower's read takes a round trip to the leader, plus what a read at the leader takes:
@@ -421,25 +347,23 @@ class Observer:
         """Repeat a linearizable read on one connection, while the member leads."""
         if self._last is None or self._last.role != Role.LEADER:
             return
-        connection = await self._connect()
-        try:
+        with closing(Reader(self._observed.endpoint, self._tls)) as reader:
+            await self._in_time(reader.connect())
             while (page := self._last).role == Role.LEADER and not self._observed.leaving():
                 began_ns = time.monotonic_ns()
                 async with asyncio.timeout(READ_S_MAX):
-                    await _ask(connection, RANGE, READ, also=NOT_PERMITTED)
+                    await reader.read_key()
                 self._observed.leader_reads_ns[page.member_id] = time.monotonic_ns() - began_ns
                 await asyncio.sleep(CONTACT_S)
-        finally:
-            connection.drop()
 
     async def _check_external_members(self) -> None:
         """Record contact with each external member whose byte count at the leader keeps growing.
 
         A member that does not hear the leader sends only an occasional request for votes.
         """
-        looks: deque[dict[int, float]] = deque(maxlen=3)
+        looks: deque[Mapping[int, float]] = deque(maxlen=3)
         while external := [each for each in self._listed if each not in self._observed.nodes]:
-            looks.append(figures.received_bytes((await self._get("/metrics")).body))
+            looks.append((await self._reader.metrics()).received_bytes)
             for member in external:
                 if len({look.get(member) for look in looks}) == looks.maxlen:
                     self._page.link(member).record_heard(time.monotonic_ns())
@@ -448,63 +372,38 @@ class Observer:
     # The metrics.
 
     async def _ask_for_metrics(self) -> None:
-        text = (await self._get("/metrics")).body
-        self._take_start(figures.gauge(text, figures.STARTED))
-        self._revision = int(figures.gauge(text, figures.REVISION) or 0)
-        self._revision_until_s = time.monotonic() + REVISION_S
-        self._totals = totals_of(text, time.monotonic_ns())
-        with suppress(ValueError):  # another release may have another format
-            self._take_syncs(figures.buckets(text, figures.SYNCS).get("", {}))
-            self._take_round_trips(figures.buckets(text, figures.ROUND_TRIPS))
+        now = await self._in_time(self._reader.metrics())
+        if not now.member_id:  # such as an error page
+            return
+        before, self._metrics = self._metrics, now
+        self._take_start(before.started_at, now.started_at)
+        self._totals = totals_of(now, time.monotonic_ns())
+        # Without new syncs, the old value stays.
+        self._sync_p99_ns = percentile_ns(added(before.syncs, now.syncs), 0.99) or self._sync_p99_ns
+        self._take_round_trips(before, now)
 
-    def _take_start(self, start: float | None) -> None:
+    def _take_start(self, before: float | None, start: float | None) -> None:
         """Detect a new process by a new start time. While the connection lasts, a new start time
         only shows that the machine's clock was set."""
-        outsider, before = self._observed.outsider, self._process_start
+        outsider = self._observed.outsider
         if outsider is None or start is None or self._replaced:
             return
-        self._process_start = start
         outsider.started_at(start)
         if before not in (None, start) and not self._connected:
             self._replaced = True
             outsider.replaced()
 
-    def _take_syncs(self, now: dict[float, int]) -> None:
-        """Update the disk sync times. Without new syncs, the old values stay."""
-        counted = figures.since(self._syncs, now)
-        if counted:
-            self._syncs = now
-            self._sync_p99_ns = figures.percentile_ns(counted, 0.99)
-
-    def _take_round_trips(self, now: dict[str, dict[float, int]]) -> None:
+    def _take_round_trips(self, before: Metrics, now: Metrics) -> None:
         """Record etcd's own probes for the links to members that the supervisor has not started."""
-        for peer, counts in now.items():
-            if int(peer, 16) in self._observed.nodes:
+        for peer, trips in now.round_trips.items():
+            if peer in self._observed.nodes:
                 continue
-            link = self._page.link(int(peer, 16))
-            for bound, count in figures.since(self._trips.get(peer, {}), counts).items():
-                round_trip_ns = figures.middle_ns(bound, counts)
+            link, new = self._page.link(peer), added(before.round_trips.get(peer), trips)
+            for bound, count in new.buckets.items():
+                round_trip_ns = middle_ns(new, bound)
                 for _ in range(count):
                     link.record_probe(time.monotonic_ns(), round_trip_ns, ETCD_PROBES_PERIOD_NS)
-        self._trips = now
 
 
 def _is_follower(page: Page) -> bool:
     return page.leader != 0 and page.role != Role.LEADER
-
-
-async def _ask(
-    connection: AsyncConnection, path: str, request: bytes = b"", also: Container[int] = ()
-) -> bytes:
-    """The response to a call. It is empty if the call fails with a status in `also`.
-
-    Raises:
-        Refused: it fails with another status.
-        ConnectionLost: the connection ended first.
-    """
-    result = await connection.request(path, request)
-    if result.status is None:
-        raise ConnectionLost
-    if result.message is None and result.status not in also:
-        raise Refused(result.error)
-    return result.message or b""

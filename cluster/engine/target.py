@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from types import MappingProxyType
 from typing import Final
@@ -28,16 +28,18 @@ from conclave.cluster.client.permission import Permission
 from conclave.cluster.engine.effect import Effect
 from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
 from conclave.cluster.engine.external.engine import ExternalEngine
-from conclave.cluster.engine.figures import alarms_of
 from conclave.cluster.engine.guard import check_hit
 from conclave.cluster.engine.member_network import MemberNetworks, isolated
-from conclave.cluster.engine.observer import Observed, Observer, Tls
+from conclave.cluster.engine.observer import Observed, Observer
 from conclave.cluster.engine.own import Fork
 from conclave.cluster.engine.target_access import DrillLock, TargetAccess
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, StartFailed, Unsafe
 from conclave.cluster.model.state import State
+from conclave.cluster.observe.login import Login, Session
+from conclave.cluster.observe.observation import Observation
+from conclave.cluster.observe.tls import Tls
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.outside_child import OutsideChild
 from conclave.cluster.process.shell import LOCAL
@@ -47,13 +49,12 @@ from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identi
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.faults.schema import CLIENTS, LinkFault
-from conclave.node.proto import rpc
 from conclave.transport.tls import ClientFiles
 
 SILENCE_S: Final = 3.0
 RENEWAL_S: Final = 3.0
-LOGIN_PAUSE_S: Final = 0.2
-"""A login costs the member the time of a password hash."""
+LOGIN_PAUSES_S: Final = (0.2, 0.2)
+"""A drill times the return of a member, which has forgotten its token. So the pause stays short."""
 REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     {
         "authenticate": "the target file names the user",
@@ -89,29 +90,18 @@ class ObservedMember:
         member: TargetMember,
         node: Node,
         attendant: OutsideChild,
-        access: TargetAccess,
+        session: Session,
         effect: Effect,
     ) -> None:
         self._member = member
         self._node = node
         self._effect = effect
         self._has_start = False
-        self._access = access
+        self.session = session
         self.replaced = attendant.replaced
         self.objection = ""
         """Why the drill has to end, by the last answer."""
         self.version = ""
-
-    def token(self) -> str:
-        """The newest token of the user."""
-        return self._access.token
-
-    async def refused(self, token: str) -> None:
-        """Log in again, unless that has happened since. A restarted member knows no old token."""
-        if token and token == self._access.token:
-            with suppress(ClientError):
-                await asyncio.to_thread(self._access.log_in)
-            await asyncio.sleep(LOGIN_PAUSE_S)
 
     def started_at(self, process_start: float) -> None:
         """Take the first start time only. A later one may belong to the next process."""
@@ -125,16 +115,16 @@ class ObservedMember:
         if node.exit["expected"] if node.exit else node.expected_exit or node.signalled:
             self._effect.ended()
 
-    def answered(self, status: rpc.StatusResponse) -> None:
+    def answered(self, seen: Observation) -> None:
         """Look at the effect of faults, the alarms, and the size of the database."""
-        self.version = status.version
+        self.version = seen.version
         if self._node.state is not State.PAUSED:
             self._effect.resumed()
-        self._effect.answered(status.raftIndex, time.monotonic())
-        name, alarms = self._member.name, alarms_of(status)
+        self._effect.answered(seen.commit, time.monotonic())
+        name, alarms = self._member.name, seen.alarm_names
         if alarms:
             self.objection = f"{name} reports the alarm {', '.join(alarms)}"
-        elif status.dbSize > self._member.database_bytes_max:
+        elif seen.database_bytes > self._member.database_bytes_max:
             self.objection = (
                 f"the database of {name} has used half of the space that was left under its quota"
             )
@@ -174,7 +164,8 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         """The first request of a program that the permission did not allow."""
         voters = [member.endpoint for member in self._cluster.members if not member.learner]
         self._access = TargetAccess(voters, self._cluster.tls, self.login())
-        self.token()
+        self._voters = voters
+        self._login = Login(self._cluster.user, self._secrets.password, self._tls, self.token())
         self._lock = DrillLock(self._access, self._cluster.permission, config.name)
         self._lock.take()
 
@@ -304,7 +295,9 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         if self._members[node.name].process.shell != LOCAL:
             node.program = None  # the process ID is that of another machine
         member, effect = self._members[node.name], self._effects[node.name]
-        outsider = ObservedMember(member, node, attendant, self._access, effect)
+        issuers = self._voters if member.learner else [member.endpoint]
+        session = Session(self._login, lambda: issuers, LOGIN_PAUSES_S)
+        outsider = ObservedMember(member, node, attendant, session, effect)
         self._observed[node.name] = outsider
         observed = Observed(
             pid=attendant.pid,
@@ -317,7 +310,7 @@ class TargetEngine(ExternalEngine[TargetCluster]):
             outsider=outsider,
         )
         observer = Observer(observed, attendant.tell, self._tls)
-        task = asyncio.create_task(_accompany(attendant, outsider.ended, observer))
+        task = asyncio.create_task(_accompany(attendant, outsider, observer))
         self._observing.add(task)
         task.add_done_callback(self._observing.discard)
 
@@ -336,15 +329,14 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         self._lock.release()
 
 
-async def _accompany(
-    attendant: OutsideChild, on_end: Callable[[], None], observer: Observer
-) -> None:
+async def _accompany(attendant: OutsideChild, member: ObservedMember, observer: Observer) -> None:
     """Observe a member until its process has ended, or is left alone."""
     observing = asyncio.create_task(observer.run())
     try:
         await attendant.ended()
-        on_end()
+        member.ended()
     finally:
+        member.session.close()
         observing.cancel()
         with suppress(asyncio.CancelledError):
             await observing

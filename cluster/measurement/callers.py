@@ -12,8 +12,8 @@ import msgspec
 import psutil
 
 from conclave.cluster.diagnosis.sample import Caller
-from conclave.cluster.engine.observer import Tls
 from conclave.cluster.measurement.prefixes import common_prefix, printable
+from conclave.cluster.observe.tls import Tls
 from conclave.node.api.work_sample import Origin, Work
 from conclave.node.client.async_connection import Endpoint
 from conclave.node.client.http import http_context

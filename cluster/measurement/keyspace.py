@@ -1,8 +1,4 @@
-"""Measures the present keys of a member with serializable reads, one at a time and within a budget.
-
-It sends only Range requests. etcd checks even a read-only transaction against the quota, and may
-raise an alarm for it.
-"""
+"""Measures a member's present keys with serializable reads, one at a time, within a budget."""
 
 from __future__ import annotations
 
@@ -12,16 +8,14 @@ from contextlib import suppress
 from time import monotonic
 from typing import Final
 
-from google.protobuf.message import DecodeError
-
 from conclave.cluster.diagnosis.sample import Keyspace
 from conclave.cluster.measurement.prefixes import largest_prefixes
 from conclave.cluster.measurement.strata import Page, Plan, Read, Strata
-from conclave.node.client.async_connection import AsyncConnection, Endpoint
+from conclave.cluster.observe.errors import Refused
+from conclave.cluster.observe.reader import Reader
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
-RANGE: Final = "/etcdserverpb.KV/Range"
 REQUESTS_MAX: Final = 4_000
 BYTES_MAX: Final = 64 << 20
 """No request is sent after the responses have reached this size."""
@@ -33,34 +27,27 @@ REVISIONS_FRACTION: Final = 0.1
 """The part of the time for the search for the last compaction."""
 
 
-class _Refused(ConnectionError):
-    def __init__(self, status: int | None) -> None:
-        super().__init__(status)
-        self.status = status
-
-
-async def survey_keyspace(endpoint: Endpoint, seconds_max: float = 5.0) -> Keyspace | None:
+async def survey_keyspace(reader: Reader, seconds_max: float = 5.0) -> Keyspace | None:
     """The size of the keys and values: exact for a small keyspace, else an estimate.
 
     Returns None if the user may not read all keys, the member fails, or the time is too short.
     """
-    connection, strata = AsyncConnection(endpoint), Strata()
-    reader = _Reader(connection, seconds_max)
+    strata, reads = Strata(), _Reads(reader, seconds_max)
     revisions = None
     try:
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds_max):
-                await connection.connect()
-                await reader.follow(
+                await reader.connect()
+                await reads.follow(
                     strata.divide(), DIVIDING_FRACTION, lambda: strata.is_representative
                 )
-                revisions = await reader.count_revisions()
-                await reader.follow(strata.sample(), 1.0, lambda: True)
-    except (OSError, DecodeError):
+                revisions = await reads.count_revisions()
+                await reads.follow(strata.sample(), 1.0, lambda: True)
+    except OSError:
         return None
     finally:
-        connection.drop()
-    if not reader.revision or not strata.is_representative:
+        reader.close()
+    if not reads.revision or not strata.is_representative:
         return None
     sizes = strata.sizes()
     return Keyspace(
@@ -72,11 +59,11 @@ async def survey_keyspace(endpoint: Endpoint, seconds_max: float = 5.0) -> Keysp
     )
 
 
-class _Reader:
+class _Reads:
     """Sends the reads, and keeps the budget."""
 
-    def __init__(self, connection: AsyncConnection, seconds_max: float) -> None:
-        self._connection = connection
+    def __init__(self, reader: Reader, seconds_max: float) -> None:
+        self._reader = reader
         self._seconds_max = seconds_max
         self._began = monotonic()
         self._requests = 0
@@ -111,7 +98,7 @@ class _Reader:
             try:
                 await self._range(rpc.RangeRequest(key=b"\0", revision=middle, count_only=True))
                 readable = middle
-            except _Refused as refusal:
+            except Refused as refusal:
                 if refusal.status != Status.OUT_OF_RANGE:
                     raise
                 oldest = middle + 1
@@ -127,13 +114,12 @@ class _Reader:
         await asyncio.sleep(self._pause_s)
         request.serializable = True
         began = monotonic()
-        result = await self._connection.request(RANGE, request.SerializeToString())
-        duration_s = monotonic() - began
-        self._pause_s = duration_s / 2 if duration_s > SLOW_READ_S else 0.0
-        self._requests += 1
-        if result.message is None:
-            raise _Refused(result.status)
-        self._bytes += len(result.message)
-        response = rpc.RangeResponse.FromString(result.message)
+        try:
+            response = await self._reader.range(request)
+        finally:  # a refusal counts too
+            duration_s = monotonic() - began
+            self._pause_s = duration_s / 2 if duration_s > SLOW_READ_S else 0.0
+            self._requests += 1
+        self._bytes += response.ByteSize()
         self.revision = response.header.revision
         return response

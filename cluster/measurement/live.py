@@ -25,6 +25,7 @@ from conclave.cluster.measurement.machine import Machine, Neighbours
 from conclave.cluster.measurement.members import basic_sample
 from conclave.cluster.measurement.observed import METRICS_S, OUTER_METRICS_S, ObservedMembers
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument
+from conclave.cluster.observe.errors import NeedsUser
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 TICK_S: Final = 0.02
@@ -81,7 +82,7 @@ def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -
             cluster.metrics_endpoints,
             is_external=True,
             endpoint_errors=tuple(route.problem for route in failed),
-            lacks_login=any(isinstance(route.error, PermissionError) for route in failed),
+            lacks_login=any(isinstance(route.error, NeedsUser) for route in failed),
         )
         return await diagnose_live(found.supervisor, access, seconds, {})
 

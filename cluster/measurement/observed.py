@@ -11,21 +11,21 @@ from pathlib import Path
 from typing import Any, Final
 
 from conclave.cluster.diagnosis.sample import Caller, Keyspace, MemberSample, Sample
-from conclave.cluster.engine.external.metrics import RESTART_S
-from conclave.cluster.engine.external.pages import Pages
-from conclave.cluster.engine.observer import Tls
 from conclave.cluster.measurement.access import Access
 from conclave.cluster.measurement.callers import callers_at
+from conclave.cluster.measurement.counts import fill
 from conclave.cluster.measurement.keyspace import survey_keyspace
 from conclave.cluster.measurement.machine import find_members
-from conclave.cluster.measurement.metrics import Reading, fill
 from conclave.cluster.measurement.probes import Prober, accepts_connections
 from conclave.cluster.model.diagnosis import DiagnosedMember
 from conclave.cluster.model.state import State
+from conclave.cluster.observe.login import Login, Session
+from conclave.cluster.observe.metrics import Metrics
+from conclave.cluster.observe.rates import has_restarted
+from conclave.cluster.observe.reader import Reader
+from conclave.cluster.observe.tls import Tls
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
-from conclave.node.client.async_connection import Endpoint
-from conclave.node.client.connection import Address
 from conclave.transport.tls import ClientFiles
 
 METRICS_S: Final = 0.25
@@ -43,13 +43,14 @@ class ObservedMembers:
         self._tls = Tls(access.tls or ClientFiles())
         self._probers: dict[str, Prober] = {}
         self._probing: list[asyncio.Task[None]] = []
-        self._pages: dict[str, Pages] = {}
+        self._metrics_readers: dict[str, Reader] = {}
         self._reading: dict[str, asyncio.Task[None]] = {}
+        """The reader of the metrics at each endpoint, and its last request."""
         self._verified: dict[str, str] = {}
         """The endpoint at which each member has been seen. No other gets the token."""
-        self._readings: dict[str, Reading] = {}
+        self._readings: dict[str, Metrics] = {}
         """The last metrics of each member."""
-        self._sampled: dict[str, Reading] = {}
+        self._sampled: dict[str, Metrics] = {}
         """Those that the samples include."""
         self._waits_since_s: dict[str, float] = {}
         """Since when a node has had writes for its disk, without any sync."""
@@ -60,16 +61,17 @@ class ObservedMembers:
         """Take the first metrics, and probe until `close`."""
         await self.read_metrics()
         if self._access.is_external:
-            places = {node.name: self.endpoint(node.name) for node in self._nodes}
-            ports = {name: (e.address.host, e.address.port) for name, e in places.items() if e}
+            readers = {node.name: self._reader(node.name) for node in self._nodes}
+            addresses = {name: each.place.address for name, each in readers.items() if each}
+            ports = {name: (each.host, each.port) for name, each in addresses.items()}
             self.places = await asyncio.to_thread(find_members, ports)
         self._follow_members()
 
     def close(self) -> None:
         for task in (*self._probing, *self._reading.values()):
             task.cancel()
-        for pages in self._pages.values():
-            pages.close()
+        for reader in self._metrics_readers.values():
+            reader.close()
 
     async def read_metrics(self, timeout_s: float = OUTER_METRICS_S) -> None:
         """A page that takes longer counts when it arrives."""
@@ -83,35 +85,34 @@ class ObservedMembers:
     async def fill(self, sample: Sample, *, is_last: bool) -> None:
         """Add the probes and the metrics since the previous sample."""
         self._follow_members()
-        names = {f"{node.member_id:x}": node.name for node in self._nodes}
+        names = {node.member_id: node.name for node in self._nodes}
         for name, member in sample.members.items():
             self._probers[name].take(member, is_last=is_last)
             if (now := self._readings.get(name)) is not (before := self._sampled.get(name)):
                 assert now is not None
-                if before is not None and abs(now.started_at - before.started_at) < RESTART_S:
+                if before is not None and not has_restarted(before, now):
                     fill(member, before, now, names)
                     self._follow_disk(name, member, now)
                 self._sampled[name] = now
         for name, member in sample.members.items() if is_last else ():
-            if member.pings_failed and (place := self.endpoint(name)) is not None:
-                member.accepts_connections = await accepts_connections(place)
+            if member.pings_failed and (reader := self._reader(name)) is not None:
+                member.accepts_connections = await accepts_connections(reader.place)
 
-    def endpoint(self, name: str) -> Endpoint | None:
-        """Where a member is probed; None = nowhere."""
+    def _reader(self, name: str) -> Reader | None:
+        """A new reader for a member; None = it has no endpoint. The supervisor renews the token."""
         node = self._nodes.get(name)
         if node is None:
             return None
         verified = self._verified_endpoint(node)
         if not (url := verified or (node.endpoint if node.state is State.UNKNOWN else "")):
             return None
-        address = Address.parse(url)
-        context = self._tls.grpc if address.secure else None
-        return Endpoint(address, context, self._access.token() if verified else "")
+        login = Login(token=self._access.token() if verified else "")
+        return Reader(url, self._tls, Session(login))
 
     async def callers(self, seconds: float) -> dict[str, list[Caller]]:
         """The clients of conclave's nodes in the next seconds."""
         names = [name for name, reading in self._readings.items() if reading.is_conclave]
-        places = {name: place for name in names if (place := self.endpoint(name))}
+        places = {name: reader.place for name in names if (reader := self._reader(name))}
         found = await asyncio.gather(*(callers_at(e, seconds, self._tls) for e in places.values()))
         return dict(zip(places, found, strict=True))
 
@@ -120,20 +121,21 @@ class ObservedMembers:
         leader = self._supervisor.readiness.leadership.leader
         voters = [node for node in self._nodes.serving if self._may_read(node)]
         chosen = min(voters, key=lambda node: node.name == leader, default=None)
-        place = self.endpoint(chosen.name) if chosen else None
-        return await survey_keyspace(place) if place else None
+        reader = self._reader(chosen.name) if chosen else None
+        return await survey_keyspace(reader) if reader else None
 
     def pids(self) -> set[int | None]:
         """The processes of the members on this machine."""
         return {*(node.pid for node in self._nodes), *(pid for pid, _ in self.places.values())}
 
     def documents(self) -> list[DiagnosedMember]:
-        leader, nothing = self._supervisor.readiness.leadership.leader, Reading({})
+        leader = self._supervisor.readiness.leadership.leader
+        versions = {name: each.version for name, each in self._readings.items()}
         return [
             {
                 "name": node.name,
                 "role": "leader" if node.name == leader else ROLES[node.learner],
-                "version": self._readings.get(node.name, nothing).label("etcd_server_version"),
+                "version": versions.get(node.name, ""),
             }
             for node in self._nodes
         ]
@@ -142,8 +144,8 @@ class ObservedMembers:
         """The supervisor's settings. An external etcd reports only its quota."""
         if not self._access.is_external:
             return dict(own)
-        quotas = [each.value("etcd_server_quota_backend_bytes") for each in self._readings.values()]
-        return {"quota-backend-bytes": int(min(quotas))} if quotas else {}
+        quotas = [each.quota_bytes for each in self._readings.values()]
+        return {"quota-backend-bytes": min(quotas)} if quotas else {}
 
     def _verified_endpoint(self, node: Node) -> str:
         if not self._access.is_external:
@@ -155,8 +157,8 @@ class ObservedMembers:
     def _follow_members(self) -> None:
         for node in self._nodes:
             if node.name not in self._probers:
-                place, may_read = partial(self.endpoint, node.name), partial(self._may_read, node)
-                prober = self._probers[node.name] = Prober(node.member_id, place, may_read)
+                reader, may_read = partial(self._reader, node.name), partial(self._may_read, node)
+                prober = self._probers[node.name] = Prober(node.member_id, reader, may_read)
                 self._probing.append(asyncio.create_task(prober.run()))
 
     def _may_read(self, node: Node) -> bool:
@@ -164,16 +166,16 @@ class ObservedMembers:
 
     async def _read(self, endpoint: str) -> None:
         """A page counts for the member whose ID it has."""
-        pages = self._pages.setdefault(endpoint, Pages(endpoint, self._tls))
-        with suppress(OSError, ValueError):
-            reading = Reading.parse((await pages.get("/metrics")).body)
-            if name := self._nodes.name_of(int(reading.label("etcd_server_id"), 16)):
+        reader = self._metrics_readers.setdefault(endpoint, Reader(endpoint, self._tls))
+        with suppress(OSError):
+            reading = await reader.metrics()
+            if name := self._nodes.name_of(reading.member_id):
                 self._readings[name] = reading
                 self._sampled.setdefault(name, reading)
 
-    def _follow_disk(self, name: str, member: MemberSample, now: Reading) -> None:
+    def _follow_disk(self, name: str, member: MemberSample, now: Metrics) -> None:
         """A sync that never ends is in no histogram."""
-        if now.waits_for_disk and not member.syncs.count:
+        if now.waiting_batches and not member.syncs.count:
             since_s = self._waits_since_s.setdefault(name, time.monotonic())
             member.disk_wait_ms = round((time.monotonic() - since_s) * 1e3)
         else:

@@ -13,59 +13,42 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
-import struct
 import time
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
-from google.protobuf.message import DecodeError
-
 from conclave.cluster.diagnosis.sample import MemberSample
-from conclave.cluster.engine.external.route import LINEARIZABLE, NEEDS_USER
-from conclave.cluster.engine.observer import MEMBER_LIST
-from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
-from conclave.node.proto import rpc
+from conclave.cluster.observe.errors import Refused
+from conclave.cluster.observe.reader import Reader
+from conclave.node.client.async_connection import Endpoint
 
-PING: Final = "/grpc.health.v1.Health/Check"
 PAUSE_S: Final = 0.2
 """The mean time between two pings, and between two reads."""
 TIMEOUT_S: Final = 3.0
 OVERDUE_S: Final = 1.0
 """A probe of this age has failed if the observation ends."""
-TOTAL_RETRANSMISSIONS: Final = struct.Struct("100xI")
-"""`tcpi_total_retrans` in `struct tcp_info` of linux/tcp.h."""
-
-
-class Connection(AsyncConnection):
-    def retransmissions(self) -> int:
-        """The TCP segments that this end has sent again."""
-        with suppress(OSError, struct.error):
-            if self._transport is not None:
-                own = self._transport.get_extra_info("socket")
-                info = own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 104)
-                return int(TOTAL_RETRANSMISSIONS.unpack(info)[0])
-        return 0
 
 
 class Prober:
     """Probes one member until `run` is cancelled.
 
     Args:
-        place: returns its present endpoint; None = it has none.
+        new_reader: returns a reader for its present endpoint and token; None = it has no endpoint.
         may_read: whether it is a voter, and has been seen at that endpoint.
     """
 
     def __init__(
-        self, member_id: int, place: Callable[[], Endpoint | None], may_read: Callable[[], bool]
+        self, member_id: int, new_reader: Callable[[], Reader | None], may_read: Callable[[], bool]
     ) -> None:
         self._member_id = member_id
-        self._place = place
+        self._new_reader = new_reader
         self._may_read = may_read
         self._found = MemberSample()
-        self._connection: Connection | None = None
+        self._reader: Reader | None = None
+        """The one that has connected last; None = there is no connection."""
         self._retransmissions = 0
+        """Those of its connection that the samples include."""
         self._open: dict[object, tuple[str, float]] = {}
         """The kind and the start of each probe that has not ended."""
 
@@ -79,10 +62,10 @@ class Prober:
         member.pings_ms, member.pings_failed = found.pings_ms, found.pings_failed
         member.reads_ms, member.reads_failed = found.reads_ms, found.reads_failed
         member.echoes_ms = found.echoes_ms
-        if self._connection is not None:
+        if self._reader is not None:
             before, self._retransmissions = (
                 self._retransmissions,
-                self._connection.retransmissions(),
+                self._reader.retransmissions,
             )
             member.retransmissions = max(0, self._retransmissions - before)
 
@@ -96,83 +79,80 @@ class Prober:
             self._disconnect()
 
     async def _repeat(
-        self, group: asyncio.TaskGroup, probe: Callable[[Connection], Coroutine[Any, Any, None]]
+        self, group: asyncio.TaskGroup, probe: Callable[[Reader], Coroutine[Any, Any, None]]
     ) -> None:
         while True:
             await asyncio.sleep(random.uniform(0, 2 * PAUSE_S))  # noqa: S311 (not a secret)
-            if self._connection is not None and self._connection.connected:
-                group.create_task(probe(self._connection))
+            if self._reader is not None and self._reader.is_connected:
+                group.create_task(probe(self._reader))
 
     async def _stay_connected(self) -> None:
         """A new token needs a new connection."""
         used = None
         while True:
-            place, connection = self._place(), self._connection
-            if place != used or connection is None or not connection.connected:
+            wanted = self._new_reader()
+            place = wanted.place if wanted else None
+            if place != used or self._reader is None or not self._reader.is_connected:
                 self._disconnect()
-                if (used := place) is not None:
-                    await self._connect(used)
-            await asyncio.sleep(PAUSE_S if self._connection else OVERDUE_S)
+                used = place
+                if wanted is not None:
+                    await self._connect(wanted)
+            await asyncio.sleep(PAUSE_S if self._reader else OVERDUE_S)
 
-    async def _connect(self, place: Endpoint) -> None:
+    async def _connect(self, reader: Reader) -> None:
         """A handshake without a response counts as a failed ping."""
-        connection, key = Connection(place), object()
-        self._open[key] = "ping", time.monotonic()
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                await connection.connect()
-            self._connection, self._retransmissions = connection, 0
-        except TimeoutError:
-            self._record("ping", TIMEOUT_S, has_failed=True)
-        except OSError:
-            pass  # the supervisor knows a closed port
-        finally:
-            del self._open[key]
+        with suppress(OSError):
+            async with self._probe("ping"):
+                await reader.connect()
+            self._reader, self._retransmissions = reader, 0
 
     def _disconnect(self) -> None:
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            connection.drop()
+        reader, self._reader = self._reader, None
+        if reader is not None:
+            reader.close()
 
-    async def _ping(self, connection: Connection) -> None:
+    async def _ping(self, reader: Reader) -> None:
         """Any response counts, also an error."""
-        for kind in ("ping", "echo"):
-            result, seconds = await self._call(connection, kind, PING, b"")
-            if result is None or result.status is not None:
-                self._record(kind, seconds, has_failed=result is None)
-            if result is None or result.status is None:
-                return
+        if await self._time_ping(reader, "ping"):
+            await self._time_ping(reader, "echo")
 
-    async def _read(self, connection: Connection) -> None:
+    async def _time_ping(self, reader: Reader, kind: str) -> bool:
+        """Return whether the member has responded."""
+        with suppress(OSError):
+            async with self._probe(kind) as sent_s:
+                self._record(kind, await reader.ping() - sent_s, has_failed=False)
+            return True
+        return False
+
+    async def _read(self, reader: Reader) -> None:
         if not self._may_read():
             return
-        result, seconds = await self._call(connection, "read", MEMBER_LIST, LINEARIZABLE)
-        if result is None or result.message is None:
-            if result is None or (result.status and not result.error.endswith(NEEDS_USER)):
-                self._record("read", seconds, has_failed=True)
-            return
-        with suppress(DecodeError):
-            if (
-                rpc.MemberListResponse.FromString(result.message).header.member_id
-                == self._member_id
-            ):
-                self._record("read", seconds, has_failed=False)
+        with suppress(OSError):
+            async with self._probe("read") as sent_s:
+                listed = await reader.read_members()
+            if listed is None:  # the response does not name its member
                 return
-        self._found = MemberSample()  # a load balancer has chosen another member
-        self._disconnect()
+            if listed.member_id == self._member_id:
+                self._record("read", listed.ended_s - sent_s, has_failed=False)
+            else:  # a load balancer has chosen another member
+                self._found = MemberSample()
+                self._disconnect()
 
-    async def _call(
-        self, connection: Connection, kind: str, path: str, request: bytes
-    ) -> tuple[CallResult | None, float]:
-        """The result, or None after the timeout, and the duration in seconds."""
+    @asynccontextmanager
+    async def _probe(self, kind: str) -> AsyncIterator[float]:
+        """Yield the start of a probe, and record a timeout or a refusal as its failure. A closed
+        connection is not one, because the supervisor knows a closed port."""
         key, sent_s = object(), time.monotonic()
         self._open[key] = kind, sent_s
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                result = await connection.request(path, request)
-            return result, (result.at_ns or time.monotonic_ns()) / 1e9 - sent_s
+                yield sent_s
         except TimeoutError:
-            return None, TIMEOUT_S
+            self._record(kind, TIMEOUT_S, has_failed=True)
+            raise
+        except Refused:
+            self._record(kind, time.monotonic() - sent_s, has_failed=True)
+            raise
         finally:
             del self._open[key]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from conclave.node.metrics.status_page import NodeStatus
+from conclave.node.metrics.status_page import NodeStatus, ReportedStatus
 from conclave.transport.mesh.traffic import Via
 
 
@@ -16,10 +16,10 @@ class FrameTotals:
         self._totals = dict.fromkeys(Via, 0)
         self._counted: dict[int, NodeStatus] = {}  # by member
 
-    def update(self, pages: Iterable[NodeStatus | None]) -> dict[Via, int]:
+    def update(self, pages: Iterable[ReportedStatus | None]) -> dict[Via, int]:
         """Add what the status pages have gained since the last call, and return the sums."""
         for page in pages:
-            if page is None:
+            if not isinstance(page, NodeStatus):
                 continue
             before = self._counted.get(page.member_id)
             self._add(page, 1)

@@ -29,7 +29,7 @@ from conclave.cluster.supervisor.heartbeats import Heartbeats, apply_limit, rece
 from conclave.cluster.supervisor.readiness import Readiness
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.cluster.supervisor.tolerance import Pair
-from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus
+from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus, ReportedStatus
 
 ETCD_ELECTION_MS = 1_000
 """etcd's default. Assumed for a target (an etcd that others run), whose timeout is not known."""
@@ -57,7 +57,7 @@ class Concerns:
 
 
 class RemoteView(Protocol):
-    """What is known about a connected cluster, besides its pages (`cluster.engine.external`)."""
+    """The verdicts on the members of a connected cluster (`cluster.engine.external.view`)."""
 
     def complete(self, facts: ClusterFacts) -> ClusterFacts:
         """Add the verdict on each member."""
@@ -203,7 +203,9 @@ class HealthMonitor:
         now_ns = time.monotonic_ns()
         led_ms = self._events.now_ms() - self._readiness.election["t_ms"]
         page = node.page.status() if node else None
-        began_ns = max(now_ns - int(led_ms * 1e6), page.started_at_ns if page else 0)
+        began_ns = max(
+            now_ns - int(led_ms * 1e6), page.started_at_ns if isinstance(page, NodeStatus) else 0
+        )
         if node is not None and not node.live:
             return Heartbeats()
         if node is not None and self._config.engine == "etcd":  # observed at the follower
@@ -311,7 +313,7 @@ class HealthMonitor:
                 ages_ms[names[a], names[b]] = min(known, default=inf)
         return ages_ms
 
-    def _follow_log(self, leader: NodeStatus) -> float:
+    def _follow_log(self, leader: ReportedStatus) -> float:
         """Record the leader's last index and commit index; returns `ClusterFacts.stalled_ms`.
 
         Under load, entries may wait for long while commits go on. That does not count as a stall.
@@ -325,8 +327,8 @@ class HealthMonitor:
     def _node_facts(
         self,
         node: Node,
-        page: NodeStatus | None,
-        leader_page: NodeStatus | None,
+        page: ReportedStatus | None,
+        leader_page: ReportedStatus | None,
         links: Links,
         now_ns: int,
     ) -> MemberFacts:

@@ -16,6 +16,7 @@ from conclave.cluster.model.document import Event
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.leadership import Change, Leadership
 from conclave.cluster.supervisor.table import Node, Table
+from conclave.node.metrics.status_page import NodeStatus
 from conclave.node.raft.ready import Role
 
 Probe = Callable[[str], Awaitable[float]]
@@ -110,7 +111,7 @@ class Readiness:
         """
         for node in self._nodes.serving:
             page = node.page.status()
-            if page is None or node.child is None or page.pid != node.child.pid:
+            if node.child is None or not isinstance(page, NodeStatus) or page.pid != node.child.pid:
                 continue
             if page.updated_at_ns < node.heard_ns:
                 continue

@@ -36,7 +36,7 @@ from conclave.cluster.supervisor.exit_cause import AFTER_ETCD_CRASH
 from conclave.cluster.supervisor.health import disk_stalled_ms
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
-from conclave.node.metrics.status_page import PERIOD_NS, AlarmFlag, LinkFigures, NodeStatus
+from conclave.node.metrics.status_page import PERIOD_NS, AlarmFlag, LinkFigures, ReportedStatus
 from conclave.node.options.settings import SETTINGS, flag_of
 from conclave.node.raft.ready import Role
 
@@ -54,7 +54,7 @@ class NodeReading:
     """One node's status page at one moment."""
 
     node: Node
-    status: NodeStatus | None
+    status: ReportedStatus | None
     links: list[LinkFigures]
     usage: Usage
 
@@ -258,7 +258,7 @@ def _quarantined(node: Node) -> bool:
     return node.exit is not None and node.exit["reason"] == ExitClass.QUARANTINE.value
 
 
-def role_word(node: Node, page: NodeStatus | None) -> str:
+def role_word(node: Node, page: ReportedStatus | None) -> str:
     """Return the role that the node reported last, while its process exists.
 
     "learner" comes from the supervisor's table, because other members may report a promotion
@@ -268,7 +268,7 @@ def role_word(node: Node, page: NodeStatus | None) -> str:
         return "unknown"
     if node.learner:
         return "learner"
-    return ROLES.get(page.role, "unknown")  # a node of another release may have other roles
+    return ROLES.get(page.role, "unknown")  # the page may be corrupt
 
 
 def _heartbeat_age_ms(reading: NodeReading) -> float | None:
@@ -357,7 +357,7 @@ def _with_reversed_links(
     return list(by_ends.values())
 
 
-def _faults(node: Node, page: NodeStatus | None) -> list[str]:
+def _faults(node: Node, page: ReportedStatus | None) -> list[str]:
     faults = ["pause"] if node.state is State.PAUSED else []
     # A quarantined node does not run, so its page cannot show this.
     if _quarantined(node):

@@ -10,16 +10,33 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Protocol
 
 from conclave.cluster.diagnosis.sample import FullPort
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import Process
 from conclave.cluster.supervisor.exit_cause import NOTHING, ExitCause
-from conclave.node.metrics.status_page import StatusPageReader
+from conclave.node.metrics.heartbeat_log import SentHeartbeat
+from conclave.node.metrics.status_page import LinkFigures, ReportedStatus
+from conclave.node.metrics.totals import Totals
 
 HEARD_MS_MAX = 2_000
 """An external member is up if a node has received messages from it within this time."""
+
+
+class Reports(Protocol):
+    """What a member has last reported. `StatusPageReader` describes the methods."""
+
+    def status(self) -> ReportedStatus | None: ...
+
+    def totals(self) -> Totals | None: ...
+
+    def links(self, now_ns: int) -> list[LinkFigures]: ...
+
+    def heartbeats(self, peer: int) -> list[SentHeartbeat]: ...
+
+    def hits(self) -> dict[int, int]: ...
 
 
 @dataclass(slots=True, kw_only=True)
@@ -29,8 +46,9 @@ class Node(Process):
     member_id: int
     endpoint: str
     """Where clients connect."""
-    page: StatusPageReader
-    """Reads the figures that the node writes to shared memory."""
+    page: Reports
+    """Its status page in shared memory. A member of a connected cluster has its last observation
+    instead."""
     database: Path | None = None
     """The directory of its store, which is watched for progress."""
     hidden_endpoint: str = ""

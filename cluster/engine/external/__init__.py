@@ -3,8 +3,8 @@
 `conclave connect` observes one, and may be allowed to maintain it. A drill's target
 (`cluster.engine.target`) is an external etcd with the permission for faults.
 
-    route, metrics ──► evidence ──► verdict ──► view ──► the supervisor's nodes, leader and health
-    (poll endpoints)                (pure)
+    cluster.observe ──► route, scraper ──► evidence ──► verdict ──► view ──► the health
+    (reads a member)    (poll endpoints)                (pure)       └─► tracker ──► nodes, leader
 
 `monitor` chooses the endpoints to poll. `engine` runs all that in a supervisor, and `look` once.
 """

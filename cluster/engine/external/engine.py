@@ -18,7 +18,6 @@ from typing import Final, Generic, TypeVar
 import msgspec
 
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
-from conclave.cluster.engine.external.login import TIMEOUT_S
 from conclave.cluster.engine.external.monitor import BATCH_S, Monitor
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.external.view import View
@@ -26,6 +25,7 @@ from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
 from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.observe.login import TIMEOUT_S
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources

@@ -8,46 +8,22 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import Final, NamedTuple
 
 from conclave.cluster.engine.external.description import ExternalCluster, endpoint_of
-from conclave.cluster.engine.figures import Buckets
-from conclave.cluster.engine.totals import Lateness
+from conclave.cluster.engine.figures import Lateness
 from conclave.cluster.model.selector import WORDS
-from conclave.node.metrics.totals import Totals
-from conclave.node.proto import rpc
+from conclave.cluster.observe.metrics import Metrics
+from conclave.cluster.observe.observation import ListedMember, Observation
+from conclave.cluster.observe.rates import added, has_restarted, percentile_ns
 
 USABLE_NAME: Final = re.compile(r"[A-Za-z0-9][\w.-]{0,99}", re.ASCII)
 NEVER: Final = -inf
 STATUSES_MAX: Final = 10
 """After so many slow responses, the delay counts as that of the supervisor's link."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Metrics:
-    """One reading of a member's /metrics. The keys of the mappings are IDs of its peers."""
-
-    asked_s: float
-    endpoint: str = ""
-    has_leader: bool = True
-    is_leader: bool = False
-    leader_changes: float = 0.0
-    active_peers: frozenset[int] = frozenset()
-    """Those whose connection is open. They may be paused or cut off."""
-    sent_bytes: Mapping[int, float] = field(default_factory=dict)
-    received_bytes: Mapping[int, float] = field(default_factory=dict)
-    probes: Mapping[int, tuple[float, float]] = field(default_factory=dict)
-    """The sum in seconds and the number of etcd's own round trips. It adds some every 30 s."""
-    syncs: Buckets = field(default_factory=dict)
-    started_at: float | None = None
-    """Seconds since the epoch, by the member's clock."""
-    cpu_s: float | None = None
-    rss_bytes: float | None = None
-    quota_bytes: float | None = None
-    totals: Totals = field(default_factory=Totals)
 
 
 class Read(NamedTuple):
@@ -56,6 +32,7 @@ class Read(NamedTuple):
     sent_s: float
     ended_s: float
     leader: int
+    """The ID of that leader; 0 = unknown."""
     wait_s: float
     """Its duration without the way to the supervisor."""
     commit: int = 0
@@ -64,11 +41,16 @@ class Read(NamedTuple):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Member:
+    """One member of the cluster's list, with what the polls have shown about it."""
+
     id: int
     name: str
+    """Unique in the cluster. It is the ID in hexadecimal if the member has no usable name."""
     learner: bool = False
     has_started: bool = True
+    """False = it was added, and has not published its name and URLs."""
     advertised: tuple[str, ...] = ()
+    """Its client URLs in the member list, as endpoints."""
     endpoint: str = ""
     """Where it has responded last; "" = nowhere, or another member responds there now."""
     responds: bool = False
@@ -82,20 +64,51 @@ class Member:
     error: str = ""
     """Why it does not respond."""
     is_port_closed: bool = False
-    refusal: str = ""
-    """The error that keeps the supervisor from seeing its alarms."""
-    status: rpc.StatusResponse | None = None
-    status_s: float = NEVER
-    """When the request for that status was sent."""
+    """Its endpoint refuses connections, although the supervisor should be able to reach it."""
+    observation: Observation | None = None
+    """The last one, however old it is."""
     reads: deque[Read] = field(default_factory=lambda: deque(maxlen=8))
+    """The last ones, oldest first."""
     metrics: deque[Metrics] = field(default_factory=lambda: deque(maxlen=4))
     """The last readings of its present process."""
     scraped_s: float = NEVER
+    """When its metrics were last asked for, at any endpoint."""
     probes_s: dict[int, float] = field(default_factory=dict)
     """etcd's latest own round trip to each peer."""
     sync_p99_ns: int = 0
+    """Between the last two readings that differ in their syncs."""
     restarts: int = 0
+    """How often its metrics have shown a new process."""
     lateness: Lateness = field(default_factory=lambda: Lateness(STATUSES_MAX))
+
+    @property
+    def observed_s(self) -> float:
+        """When the request for the last observation was sent."""
+        return self.observation.asked_s if self.observation else NEVER
+
+    @property
+    def follows(self) -> int:
+        """The ID of the leader in the last observation; 0 = none."""
+        return self.observation.leader if self.observation else 0
+
+    def take_observation(self, seen: Observation, delay_s: float, fastest_s: float) -> None:
+        self.observation, self.delay_s, self.fastest_s = seen, delay_s, fastest_s
+        self.lateness.add(round(seen.duration_s * 1e9))
+
+    def take_metrics(self, now: Metrics, apart_s_min: float) -> None:
+        """Add a reading, with the values that are differences of two. One that follows the last
+        within `apart_s_min` is dropped, because two endpoints may lead to this member."""
+        if self.metrics and has_restarted(self.metrics[-1], now):
+            self.metrics.clear()
+            self.restarts += 1
+        before = self.metrics[-1] if self.metrics else Metrics(asked_s=NEVER)
+        if now.asked_s - before.asked_s < apart_s_min:
+            return
+        self.metrics.append(now)
+        self.sync_p99_ns = percentile_ns(added(before.syncs, now.syncs), 0.99) or self.sync_p99_ns
+        for peer, trips in now.round_trips.items():
+            if (new := added(before.round_trips.get(peer), trips)).count:
+                self.probes_s[peer] = new.sum_s / new.count
 
 
 class Evidence:
@@ -116,6 +129,7 @@ class Evidence:
         self.leader = 0
         """The last leader that a majority has confirmed."""
         self.term = 0
+        """The term of that confirmation."""
         self.elected_s = NEVER
         """When it was first confirmed as the successor of another leader."""
         self.confirmed_s = NEVER
@@ -123,31 +137,36 @@ class Evidence:
         self.is_balanced = False
         """Whether a load balancer chooses a member for each request."""
         self._listed_s = NEVER
+        """When the members or their votes were last seen to change."""
 
     def take_read(self, member: Member, read: Read, term: int) -> None:
+        """Add a read. It confirms its leader, unless a later read has confirmed one."""
         member.reads.append(read)
         if read.leader in self.members and read.sent_s >= self.confirmed_s:
             if self.leader not in (0, read.leader):
                 self.elected_s = read.sent_s
             self.leader, self.term, self.confirmed_s = read.leader, term, read.sent_s
 
-    def take_members(self, listed: Sequence[rpc.Member], sent_s: float, now_s: float) -> None:
+    def take_members(self, listed: Sequence[ListedMember], sent_s: float, now_s: float) -> None:
         """Follow a member list, unless it may be older than the last change."""
         if sent_s < self._listed_s:
             return
         before = {(each.id, each.learner) for each in self.members.values()}
-        if before != {(each.ID, each.isLearner) for each in listed}:
+        if before != {(each.id, each.is_learner) for each in listed}:
             self._listed_s = now_s
         self.members = {
-            each.ID: self.members.get(each.ID)
-            or Member(id=each.ID, name=f"{each.ID:x}", changed_s=now_s)
+            each.id: self.members.get(each.id)
+            or Member(id=each.id, name=f"{each.id:x}", changed_s=now_s)
             for each in listed
         }
         for each in listed:
-            member = self.members[each.ID]
-            member.learner, member.has_started = each.isLearner, bool(each.name or each.clientURLs)
-            member.advertised = tuple(filter(None, map(endpoint_of, each.clientURLs)))
-            if member.name == f"{each.ID:x}" and self._is_usable(each.name):
+            member = self.members[each.id]
+            member.learner, member.has_started = (
+                each.is_learner,
+                bool(each.name or each.client_urls),
+            )
+            member.advertised = tuple(filter(None, map(endpoint_of, each.client_urls)))
+            if member.name == f"{each.id:x}" and self._is_usable(each.name):
                 member.name = each.name
 
     def _is_usable(self, name: str) -> bool:

@@ -14,7 +14,8 @@ from collections.abc import Sequence
 from itertools import combinations, pairwise
 from typing import Final
 
-from conclave.cluster.engine.external.evidence import Evidence, Metrics
+from conclave.cluster.engine.external.evidence import Evidence
+from conclave.cluster.observe.metrics import Metrics
 
 KEEP_ALIVE_S: Final = 5 / 3
 """Readings are multiples of this apart, so that each peer contributes equally."""

@@ -14,11 +14,11 @@ from typing import Final
 
 from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.evidence import Evidence, Member
-from conclave.cluster.engine.external.login import Login
-from conclave.cluster.engine.external.metrics import Scraper
 from conclave.cluster.engine.external.route import POLL_S, Foreign, Route, Shared
-from conclave.cluster.engine.observer import Tls
+from conclave.cluster.engine.external.scraper import Scraper
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.observe.login import Login
+from conclave.cluster.observe.tls import Tls
 from conclave.node.client.connection import ClientError
 from conclave.transport.tls import ClientFiles
 
@@ -38,7 +38,6 @@ class Monitor:
     def __init__(self, cluster: ExternalCluster, password: str) -> None:
         self.cluster = cluster
         self.evidence = Evidence(cluster, time.monotonic())
-        self.login = Login(cluster.user, password)
         self.routes: dict[str, Route] = {}
         self._news = asyncio.Event()
         self._polling: dict[str, asyncio.Task[None]] = {}
@@ -46,6 +45,7 @@ class Monitor:
             tls = Tls(cluster.tls or ClientFiles())
         except ClientError as error:
             raise BadRequest(str(error), hint="check --cacert, --cert and --key") from error
+        self.login = Login(cluster.user, password, tls)
         self._shared = Shared(self.evidence, self.login, tls, self._take_news)
         self._scrapers = [Scraper(each, tls, self.evidence) for each in cluster.metrics_endpoints]
 

@@ -1,58 +1,48 @@
-"""Polls one endpoint of an external etcd. No request changes anything.
+"""Polls one endpoint of an external etcd, and adds the responses to the evidence.
 
     request                    when                     shows
-    Maintenance.Status         every 0.6 s              leader, log, alarms, the delay of the link
-    linearizable MemberList    after each status        contact with a majority, and the members
-    /metrics                   every 5 s, or 1.7 s      see `metrics`
+    the status                 every 0.6 s              leader, log, alarms, the delay of the link
+    a linearizable read        after each status        contact with a majority, and the members
+    the metrics                every 5 s, or 1.7 s      see `scraper`
     a TLS handshake            every minute             the certificate, which may be renewed
 
-The member list needs no permission for any key. A learner refuses it, but its /health makes a read.
-If etcd refuses the status, /debug/vars replaces it, and /health shows the alarms: early releases of
-3.6 report the status only to root, and no login works without a quorum.
+`cluster.observe` has the requests. Times are seconds of the monotonic clock.
 """
 
 from __future__ import annotations
 
 import asyncio
-import os
-import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from contextlib import closing, suppress
+from dataclasses import dataclass
 from typing import Any, Final
 
-from google.protobuf.message import DecodeError
-
-from conclave.cluster.engine import figures
 from conclave.cluster.engine.external import latency
-from conclave.cluster.engine.external.evidence import NEVER, Evidence, Member, Read
-from conclave.cluster.engine.external.login import Login
-from conclave.cluster.engine.external.metrics import Scraper
-from conclave.cluster.engine.external.pages import TIMEOUT_S, Pages
+from conclave.cluster.engine.external.evidence import NEVER, STATUSES_MAX, Evidence, Member, Read
+from conclave.cluster.engine.external.scraper import Scraper
 from conclave.cluster.engine.external.verdict import patience_s
-from conclave.cluster.engine.observer import MEMBER_LIST, STATUS, Tls
-from conclave.cluster.model.errors import USER_NAME_EMPTY
-from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
-from conclave.node.client.connection import Address, describe_error
-from conclave.node.proto import rpc
+from conclave.cluster.observe.errors import NeedsUser, NotEtcd, Refused, describe
+from conclave.cluster.observe.login import Login, Session
+from conclave.cluster.observe.observation import Observation
+from conclave.cluster.observe.reader import Reader
+from conclave.cluster.observe.tls import Tls
 
 POLL_S: Final = 0.6
 """With the metrics, a member gets at most five requests a second."""
 FOREIGN_S: Final = 10.0
-ALARMS_S: Final = 3.0
+"""The pause after an endpoint has turned out to be `Foreign`."""
 CERTIFICATE_S: Final = 60.0
-LOGIN_PAUSES_S: Final = (2.0, 60.0)
-"""The first and the longest pause between two logins that do not help."""
 ATTEMPTS: Final = 3
+"""After so many failed polls in a row, a wait for the endpoint ends."""
 FIRST_TIMEOUT_S: Final = 2.0
+STALE_S: Final = 5.0
+"""After this time without a response, a read counts as stuck, and a member as silent."""
 BALANCED_S: Final = 60.0
-LINEARIZABLE: Final = rpc.MemberListRequest(linearizable=True).SerializeToString()
-NEEDS_LOGIN: Final = (USER_NAME_EMPTY, "invalid auth token", "revision of auth store is old")
-NEEDS_USER: Final = (*NEEDS_LOGIN, "permission denied")
-"""etcd checks the user after a majority has confirmed a read.
-Source: etcd server/etcdserver/server.go (MemberList)."""
+"""How long an endpoint counts as a load balancer after it has changed its member."""
+TOO_OLD: Final = ("3.0.", "3.1.", "3.2.", "3.3.", "3.4.")
+"""The releases without a linearizable member list."""
 
 
 class Foreign(ConnectionError):
@@ -67,90 +57,117 @@ class Shared:
     login: Login
     tls: Tls
     on_news: Callable[[], None]
+    """Called when the evidence or a route has changed."""
+
+
+class SideTasks:
+    """The work beside the polls, which must not wait for it. At most one task of each name runs."""
+
+    def __init__(self) -> None:
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+
+    def begin(self, name: str, work: Callable[[], Coroutine[Any, Any, None]]) -> asyncio.Task[None]:
+        """Start a task, unless the last one of this name runs. Raises the last one's error."""
+        if not self.runs(name):
+            if name in self._tasks:
+                self._tasks.pop(name).result()
+            self._tasks[name] = asyncio.create_task(work())
+        return self._tasks[name]
+
+    def runs(self, name: str) -> bool:
+        return name in self._tasks and not self._tasks[name].done()
+
+    def cancel(self, *names: str) -> None:
+        for task in filter(None, (self._tasks.pop(name, None) for name in names)):
+            if not task.cancel():
+                task.exception()  # it is about a connection that is given up
 
 
 class Route:
-    """One endpoint, and the member that it leads to."""
+    """One endpoint, and the member that it leads to. A tunnel or a load balancer can lead to any
+    member, so each response counts for the member whose ID it has."""
 
     def __init__(self, endpoint: str, shared: Shared, *, is_given: bool) -> None:
-        """`is_given`: the user has named the endpoint. Any other gets the password only after it
-        has responded as a member."""
         self.endpoint = endpoint
         self.is_given = is_given
+        """Whether the user has named the endpoint. Any other gets the password only after it has
+        responded as a member."""
         self.member_id = 0
-        """The member that has responded last."""
+        """The member that has responded to the last successful poll; 0 = none has succeeded."""
         self.error: OSError | None = None
-        """Why the last poll has failed."""
-        self.delay_s = 0.0
-        self.answered_s = NEVER
+        """Why the last poll has failed; None = it has succeeded, or none has ended."""
         self.certificate = b""
-        """The one that the endpoint has presented last, as DER."""
-        self._certificate_s = NEVER
-        self._failures = 0
-        self._shared = shared
-        self._evidence = shared.evidence
-        self._address = Address.parse(endpoint)
-        self._pages = Pages(endpoint, shared.tls)
-        self._learner_pages = Pages(endpoint, shared.tls)
+        """The one that the endpoint has presented last, as DER; empty = none."""
         self.scraper = Scraper(endpoint, shared.tls, shared.evidence)
-        self._statuses_s: deque[float] = deque(maxlen=10)
+        """Reads the metrics. It starts after a successful poll, and ends with a closed port."""
+        self._shared = shared
+        self._session = Session(shared.login, self._token_issuers)
+        self._reader = Reader(endpoint, shared.tls, self._session)
+        self._side_tasks = SideTasks()
+        self._failures = 0
+        """Failed polls in a row. 0 <= failures <= ATTEMPTS, and 0 exactly if `error` is None."""
+        self._responded_s = NEVER
+        """The end of the last successful poll."""
+        self._durations_s: deque[float] = deque(maxlen=STATUSES_MAX)
+        """Those of the last requests for the status, oldest first."""
         self._responder = 0
-        """The member that has responded last on this connection."""
-        self._balanced_s = NEVER
-        self._token = ""
-        self._login_due_s, self._login_pause_s = NEVER, LOGIN_PAUSES_S[0]
-        self._refusal = ""
-        """Why the member refuses the status on this connection."""
-        self._alarms: list[str] | None = None
-        self._alarms_s = NEVER
-        self._tasks: dict[str, asyncio.Task[None]] = {}
-        """The work beside the requests for the status."""
+        """The member that has sent the last response on this connection; 0 = none has."""
+        self._responder_changed_s = NEVER
+        """When one connection has last had responses from two members."""
 
     def responds(self, now_s: float) -> bool:
-        limit_s = patience_s(self.delay_s, self.is_balanced(now_s))
-        return self.error is None and now_s - self.answered_s < limit_s
+        """Whether the last poll has succeeded, and the next is not overdue."""
+        limit_s = patience_s(self._delay_s, self.is_balanced(now_s))
+        return self.error is None and now_s - self._responded_s < limit_s
 
     def is_balanced(self, now_s: float) -> bool:
         """Whether a load balancer chooses a member for each request."""
-        return now_s - self._balanced_s < BALANCED_S
+        return now_s - self._responder_changed_s < BALANCED_S
 
     @property
     def problem(self) -> str:
         """Why the endpoint does not respond."""
-        error = self.error
-        if error is None or isinstance(error, TimeoutError):
-            return f"{self.endpoint}: timed out"
-        is_system = not isinstance(error, ssl.SSLError) and (error.errno or 0) > 0
-        text = os.strerror(error.errno or 0).lower() if is_system else describe_error(error)
-        return f"{self.endpoint}: {text or 'the connection was closed'}"
+        return f"{self.endpoint}: {describe(self.error or TimeoutError())}"
 
     @property
     def has_failed(self) -> bool:
         """Whether another attempt is unlikely to help."""
         return isinstance(self.error, Foreign) or self._failures >= ATTEMPTS
 
+    @property
+    def _delay_s(self) -> float:
+        """A high estimate of the round trip to the endpoint."""
+        return latency.delay_s(self._durations_s)
+
+    # Connections.
+
     async def run(self) -> None:
         """Poll until cancelled."""
-        self._token = self._shared.login.token
+        self._session.take_newest()
         try:
             while True:
                 began_s = time.monotonic()
                 try:
                     await self._use_connection()
-                except DecodeError:
-                    await self._fail(Foreign("it is not etcd"))
+                except NotEtcd as error:
+                    await self._fail(Foreign(str(error)))
                 except OSError as error:
-                    if not isinstance(error, TimeoutError):
-                        self._cancel("metrics")
-                    # A load balancer closes connections that work, and may choose a failed member.
-                    now_s = time.monotonic()
-                    has_worked = self.answered_s > began_s + POLL_S or self.is_balanced(now_s)
-                    if has_worked and self.responds(now_s) and not isinstance(error, Foreign):
-                        await asyncio.sleep(began_s + POLL_S / 2 - now_s)
-                    else:
-                        await self._fail(error)
+                    await self._take_lost_connection(error, began_s)
         finally:
-            self._cancel(*self._tasks)
+            self._side_tasks.cancel("read", "metrics", "certificate")
+            self._session.close()
+
+    async def _take_lost_connection(self, error: OSError, began_s: float) -> None:
+        """A load balancer closes connections that work, and may choose a failed member. So the end
+        of such a connection is not a failure while the endpoint still counts as responding."""
+        if not isinstance(error, TimeoutError):  # a silent member may still serve its metrics
+            self._side_tasks.cancel("metrics")
+        now_s = time.monotonic()
+        has_worked = self._responded_s > began_s + POLL_S or self.is_balanced(now_s)
+        if has_worked and self.responds(now_s) and not isinstance(error, Foreign):
+            await asyncio.sleep(began_s + POLL_S / 2 - now_s)  # limits the rate of connections
+        else:
+            await self._fail(error)
 
     async def _fail(self, error: OSError) -> None:
         self.error, self._failures = error, min(self._failures + 1, ATTEMPTS)
@@ -161,212 +178,145 @@ class Route:
         """Short at first, because the next attempt may reach another member. It grows with each
         failure, because the link may be slow."""
         first_s = POLL_S if self.is_balanced(time.monotonic()) else FIRST_TIMEOUT_S
-        return first_s + 4 * self.delay_s + self._failures
-
-    def _begin(self, name: str, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Start a task, unless the last one of this name still runs."""
-        if (task := self._tasks.get(name)) is None or task.done():
-            if task is not None:
-                self._tasks.pop(name).result()
-            self._tasks[name] = asyncio.create_task(work())
-
-    def _cancel(self, *names: str) -> None:
-        for task in filter(None, (self._tasks.pop(name, None) for name in names)):
-            if not task.cancel():
-                task.exception()  # it is about a connection that is given up
-
-    def _place(self) -> Endpoint:
-        context = self._shared.tls.grpc if self._address.secure else None
-        return Endpoint(self._address, context, self._token)
+        return first_s + 4 * self._delay_s + self._failures
 
     async def _use_connection(self) -> None:
-        """Poll until the token changes, or the reads fail. A load balancer may then choose a
+        """Poll until the token changes, or the reads are stuck. A load balancer may then choose a
         member that is not cut off."""
-        place, began_s = self._place(), time.monotonic()
-        connection = AsyncConnection(place)
-        self._responder, self._refusal = 0, ""
+        reader, began_s = self._reader, time.monotonic()
+        self._responder, certificate_due_s = 0, began_s + CERTIFICATE_S
         try:
             async with asyncio.timeout(self._timeout_s()):
-                await connection.connect()
-            self.certificate, self._certificate_s = connection.peer_certificate, began_s
-            while place.token == self._token:
-                if self.certificate and time.monotonic() - self._certificate_s > CERTIFICATE_S:
-                    self._begin("certificate", self._read_certificate)
-                due_s = time.monotonic() + POLL_S
-                member = await self._poll(connection)
-                await asyncio.sleep(due_s - time.monotonic())
+                await reader.connect()
+            self.certificate = reader.certificate
+            while not reader.has_new_token:
+                now_s = time.monotonic()
+                if self.certificate and now_s > certificate_due_s:
+                    certificate_due_s = now_s + CERTIFICATE_S
+                    self._side_tasks.begin("certificate", self._read_certificate)
+                member = await self._poll()
+                await asyncio.sleep(now_s + POLL_S - time.monotonic())
                 if self._are_reads_stuck(member, began_s):
                     return
-        except PermissionError:
-            if "login" in self._tasks:
-                await asyncio.wait([self._tasks["login"]])
-            if place.token == self._token:
+        except NeedsUser:  # it is a failure only if no login helps
+            await self._session.renewed()
+            if not reader.has_new_token:
                 raise
         finally:
-            self._cancel("read")
-            connection.drop()
-            self._pages.close()
-            self._learner_pages.close()
+            self._side_tasks.cancel("read")
+            reader.close()
 
     async def _read_certificate(self) -> None:
         """The connection of the polls keeps the certificate with which it began."""
-        connection, self._certificate_s = AsyncConnection(self._place()), time.monotonic()
-        try:
-            with suppress(OSError):
-                async with asyncio.timeout(self._timeout_s()):
-                    await connection.connect()
-                self.certificate = connection.peer_certificate or self.certificate
-        finally:
-            connection.drop()
+        with closing(Reader(self.endpoint, self._shared.tls)) as reader, suppress(OSError):
+            async with asyncio.timeout(self._timeout_s()):
+                await reader.connect()
+            self.certificate = reader.certificate or self.certificate
 
-    def _are_reads_stuck(self, member: Member, began_s: float) -> bool:
+    def _are_reads_stuck(self, member: Member, connected_s: float) -> bool:
         now_s = time.monotonic()
-        if self.is_balanced(now_s):
-            return "read" in self._tasks and not self._tasks["read"].done()
-        read_s = max(began_s, member.reads[-1].ended_s if member.reads else NEVER)
-        return now_s - read_s > TIMEOUT_S + 4 * self.delay_s
+        if self.is_balanced(now_s):  # the read may count for another member than the status
+            return self._side_tasks.runs("read")
+        read_s = max(connected_s, member.reads[-1].ended_s if member.reads else NEVER)
+        return now_s - read_s > STALE_S + 4 * self._delay_s
 
-    async def _poll(self, connection: AsyncConnection) -> Member:
-        if not self._shared.login.is_settled and self.is_given:
-            self._begin("login", self._log_in)
-        sent_s = time.monotonic()
+    def _token_issuers(self) -> list[str]:
+        """The endpoint itself if it may get the password, or a voter instead of a learner."""
+        members = self._shared.evidence.members
+        if not (self.is_given or any(each.endpoint == self.endpoint for each in members.values())):
+            return []
+        voters = [each.endpoint for each in members.values() if each.responds and not each.learner]
+        return voters[:1] if voters and self._leads_to_learner() else [self.endpoint]
+
+    def _leads_to_learner(self) -> bool:
+        member = self._shared.evidence.members.get(self.member_id)
+        return member is not None and member.learner
+
+    # One poll.
+
+    async def _poll(self) -> Member:
+        """Observe the member, and begin its read."""
+        if self.is_given:
+            self._log_in_first()
         async with asyncio.timeout(self._timeout_s()):
-            status = await self._status(connection)
-            self._statuses_s.append(time.monotonic() - sent_s)
-            member = await self._identify(connection, status)
-        self.delay_s = member.delay_s = latency.delay_s(self._statuses_s)
-        self.member_id, self.error, self.answered_s = member.id, None, time.monotonic()
-        self._failures, member.fastest_s = 0, min(self._statuses_s)
-        member.status, member.status_s = status, sent_s
-        member.lateness.add(round(self._statuses_s[-1] * 1e9))
-        member.refusal = self._refusal if self._alarms is None else ""
+            seen = await self._reader.observe(is_learner=self._leads_to_learner())
+            self._durations_s.append(seen.duration_s)
+            member = await self._identify(seen)
+        self.member_id, self._responded_s = member.id, time.monotonic()
+        self.error, self._failures = None, 0
+        member.take_observation(seen, self._delay_s, min(self._durations_s))
         self._shared.on_news()
-        if not self._shared.login.is_settled:
-            self._begin("login", self._log_in)
-        self._begin("metrics", self.scraper.run)
-        if status.leader:
-            self._begin("read", lambda: self._read(connection, member, status))
+        self._log_in_first()
+        self._side_tasks.begin("metrics", self.scraper.run)
+        if seen.leader:
+            read = self._side_tasks.begin("read", lambda: self._read(member, seen))
             # The next status waits, because a slow link may pass one response at a time.
-            await asyncio.wait([self._tasks["read"]], timeout=POLL_S + 2 * self.delay_s)
+            await asyncio.wait([read], timeout=POLL_S + 2 * self._delay_s)
         return member
 
-    async def _call(self, connection: AsyncConnection, path: str, request: bytes) -> CallResult:
-        result = await connection.request(path, request)
-        if result.status is None:
-            missing = "a client certificate" if self._address.secure else "https://"
-            advice = "" if self.member_id else f"; it may require {missing}"
-            raise ConnectionError(f"the connection was closed{advice}")
-        if result.error.endswith(NEEDS_LOGIN) and self._shared.login.user:
-            self._begin("login", self._log_in)
-        elif result.message is not None:
-            self._login_pause_s = LOGIN_PAUSES_S[0]
-        return result
+    def _log_in_first(self) -> None:
+        """The supervisor's commands need a token, even if etcd refuses no poll without one."""
+        if not self._shared.login.is_settled:
+            self._session.renew_soon()
 
-    async def _log_in(self) -> None:
-        login, now_s = self._shared.login, time.monotonic()
-        is_members = any(each.endpoint == self.endpoint for each in self._evidence.members.values())
-        if login.token != self._token:
-            self._token = login.token
-        elif (self.is_given or is_members) and now_s >= self._login_due_s:
-            self._login_due_s = now_s + self._login_pause_s
-            self._login_pause_s = min(2 * self._login_pause_s, LOGIN_PAUSES_S[1])
-            self._token = await login.renew(self._login_place())
-            self._shared.on_news()
+    async def _identify(self, seen: Observation) -> Member:
+        """The member that has responded. The first response decides which cluster this is."""
+        evidence = self._shared.evidence
+        if seen.version.startswith(TOO_OLD):
+            raise Foreign(f"it runs etcd {seen.version}, and 3.5 or later is required")
+        self._check_cluster(seen.cluster_id)
+        if seen.member_id not in evidence.members:
+            await self._list_members()
+        if seen.member_id not in evidence.members:
+            raise Foreign(f"its member {seen.member_id:x} is not in the cluster's member list")
+        self._note_responder(seen.member_id)
+        return evidence.members[seen.member_id]
 
-    def _login_place(self) -> Endpoint:
-        """A learner issues no token, but accepts that of a voter."""
-        members, place = self._evidence.members, self._place()
-        voters = [each.endpoint for each in members.values() if each.responds and not each.learner]
-        if voters and self.member_id in members and members[self.member_id].learner:
-            return replace(place, address=Address.parse(voters[0]))
-        return place
-
-    async def _status(self, connection: AsyncConnection) -> rpc.StatusResponse:
-        if not self._refusal:
-            result = await self._call(connection, STATUS, b"")
-            if result.message is not None:
-                return rpc.StatusResponse.FromString(result.message)
-            if not result.error.endswith(NEEDS_USER):
-                raise ConnectionError(result.error)
-            self._refusal = result.error
-        with suppress(ConnectionError):
-            page = await self._pages.get("/debug/vars")
-            if (status := figures.status_from_variables(page.body, learner=False)) is not None:
-                if time.monotonic() - self._alarms_s > ALARMS_S:
-                    page = await self._pages.get("/health?serializable=true")
-                    self._alarms = figures.alarms_from_health(page.body)
-                    self._alarms_s = time.monotonic()
-                status.errors.extend(self._alarms or ())
-                return status
-        raise PermissionError(self._refusal)
-
-    async def _identify(self, connection: AsyncConnection, status: rpc.StatusResponse) -> Member:
-        """The member that a status is from. The first response decides which cluster this is."""
-        evidence, header = self._evidence, status.header
-        if status.version.startswith(("3.0.", "3.1.", "3.2.", "3.3.", "3.4.")):
-            raise Foreign(f"it runs etcd {status.version}, and 3.5 or later is required")
-        self._check_cluster(header)
-        if header.member_id not in evidence.members:
-            await self._list_members(connection)
-        if header.member_id not in evidence.members:
-            raise Foreign(f"its member {header.member_id:x} is not in the cluster's member list")
-        self._note_responder(header.member_id)
-        return evidence.members[header.member_id]
-
-    async def _list_members(self, connection: AsyncConnection) -> None:
-        """Take the member's own list, which needs no quorum, unless other members respond."""
-        evidence, sent_s = self._evidence, time.monotonic()
-        result = await self._call(connection, MEMBER_LIST, b"")
-        if result.message is None:
-            kind = PermissionError if result.error.endswith(NEEDS_USER) else ConnectionError
-            raise kind(result.error)
-        listed = rpc.MemberListResponse.FromString(result.message)
-        if not listed.header.cluster_id:
+    async def _list_members(self) -> None:
+        """Take the member's own list, which needs no quorum but may be old. While other members
+        respond, only their linearizable lists count."""
+        evidence, sent_s = self._shared.evidence, time.monotonic()
+        listed = await self._reader.members()
+        if not listed.cluster_id:
             raise Foreign("it is a gRPC proxy, which hides the members")
-        self._check_cluster(listed.header)
-        if all(sent_s - each.status_s > TIMEOUT_S for each in evidence.members.values()):
-            evidence.cluster_id = listed.header.cluster_id
+        self._check_cluster(listed.cluster_id)
+        if all(sent_s - each.observed_s > STALE_S for each in evidence.members.values()):
+            evidence.cluster_id = listed.cluster_id
             evidence.take_members(listed.members, sent_s, time.monotonic())
 
-    def _check_cluster(self, header: rpc.ResponseHeader) -> None:
-        own, found = self._evidence.cluster_id, header.cluster_id
+    def _check_cluster(self, found: int) -> None:
+        own = self._shared.evidence.cluster_id
         if own and found and own != found:
             raise Foreign(f"it belongs to a different cluster, {found:x} instead of {own:x}")
 
     def _note_responder(self, member_id: int) -> None:
         if self._responder not in (0, member_id):
-            self._balanced_s = time.monotonic()
+            self._responder_changed_s = time.monotonic()
         self._responder = member_id
 
-    async def _read(
-        self, connection: AsyncConnection, member: Member, status: rpc.StatusResponse
-    ) -> None:
-        evidence, sent_s, leader = self._evidence, time.monotonic(), status.leader
+    async def _read(self, member: Member, seen: Observation) -> None:
+        """Make a linearizable read. If it succeeds, it confirms the leader of the observation."""
+        evidence, sent_s, leader = self._shared.evidence, time.monotonic(), seen.leader
         if member.learner:
-            if (has_read := await self._learner_reads()) is False:
+            if (has_read := await self._reader.learner_reads()) is False:
                 return
-            leader = leader if has_read else 0
-        elif (result := await self._call(connection, MEMBER_LIST, LINEARIZABLE)).message:
-            listed = rpc.MemberListResponse.FromString(result.message)
-            self._check_cluster(listed.header)
-            self._note_responder(listed.header.member_id)
-            evidence.take_members(listed.members, sent_s, time.monotonic())
-            member = evidence.members.get(listed.header.member_id, member)
-            if listed.header.raft_term != status.raftTerm:
-                leader = 0  # an election has happened since the status
-        elif not result.error.endswith(NEEDS_USER):
-            return
+            if has_read is None:  # only its lag can show that it is cut off
+                leader = 0
+        else:
+            try:
+                listed = await self._reader.read_members()
+            except Refused:
+                return
+            if listed is not None:
+                if not listed.members:  # no member sends that
+                    return
+                self._check_cluster(listed.cluster_id)
+                self._note_responder(listed.member_id)
+                evidence.take_members(listed.members, sent_s, time.monotonic())
+                member = evidence.members.get(listed.member_id, member)
+                if listed.term != seen.term:  # an election has happened since the observation
+                    leader = 0
         now_s = time.monotonic()
-        read = Read(
-            sent_s, now_s, leader, latency.wait_s(now_s - sent_s, self.delay_s), status.raftIndex
-        )
-        evidence.take_read(member, read, status.raftTerm)
+        wait_s = latency.wait_s(now_s - sent_s, self._delay_s)
+        evidence.take_read(member, Read(sent_s, now_s, leader, wait_s, seen.commit), seen.term)
         self._shared.on_news()
-
-    async def _learner_reads(self) -> bool | None:
-        """None = its port serves no HTTP. Only its lag can then show that it is cut off."""
-        try:
-            page = await self._learner_pages.get("/health?exclude=NOSPACE")
-        except OSError as error:
-            return False if isinstance(error, TimeoutError) else None
-        return {200: True, 503: False}.get(page.status)

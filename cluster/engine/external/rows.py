@@ -1,39 +1,94 @@
-"""Keeps a row in the supervisor's table, with a status page, for each member of an external etcd.
+"""Keeps a row in the supervisor's table for each member of an external etcd.
 
 These nodes have no process. Their states follow the verdicts, and each change is an event.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
-
-import msgspec
 
 from conclave.cluster.engine.external.evidence import NEVER, Member
 from conclave.cluster.engine.external.latency import round_trip_s
 from conclave.cluster.engine.external.verdict import Verdict
-from conclave.cluster.engine.figures import page_of
+from conclave.cluster.engine.figures import status_of, totals_of
 from conclave.cluster.model.state import State
-from conclave.cluster.resources.shared_memory import SharedMemory
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
-from conclave.node.metrics.status_page import StatusPage, StatusPageReader, create_page
+from conclave.node.metrics.heartbeat_log import SentHeartbeat
+from conclave.node.metrics.status_page import LinkFigures, ReportedStatus
 from conclave.node.metrics.totals import Totals
+from conclave.percentile import percentile
 
-PERIOD_NS: Final = 4_000_000_000
-"""The period of the round trips in the status. Each half of it has three."""
+PERIOD_S: Final = 4.0
+"""The period of the round trips in the status. It has six or seven."""
+ROUND_TRIPS_MAX: Final = 64
+
+
+@dataclass(slots=True)
+class LeaderLink:
+    """The round trips from a follower to one leader, as estimated from the follower's reads."""
+
+    leader: int
+    count: int = 0
+    recent: deque[tuple[float, float]] = field(
+        default_factory=lambda: deque(maxlen=ROUND_TRIPS_MAX)
+    )
+    """The end of each read on the monotonic clock, and its round trip, in seconds."""
+
+    @property
+    def heard_s(self) -> float:
+        return self.recent[-1][0] if self.recent else NEVER
+
+    def figures(self, now_s: float) -> LinkFigures:
+        trips_ms = sorted(1e3 * trip for end, trip in self.recent if now_s - end < PERIOD_S)
+        p50, p99, longest = (percentile(trips_ms, p) if trips_ms else None for p in (0.5, 0.99, 1))
+        return LinkFigures(
+            peer=self.leader,
+            p50_ms=p50,
+            p99_ms=p99,
+            max_ms=longest,
+            period_ms=1e3 * PERIOD_S,
+            age_ms=1e3 * max(0.0, now_s - self.heard_s),
+            sent_age_ms=None,
+            count=self.count,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class ObservedReports:
+    """Implements `table.Reports` with a member's last observation. The default is that of a member
+    without a recent one."""
+
+    last_status: ReportedStatus | None = None
+    last_totals: Totals | None = None
+    link: LeaderLink | None = None
+
+    def status(self) -> ReportedStatus | None:
+        return self.last_status
+
+    def totals(self) -> Totals | None:
+        return self.last_totals
+
+    def links(self, now_ns: int) -> list[LinkFigures]:
+        return [self.link.figures(now_ns / 1e9)] if self.link and self.link.count else []
+
+    def heartbeats(self, peer: int) -> list[SentHeartbeat]:
+        """None are observed. `View.heartbeats` has estimates."""
+        return []
+
+    def hits(self) -> dict[int, int]:
+        """No fault is injected into a connected cluster."""
+        return {}
 
 
 @dataclass(slots=True)
 class Row:
     node: Node
-    page: StatusPage
-    leader: int | None = None
-    """The leader whose link the page has; None = the page is empty."""
-    read_s: float = NEVER
-    """The end of the last read that the page has."""
+    link: LeaderLink | None = None
+    """To the leader in the member's last observation; None = it has no recent one."""
     event: str = ""
     """The type of its last event."""
 
@@ -41,11 +96,8 @@ class Row:
 class Rows:
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
-        self._memory = SharedMemory()
         self._rows: dict[int, Row] = {}
-
-    def close(self) -> None:
-        self._memory.close()
+        """By the member's ID."""
 
     def follow_members(self, members: Sequence[Member]) -> None:
         """Add and remove rows. A member that gets its name at its first start gets a new row."""
@@ -69,16 +121,15 @@ class Rows:
             node.learner = each.learner
 
     def _add(self, member: Member) -> None:
-        path = self._memory.create(member.name, "page", create_page)
         node = Node(
             name=member.name,
             member_id=member.id,
             endpoint="",
-            page=StatusPageReader(path),
+            page=ObservedReports(),
             state=State.UNKNOWN,
             published=True,
         )
-        self._rows[member.id] = Row(node, StatusPage(path))
+        self._rows[member.id] = Row(node)
         self._supervisor.nodes.admit(node)
 
     def _remove(self, row: Row) -> None:
@@ -86,14 +137,16 @@ class Rows:
         self._supervisor.readiness.lost(node, f"{node.name} removed")
         self._supervisor.dismiss(node)
         del self._rows[node.member_id]
-        row.page.close()
-        self._memory.drop(node.name)
 
     def update(self, member: Member, verdict: Verdict, entrance: str) -> None:
         """Set the state of a node. `entrance` is any endpoint that responds."""
         row = self._rows[member.id]
         node = row.node
-        node.state, node.refusal = verdict.state, member.refusal
+        seen = member.observation
+        node.state, node.refusal = (
+            verdict.state,
+            seen.refusal if seen and seen.alarms is None else "",
+        )
         node.endpoint = member.endpoint or next(iter(member.advertised), "")
         node.hidden_endpoint = "" if member.responds else entrance
         if member.responds:
@@ -107,27 +160,29 @@ class Rows:
             row.event = event
             self._supervisor.events.append(event, node.name, **facts)
 
-    def publish(self, member: Member, leader: Member | None, *, is_recent: bool) -> None:
-        """Write a member's status page, or empty it if its last status is too old."""
-        row, status = self._rows[member.id], member.status if is_recent else None
-        if row.leader != (wanted := status.leader if status else None):
-            row.page.close()
-            row.page, row.leader = StatusPage(self._memory.path(member.name, "page")), wanted
-        if status is None:
+    def report(self, member: Member, leader: Member | None, *, is_recent: bool) -> None:
+        """Give a node the member's last observation, or none if that is too old."""
+        row, seen = self._rows[member.id], member.observation
+        if seen is None or not is_recent:
+            row.node.page, row.link = ObservedReports(), None
             return
-        page = page_of(status, pid=0, incarnation=0, started_at_ns=0, now_ns=_ns(member.status_s))
+        if row.link is None or row.link.leader != seen.leader:
+            row.link = LeaderLink(seen.leader)
         read = member.reads[-1] if member.reads else None
-        # After a snapshot from the leader, etcd reports its old applied index until the next entry.
-        applied = max(page.applied, min(read.commit, page.commit) if read else 0)
-        row.page.publish(
-            msgspec.structs.replace(page, applied=applied, sync_p99_ns=member.sync_p99_ns)
+        is_new = read is not None and read.ended_s > row.link.heard_s
+        if is_new and read and leader and read.leader == seen.leader == leader.id != member.id:
+            row.link.recent.append((read.ended_s, round_trip_s(read, leader)))
+            row.link.count += 1
+        status = status_of(
+            seen,
+            at_ns=_ns(seen.asked_s),
+            read_index=read.commit if read else 0,
+            sync_p99_ns=member.sync_p99_ns,
         )
-        totals = member.metrics[-1].totals if member.metrics else Totals()
-        row.page.publish_totals(member.lateness.added_to(totals, member.restarts + 1))
-        if read and leader and read.ended_s > row.read_s and read.leader == leader.id != member.id:
-            row.read_s, link = read.ended_s, row.page.link(leader.id)
-            link.record_heard(_ns(read.ended_s))
-            link.record_probe(_ns(read.ended_s), _ns(round_trip_s(read, leader)), PERIOD_NS)
+        last = member.metrics[-1] if member.metrics else None
+        totals = totals_of(last, _ns(last.asked_s)) if last else Totals()
+        totals = member.lateness.added_to(totals, member.restarts + 1)
+        row.node.page = ObservedReports(status, totals, row.link)
 
 
 def _ns(seconds: float) -> int:

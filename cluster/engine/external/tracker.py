@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import suppress
 from typing import Final
 
 from conclave.cluster.engine.external.evidence import NEVER, Member
@@ -57,8 +57,7 @@ class Tracker:
             self.update()
             self._on_news()
 
-        with closing(self._rows):
-            await self._monitor.run(update)
+        await self._monitor.run(update)
 
     def update(self) -> None:
         """Bring the view and the supervisor up to date with the evidence."""
@@ -70,7 +69,7 @@ class Tracker:
         self._rows.follow_members([member for member, _ in self._view.seen.values()])
         for member, verdict in self._view.seen.values():
             self._rows.update(member, verdict, entrance)
-            self._rows.publish(member, leader, is_recent=member in recent)
+            self._rows.report(member, leader, is_recent=member in recent)
         self._follow_leader(leader, recent, now_s)
 
     def _follow_leader(self, leader: Member | None, recent: list[Member], now_s: float) -> None:
@@ -122,7 +121,7 @@ class Tracker:
         member, verdict = self._view.seen[name]
         if verdict.state is State.EXITED:
             return f"{name} down"
-        is_led = any(each.status and each.status.leader for each in recent)
+        is_led = any(each.follows for each in recent)
         if is_led and member.id == self._evidence.leader:
             return ""
         runs = member.responds or verdict.witness

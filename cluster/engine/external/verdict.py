@@ -19,10 +19,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from conclave.cluster.engine.external.evidence import NEVER, Evidence, Member, Metrics
+from conclave.cluster.engine.external.evidence import NEVER, Evidence, Member
 from conclave.cluster.engine.external.links import METRICS_AGE_S_MAX, intervals, silent_peers
 from conclave.cluster.model.document import ReasonCode
 from conclave.cluster.model.state import State
+from conclave.cluster.observe.metrics import Metrics
 
 SILENCE_S: Final = 1.5
 """The longest time without a response or a read, besides the delay of the supervisor's link."""
@@ -114,7 +115,7 @@ def recent_members(evidence: Evidence, now_s: float) -> list[Member]:
         member
         for member in evidence.members.values()
         if member.responds
-        or now_s - member.status_s < patience_s(member.delay_s, evidence.is_balanced)
+        or now_s - member.observed_s < patience_s(member.delay_s, evidence.is_balanced)
     ]
 
 
@@ -126,9 +127,9 @@ def patience_s(delay_s: float, is_balanced: bool = False) -> float:
 def _by_own_reads(member: Member) -> Verdict:
     """The silence ends at the last status, because after that the supervisor's link may be cut."""
     contact_s = member.reads[-1].ended_s if member.reads else NEVER
-    if member.status is None or not member.status.leader:
+    if not member.follows:
         return Verdict(reason=("out-of-touch", "has no leader"), contact_s=contact_s)
-    silence_s = member.status_s - max(contact_s, member.changed_s)
+    silence_s = member.observed_s - max(contact_s, member.changed_s)
     if silence_s > patience_s(member.delay_s):
         text = f"has served no linearizable read for {silence_s:.1f} s"
         return Verdict(reason=("out-of-touch", text), contact_s=contact_s)
@@ -165,8 +166,8 @@ def _confirmation(member: Member, evidence: Evidence, now_s: float) -> Testimony
 
 def _own_testimony(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
     """A load balancer may lead to a member now and then, or only to its metrics."""
-    is_led = member.status is not None and member.status.leader and not member.learner
-    led_s = member.status_s if is_led else NEVER
+    is_led = member.follows and not member.learner
+    led_s = member.observed_s if is_led else NEVER
     read_s = max((each.sent_s for each in member.reads), default=NEVER)
     if max(led_s, read_s) > max(member.changed_s, now_s - WITNESS_S):
         return Testimony(member, True, max(led_s - ELECTION_S_MAX, read_s))

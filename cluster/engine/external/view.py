@@ -30,7 +30,6 @@ from conclave.cluster.model.hints import free_space_hint
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
 from conclave.cluster.supervisor.health_warnings import Certificate, Database, Outlook
 from conclave.cluster.supervisor.heartbeats import Heartbeats
-from conclave.node.metrics.totals import Totals
 
 
 class View:
@@ -77,7 +76,7 @@ class View:
         return Heartbeats() if verdict.reason else latency.heartbeats(member, self.member(leader))
 
     def complete(self, facts: ClusterFacts) -> ClusterFacts:
-        """Add what the status pages do not show."""
+        """Add what the members' own reports do not show."""
         known = links(self._evidence, self.judged_s)
         pairs = combinations((each.name for each in facts.members), 2)
         ages_ms = {p: 0.0 if known[frozenset(p)] else inf for p in pairs if frozenset(p) in known}
@@ -155,15 +154,12 @@ class View:
 
 def _database(member: Member) -> Database:
     """If etcd refuses the status, only the metrics have the sizes."""
-    if member.status and member.status.dbSize:
-        sizes = member.status.dbSize, member.status.dbSizeInUse
-    else:
-        totals = member.metrics[-1].totals if member.metrics else Totals()
-        sizes = totals.database_bytes, totals.in_use_bytes
-    return Database(member.name, *sizes, quota_bytes(member))
+    sources = (member.observation, member.metrics[-1] if member.metrics else None)
+    sizes = ((e.database_bytes, e.in_use_bytes) for e in sources if e and e.database_bytes)
+    return Database(member.name, *next(sizes, (0, 0)), quota_bytes(member))
 
 
 def quota_bytes(member: Member) -> int:
-    """The status has the quota since etcd 3.6; 0 = unknown."""
+    """0 = unknown."""
     in_metrics = member.metrics[-1].quota_bytes if member.metrics else 0
-    return int(in_metrics or (member.status.dbSizeQuota if member.status else 0))
+    return in_metrics or (member.observation.quota_bytes if member.observation else 0)

@@ -1,100 +1,62 @@
-"""Converting etcd's status and metrics to a status page."""
+"""Converting etcd's observations and metrics to the values that nodes report."""
 
-from __future__ import annotations
-
-from typing import Any
-
-from conclave.cluster.engine import figures
-from conclave.node.metrics.status_page import AlarmFlag, NodeStatus
-from conclave.node.proto import rpc
+from conclave.cluster.engine.figures import Lateness, status_of, totals_of
+from conclave.cluster.observe.metrics import parse_metrics
+from conclave.cluster.observe.observation import Alarm, Observation
+from conclave.node.metrics.status_page import AlarmFlag
+from conclave.node.metrics.totals import METHODS, Totals
 from conclave.node.raft.ready import Role
 
-METRICS = b"""\
-# TYPE etcd_disk_wal_fsync_duration_seconds histogram
-etcd_disk_wal_fsync_duration_seconds_bucket{le="0.001"} 90
-etcd_disk_wal_fsync_duration_seconds_bucket{le="0.002"} 98
-etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"} 100
-etcd_disk_wal_fsync_duration_seconds_sum 1.25
-etcd_network_peer_round_trip_time_seconds_bucket{To="a1",le="0.0001"} 0
-etcd_network_peer_round_trip_time_seconds_bucket{To="a1",le="0.0002"} 3
-etcd_network_peer_round_trip_time_seconds_bucket{To="b2",le="0.0001"} 1
+PAGE = b"""# TYPE etcd_disk_wal_fsync_duration_seconds histogram
+etcd_disk_wal_fsync_duration_seconds_sum 0.25
+etcd_disk_wal_fsync_duration_seconds_count 12
+etcd_server_quota_backend_bytes 2.147483648e+09
+etcd_mvcc_db_total_size_in_bytes 1e999
+etcd_debugging_mvcc_events_total 1x
+process_cpu_seconds_total -3
+grpc_server_msg_received_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch"} 7
+grpc_server_msg_received_total{grpc_method="Watch",grpc_service="grpc.health.v1.Health"} 0
 """
 
 
-def page(**answer: Any) -> NodeStatus:
-    response = rpc.StatusResponse(**answer)
-    return figures.page_of(response, pid=1, incarnation=1, started_at_ns=2, now_ns=3)
+def status(read_index=0, **fields):
+    seen = Observation(member_id=7, **fields)
+    return status_of(seen, at_ns=3, read_index=read_index, sync_p99_ns=0)
 
 
-def test_histograms_are_read_by_peer() -> None:
-    assert figures.buckets(METRICS, figures.SYNCS) == {"": {0.001: 90, 0.002: 8, float("inf"): 2}}
-    assert figures.buckets(METRICS, figures.ROUND_TRIPS) == {
-        "a1": {0.0001: 0, 0.0002: 3},
-        "b2": {0.0001: 1},
-    }
-
-
-def test_received_bytes_are_read_by_peer() -> None:
-    line = b'etcd_network_peer_received_bytes_total{From="%s"} %s\n'
-
-    found = figures.received_bytes(line % (b"a1", b"120") + line % (b"b2", b"1.5e+06"))
-
-    assert found == {0xA1: 120, 0xB2: 1_500_000}
-
-
-def test_percentiles_cover_the_counts_since_the_last_measurement() -> None:
-    now = figures.buckets(METRICS, figures.SYNCS)[""]
-
-    recent = figures.since({0.001: 90, 0.002: 5}, now)
-
-    assert recent == {0.002: 3, float("inf"): 2}
-    assert 1_000_000 < figures.percentile_ns(recent, 0.5) < 2_000_000
-    assert figures.percentile_ns(recent, 0.99) > 2_000_000
-    assert figures.percentile_ns({}, 0.99) == 0
-
-
-def test_member_that_names_itself_as_leader_leads() -> None:
-    header = rpc.ResponseHeader(member_id=7, revision=5)
-
-    leads = page(header=header, leader=7, raftTerm=3, raftIndex=9, raftAppliedIndex=8)
-    follows = page(header=header, leader=8, isLearner=True)
+def test_member_that_names_itself_as_leader_leads():
+    leads = status(leader=7, term=3, commit=9, applied=8)
+    follows = status(leader=8, is_learner=True)
 
     assert (leads.role, leads.term, leads.commit, leads.applied) == (Role.LEADER, 3, 9, 8)
     assert (follows.role, follows.leader, follows.is_learner) == (Role.FOLLOWER, 8, 1)
 
 
-def test_alarms_become_flags_and_only_the_named_member_is_corrupt() -> None:
-    header = rpc.ResponseHeader(member_id=7)
+def test_read_corrects_the_applied_index_after_a_snapshot():
+    assert status(read_index=90, commit=100, applied=8).applied == 90
+    assert status(read_index=120, commit=100, applied=8).applied == 100
 
-    named = page(header=header, errors=["memberID:7 alarm:CORRUPT ", "memberID:8 alarm:NOSPACE "])
-    other = page(header=header, errors=["memberID:8 alarm:CORRUPT "])
+
+def test_alarms_become_flags_and_only_the_named_member_is_corrupt():
+    named = status(alarms=(Alarm("CORRUPT", 7), Alarm("NOSPACE", 8)))
+    other = status(alarms=(Alarm("CORRUPT", 8),))
 
     assert (named.alarms, named.corrupt) == (AlarmFlag.CORRUPT | AlarmFlag.NOSPACE, 1)
     assert (other.alarms, other.corrupt) == (AlarmFlag.CORRUPT, 0)
 
 
-def test_status_is_read_from_the_variables() -> None:
-    text = b"""{"memstats": {}, "raft.status": {"id":"1f","term":2,"vote":"d5","commit":12,
-        "lead":"d5","raftState":"StateFollower","applied":11,"progress":{}}}"""
+def test_metrics_give_totals_and_malformed_numbers_are_zero():
+    requests = tuple(7 * (method == "Watch") for method in METHODS)
 
-    assert figures.status_from_variables(text, learner=True) == rpc.StatusResponse(
-        header=rpc.ResponseHeader(member_id=0x1F),
-        leader=0xD5,
-        raftTerm=2,
-        raftIndex=12,
-        raftAppliedIndex=11,
-        isLearner=True,
+    assert totals_of(parse_metrics(PAGE, "", 0.0), 5) == Totals(
+        read_at_ns=5, syncs=12, sync_ns=250_000_000, quota_bytes=2**31, requests=requests
     )
 
 
-def test_variables_without_a_status_give_none() -> None:
-    for text in (b"404 page not found", b"{}", b"[]", b'{"raft.status": null}'):
-        assert figures.status_from_variables(text, learner=False) is None
+def test_lateness_is_the_time_beyond_the_fastest_recent_status():
+    lateness = Lateness(3)
 
+    for duration_ns in (10, 50, 40, 40):
+        lateness.add(duration_ns)
 
-def test_alarms_are_read_from_the_health_page() -> None:
-    alarms = figures.alarms_from_health(b'{"health":"false","reason":"ALARM NOSPACE"}\n')
-
-    assert page(errors=alarms).alarms == AlarmFlag.NOSPACE
-    assert figures.alarms_from_health(b'{"health":"true","reason":""}') == []
-    assert figures.alarms_from_health(b"404 page not found") is None
+    assert lateness.added_to(Totals(), 1) == Totals(process=1, wakeups=4, late_ns=70)

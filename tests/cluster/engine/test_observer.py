@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from conclave.cluster.engine.observer import Observed, Observer
+from conclave.cluster.observe.observation import Observation
 from conclave.node.metrics.status_page import create_page
-from conclave.node.proto import rpc
 
 OWN, OTHER, NONE = 1, 2, 0
 
@@ -49,6 +49,5 @@ def observe(tmp_path: Path, statuses: list[tuple[int, int]]) -> list[tuple[str, 
     observer = Observer(observed, lambda event, **facts: told.append((event, facts)), None)
 
     for leader, term in statuses:
-        header = rpc.ResponseHeader(member_id=OWN)
-        observer._handle_status(rpc.StatusResponse(header=header, leader=leader, raftTerm=term))
+        observer._take_observation(Observation(member_id=OWN, leader=leader, term=term))
     return told

@@ -10,7 +10,8 @@ import pytest
 
 from conclave.cluster.diagnosis.sample import Keyspace
 from conclave.cluster.measurement.keyspace import survey_keyspace
-from conclave.node.client.async_connection import parse_endpoints
+from conclave.cluster.observe.login import Login, Session
+from conclave.cluster.observe.reader import Reader
 from conclave.node.proto import rpc
 from tests.support.api_client import ApiClient
 from tests.support.api_member import ApiMember, ServedMember
@@ -32,8 +33,8 @@ def address(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
 
 
 def survey(address: str, token: str = "") -> Keyspace | None:
-    (endpoint,) = parse_endpoints([address], token=token)
-    return asyncio.run(survey_keyspace(endpoint, 60))
+    reader = Reader(address, None, Session(Login(token=token)))
+    return asyncio.run(survey_keyspace(reader, 60))
 
 
 def test_empty_keyspace_has_no_prefix(address: str) -> None:

@@ -3,9 +3,10 @@ prevents a drill. Changes nothing."""
 
 from __future__ import annotations
 
+import asyncio
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Awaitable, Collection, Iterator, Mapping, Sequence
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -13,10 +14,13 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.client.permission import KEYS, LOCK_KEY
-from conclave.cluster.engine.figures import QUOTA, alarms_of, gauge
 from conclave.cluster.engine.target_access import TargetAccess, another_drill
-from conclave.node.client.etcd_client import ClientError, EtcdClient
-from conclave.node.client.http import http_get
+from conclave.cluster.observe.errors import describe
+from conclave.cluster.observe.login import Login, Session
+from conclave.cluster.observe.observation import Observation
+from conclave.cluster.observe.reader import Reader
+from conclave.cluster.observe.tls import Tls as Contexts
+from conclave.node.client.etcd_client import ClientError
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
 from conclave.tools.drill.target.file import HINT, Target, Tls
@@ -30,7 +34,6 @@ DEFRAG_UNSAFE: Final = frozenset({"3.5.3", "3.5.4", "3.5.5"})
 ANSWER_S: Final = 5.0
 """Time limit of each request."""
 KEYS_MAX: Final = 10_000
-METRICS_BYTES_MAX: Final = 16 << 20
 KEYS_SHOWN: Final = 3
 T = TypeVar("T")
 
@@ -72,8 +75,15 @@ class LiveMember(msgspec.Struct, frozen=True, kw_only=True):
 
 def survey(target: Target) -> list[LiveMember]:
     """Ask all members at the same time."""
-    login = login_of(target)
-    return at_once(target.members, lambda name: _look(target, name, login))
+    members = [
+        LiveMember(name=n, endpoint=str(each.endpoint)) for n, each in target.members.items()
+    ]
+    user, password = login_of(target) or ("", "")
+    try:
+        tls = Contexts(files) if (files := client_files(target)) else None
+    except ClientError as error:
+        return [replace(each, error=str(error)) for each in members]
+    return asyncio.run(_survey(members, tls, Login(user, password, tls)))
 
 
 def troubles(members: list[LiveMember]) -> Iterator[str]:
@@ -171,76 +181,59 @@ def login_of(target: Target) -> tuple[str, str] | None:
     return str(target.user), text_of(Path(target.password_file), HINT).strip()
 
 
-def at_once(names: Mapping[str, object], act: Callable[[str], T]) -> list[T]:
-    """Call a function for each member in a thread, and return the results in order."""
-    with ThreadPoolExecutor(max(1, len(names))) as pool:
-        return list(pool.map(act, names))
+async def _survey(
+    members: list[LiveMember], tls: Contexts | None, login: Login
+) -> list[LiveMember]:
+    if login.user:
+        await login.renew([each.endpoint for each in members])
+    return await asyncio.gather(*(_look(each, tls, login) for each in members))
 
 
-def _look(target: Target, name: str, login: tuple[str, str] | None) -> LiveMember:
-    endpoint = str(target.members[name].endpoint)
-    found = LiveMember(name=name, endpoint=endpoint)
-    try:
-        with EtcdClient([endpoint], timeout_s=ANSWER_S, tls=client_files(target)) as client:
-            if login is not None:
-                _log_in(target, client, login)
-            found = _with_status(found, client.status(), target)
-            return found if found.learner else _with_contents(found, client)
-    except ClientError as error:
-        return replace(found, error=str(error))
+async def _look(found: LiveMember, tls: Contexts | None, login: Login) -> LiveMember:
+    with closing(Reader(found.endpoint, tls, Session(login))) as reader:
+        try:
+            await _in_time(reader.connect())
+            if login.user and not login.token:  # the drill would fail at its own login
+                return replace(found, error=login.rejection or login.failure)
+            found = _with_status(found, await _in_time(reader.status()))
+            if not found.quota_bytes:
+                with suppress(OSError):
+                    found = replace(found, quota_bytes=(await reader.metrics()).quota_bytes)
+            return found if found.learner else await _with_contents(found, reader)
+        except OSError as error:
+            return replace(found, error=describe(error))
 
 
-def _log_in(target: Target, client: EtcdClient, login: tuple[str, str]) -> None:
-    """Log in at one member. A learner issues no token, but accepts that of a voter."""
-    try:
-        client.log_in(*login)
-    except ClientError as error:
-        if not str(error).endswith("not supported for learner"):
-            raise
-        endpoints = [member.endpoint for member in target.members.values()]
-        client.token = TargetAccess(endpoints, client_files(target), login).log_in()
-        client.close()
-
-
-def _with_status(member: LiveMember, status: rpc.StatusResponse, target: Target) -> LiveMember:
-    own = status.header.member_id
+def _with_status(member: LiveMember, seen: Observation) -> LiveMember:
     return replace(
         member,
-        id=own,
-        cluster=status.header.cluster_id,
-        leads=status.leader == own,
-        learner=status.isLearner,
-        version=status.version,
-        database_bytes=status.dbSize,
-        quota_bytes=max(0, status.dbSizeQuota) or _quota_bytes(target, member.endpoint),
-        revision=status.header.revision,
-        alarms=tuple(alarms_of(status)),
-        error="" if status.leader else "it has no leader",
+        id=seen.member_id,
+        cluster=seen.cluster_id,
+        leads=seen.leads,
+        learner=seen.is_learner,
+        version=seen.version,
+        database_bytes=seen.database_bytes,
+        quota_bytes=seen.quota_bytes,
+        revision=seen.revision,
+        alarms=tuple(seen.alarm_names),
+        error="" if seen.leader else "it has no leader",
     )
 
 
-def _with_contents(member: LiveMember, client: EtcdClient) -> LiveMember:
+async def _with_contents(member: LiveMember, reader: Reader) -> LiveMember:
     """Add the member list, the drills' keys and their lock. These reads need the leader, so they
     also show that the member is not cut off."""
     key, range_end = prefix_range(b"drill/")
-    keys = client.range(
-        rpc.RangeRequest(key=key, range_end=range_end, keys_only=True, limit=KEYS_MAX)
-    )
-    locks = client.range(rpc.RangeRequest(key=LOCK_KEY)).kvs
+    request = rpc.RangeRequest(key=key, range_end=range_end, keys_only=True, limit=KEYS_MAX)
+    keys = await _in_time(reader.range(request))
+    locks = (await _in_time(reader.range(rpc.RangeRequest(key=LOCK_KEY)))).kvs
     return replace(
         member,
-        listed={each.ID: each.name for each in client.members()},
+        listed={each.id: each.name for each in (await _in_time(reader.members())).members},
         keys=tuple(pair.key for pair in keys.kvs),
         lock=(locks[0].value.decode(errors="replace") or "unknown") if locks else "",
     )
 
 
-def _quota_bytes(target: Target, endpoint: str) -> int:
-    """Read the quota from the metrics, because the status has it only since etcd 3.6."""
-    try:
-        _, text = http_get(
-            endpoint, "/metrics", client_files(target), ANSWER_S, bytes_max=METRICS_BYTES_MAX
-        )
-    except ClientError:
-        return 0
-    return max(0, int(gauge(text, QUOTA) or 0))
+def _in_time(request: Awaitable[T]) -> Awaitable[T]:
+    return asyncio.wait_for(request, ANSWER_S)

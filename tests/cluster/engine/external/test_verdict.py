@@ -3,10 +3,11 @@
 import pytest
 
 from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
-from conclave.cluster.engine.external.evidence import Evidence, Metrics, Read
+from conclave.cluster.engine.external.evidence import Evidence, Read
 from conclave.cluster.engine.external.links import links
 from conclave.cluster.engine.external.verdict import is_blind, since, verdict_of
-from conclave.node.proto import rpc
+from conclave.cluster.observe.metrics import Metrics
+from conclave.cluster.observe.observation import ListedMember, Observation
 
 LEADER, FOLLOWER, HIDDEN = 1, 2, 3
 NOW_S = 10.0
@@ -16,9 +17,14 @@ def cluster(*responding, size=3):
     members = (ExternalMember(name=f"m{n}", id=n, endpoint=f"m{n}:1") for n in range(1, size + 1))
     evidence = Evidence(ExternalCluster(members=tuple(members)), 0.0)
     for each in map(evidence.members.get, responding):
-        each.responds, each.status, each.status_s = True, rpc.StatusResponse(leader=LEADER), NOW_S
+        each.responds = True
+        observe(each, NOW_S)
         evidence.take_read(each, Read(NOW_S, NOW_S, LEADER, 0.0), 2)
     return evidence
+
+
+def observe(member, asked_s):
+    member.observation = Observation(member_id=member.id, leader=LEADER, asked_s=asked_s)
 
 
 def read_metrics(evidence, member, *, messages=(0, 0, 0), keep_alives=(0, 0, 0), **more):
@@ -87,7 +93,7 @@ def test_read_through_a_load_balancer_is_newer_contact_than_metrics():
     evidence = cluster(LEADER)
     read_metrics(evidence, LEADER, messages=(1, 2, 3))
     member = evidence.members[HIDDEN]
-    member.status, member.status_s = rpc.StatusResponse(leader=LEADER), NOW_S - 0.1
+    observe(member, NOW_S - 0.1)
     assert verdict_of(member, evidence, NOW_S).contact_s == 8.0  # it may just have been cut off
 
     evidence.take_read(member, Read(9.5, 9.6, LEADER, 0.0), 2)
@@ -98,7 +104,8 @@ def test_read_through_a_load_balancer_is_newer_contact_than_metrics():
 @pytest.mark.parametrize("is_balanced", [False, True])
 def test_load_balancer_may_choose_a_member_that_hangs_several_times(is_balanced):
     evidence = cluster()
-    evidence.is_balanced, evidence.members[LEADER].status_s = is_balanced, NOW_S - 3
+    evidence.is_balanced = is_balanced
+    observe(evidence.members[LEADER], NOW_S - 3)
 
     assert is_blind(evidence, NOW_S) is not is_balanced
 
@@ -134,7 +141,8 @@ def test_closed_port_proves_nothing_while_no_member_responds():
 def test_slow_link_to_the_supervisor_allows_an_older_read(delay_s, reason):
     evidence = cluster(FOLLOWER)
     member = evidence.members[FOLLOWER]
-    member.delay_s, member.status_s = delay_s, NOW_S + 2
+    member.delay_s = delay_s
+    observe(member, NOW_S + 2)
 
     assert verdict(evidence, FOLLOWER) == ("running", reason)
 
@@ -152,6 +160,6 @@ def test_member_without_a_usable_name_is_named_by_its_id():
     evidence = cluster(size=0)
     names = ["ip-10-0-0-1.example", "twice", "twice", "", "leader", "../x"]
 
-    evidence.take_members([rpc.Member(ID=10 + n, name=e) for n, e in enumerate(names)], 0.0, 0.0)
+    evidence.take_members([ListedMember(10 + n, e) for n, e in enumerate(names)], 0.0, 0.0)
 
     assert [each.name for each in evidence.members.values()] == [*names[:2], *"cdef"]

@@ -17,6 +17,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of, text_after
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.trace import KUBERNETES, Record
+from conclave.cluster.observe.prometheus import read_samples
 from conclave.cluster.traffic.kubernetes.objects import LEADER
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.explore.backend.cluster import RunCluster
@@ -46,11 +47,9 @@ from conclave.tools.scenario.secret.hiding import Secrets
 CONFLICTS_MAX: Final = 20
 LOG_BYTES_MAX: Final = 4 << 20
 PROGRAM_LINES: Final = 50
-FAIL_OPEN: Final = re.compile(r'apiserver_admission_webhook_fail_open_count\{name="(.+?)".* (\d+)')
-REFUSALS: Final = re.compile(
-    r"(?m)^apiserver_(?:admission_webhook_rejection_count\{.*"
-    r'|conversion_webhook_request_total\{.*result="failure".*)\} (\S+)$'
-)
+FAIL_OPEN: Final = "apiserver_admission_webhook_fail_open_count"
+REJECTIONS: Final = "apiserver_admission_webhook_rejection_count"
+CONVERSIONS: Final = "apiserver_conversion_webhook_request_total"
 
 
 class KubeCluster(RunCluster):
@@ -245,13 +244,15 @@ class KubeCluster(RunCluster):
         """Count the failed calls that `failurePolicy: Ignore` has hidden, by the webhook's name."""
         found = Counter[str]()
         with suppress(KubeError, KeyError):  # a note is not worth a failed run
-            for name, count in FAIL_OPEN.findall(self._metrics()):
-                found[name] += int(count)
+            for each in read_samples(self._metrics(), FAIL_OPEN):
+                found[each.labels["name"]] += int(each.value)
         return found
 
     def webhook_refusals(self) -> int:
         """Count the requests that webhooks have failed or denied since the API server's start."""
-        return round(sum(map(float, REFUSALS.findall(self._metrics()))))
+        samples = read_samples(self._metrics(), REJECTIONS, CONVERSIONS)
+        failed = (e for e in samples if e.name == REJECTIONS or e.labels.get("result") == "failure")
+        return round(sum(each.value for each in failed))
 
     def _metrics(self) -> str:
         access = Access(self._client)

@@ -1,0 +1,180 @@
+"""The token of the etcd user with which members are read, and its renewal.
+
+A login costs the cluster a password hash and an entry in its log, so all endpoints share one
+`Login`. Tokens expire, and a member that restarts may forget them. Each endpoint has a `Session`,
+which replaces its token when the member refuses it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from math import inf
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from conclave.cluster.model.errors import USER_NAME_EMPTY
+from conclave.cluster.observe.errors import NotEtcd, describe
+from conclave.cluster.observe.tls import Tls, grpc_endpoint
+from conclave.node.client.async_connection import AsyncConnection, CallResult
+from conclave.node.client.connection import Address
+from conclave.node.proto import rpc
+from conclave.transport.grpc import Status
+
+AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
+NOT_ENABLED: Final = "authentication is not enabled"
+NEEDS_LOGIN: Final = (USER_NAME_EMPTY, "invalid auth token", "revision of auth store is old")
+"""The ends of the errors that a new token can resolve."""
+TIMEOUT_S: Final = 5.0
+SHARING_S: Final = 0.5
+"""How long a login waits for the token of another. A member that is cut off must not delay it."""
+REJECTED_S: Final = 30.0
+"""The pause after a wrong password."""
+PAUSES_S: Final = (2.0, 60.0)
+"""The first and the longest pause between two logins of a session that do not help."""
+
+
+class Login:
+    """One user of one cluster. Without a user, the token never changes."""
+
+    def __init__(
+        self, user: str = "", password: str = "", tls: Tls | None = None, token: str = ""
+    ) -> None:
+        self.user = user
+        self._password = password
+        self._tls = tls
+        self.token = token
+        """The newest one; "" = none."""
+        self.is_needless = not user
+        """There is no user, or the cluster has no authentication."""
+        self.rejection = ""
+        """Why etcd has rejected the user or the password; "" = it has not."""
+        self.failure = ""
+        """Why the last attempt has given no token, whatever the cause; "" = it has given one."""
+        self._due_s = 0.0
+        """No attempt begins before this time."""
+        self._is_idle = asyncio.Event()
+        self._is_idle.set()
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether etcd has accepted or rejected the user, or needs none."""
+        return bool(self.token or self.is_needless or self.rejection)
+
+    async def renew(self, endpoints: Sequence[str]) -> None:
+        """Log in at the first endpoint that decides. Without a quorum, the old token stays."""
+        attempts = [asyncio.create_task(self._attempt(each, self.token)) for each in endpoints]
+        try:
+            for has_decided in asyncio.as_completed(attempts):
+                if await has_decided:
+                    return
+        finally:
+            for attempt in attempts:
+                attempt.cancel()
+
+    async def _attempt(self, endpoint: str, old_token: str) -> bool:
+        """Log in, unless another attempt has just replaced the token."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SHARING_S):
+                await self._is_idle.wait()
+        if self.token != old_token or time.monotonic() < self._due_s:
+            return True
+        self._is_idle.clear()
+        try:
+            return self._take(await self._authenticate(endpoint))
+        except OSError as error:
+            self.failure = describe(error)
+            return False
+        finally:
+            self._is_idle.set()
+
+    async def _authenticate(self, endpoint: str) -> CallResult:
+        request = rpc.AuthenticateRequest(name=self.user, password=self._password)
+        connection = AsyncConnection(grpc_endpoint(Address.parse(endpoint), self._tls))
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                await connection.connect()
+                return await connection.request(AUTHENTICATE, request.SerializeToString())
+        finally:
+            connection.drop()
+
+    def _take(self, result: CallResult) -> bool:
+        """Return whether the response is about the user. That of a learner is not."""
+        self.failure = result.error
+        if result.message is not None:
+            try:
+                self.token = rpc.AuthenticateResponse.FromString(result.message).token
+            except DecodeError:
+                raise NotEtcd from None
+            self.is_needless, self.rejection = False, ""
+        elif result.error.endswith(NOT_ENABLED):
+            self.token, self.is_needless, self.rejection = "", True, ""
+        elif result.status == Status.INVALID_ARGUMENT or "authentication failed" in result.error:
+            self.rejection, self._due_s = result.error, time.monotonic() + REJECTED_S
+        else:
+            return False
+        return True
+
+
+class Session:
+    """The token of one endpoint. It stays until the member refuses it, because a new token needs a
+    new connection.
+
+    Args:
+        issuers: returns the endpoints that may get the password. A learner issues no token, but
+            accepts that of a voter.
+        pauses_s: as `PAUSES_S`.
+    """
+
+    def __init__(
+        self,
+        login: Login,
+        issuers: Callable[[], Sequence[str]] = tuple,
+        pauses_s: tuple[float, float] = PAUSES_S,
+    ) -> None:
+        self._login = login
+        self._issuers = issuers
+        self._pauses_s = pauses_s
+        self.token = login.token
+        self._pause_s = pauses_s[0]
+        """The pause after the next login. It doubles until a request succeeds."""
+        self._due_s = -inf
+        """No login begins before this time."""
+        self._renewing: asyncio.Task[None] | None = None
+
+    def note(self, result: CallResult) -> None:
+        """Take the result of a request with `token`."""
+        if result.message is not None:
+            self._pause_s = self._pauses_s[0]
+        elif result.error.endswith(NEEDS_LOGIN):
+            self.renew_soon()
+
+    def take_newest(self) -> None:
+        """Use the newest token of any session."""
+        self.token = self._login.token
+
+    def renew_soon(self) -> None:
+        """Replace the token in the background. Requests go on, because a login needs a quorum."""
+        if self._login.user and (self._renewing is None or self._renewing.done()):
+            self._renewing = asyncio.create_task(self._renew())
+
+    async def renewed(self) -> None:
+        """Wait for the end of a renewal that has begun."""
+        if self._renewing is not None:
+            await asyncio.wait([self._renewing])
+
+    def close(self) -> None:
+        """Give up a renewal that has begun."""
+        if self._renewing is not None:
+            self._renewing.cancel()
+
+    async def _renew(self) -> None:
+        is_newest, now_s = self.token == self._login.token, time.monotonic()
+        if is_newest and now_s >= self._due_s and (endpoints := self._issuers()):
+            self._due_s = now_s + self._pause_s
+            self._pause_s = min(2 * self._pause_s, self._pauses_s[1])
+            await self._login.renew(endpoints)
+        self.take_newest()

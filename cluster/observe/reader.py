@@ -1,0 +1,274 @@
+"""Sends the requests that read one member. None of them changes anything, or adds a log entry.
+
+    method          request                     needs
+    status          Maintenance.Status          since etcd 3.6 a user, in its early releases root
+    observe         the same, else two pages    nothing
+    members         Cluster.MemberList          a voter; a user, if etcd checks for one
+    read_members    the same, linearizable      a voter of etcd 3.5 or later, and a quorum
+    read_key        KV.Range, linearizable      a voter, and a quorum
+    learner_reads   /health                     a quorum
+    metrics         /metrics                    nothing, but etcd may serve it only at another port
+    range           KV.Range                    a voter, and the permission for the keys
+    ping            gRPC's health check         nothing
+
+The pages have a time limit. The other requests have none, because it depends on the link, and a
+paused member of this machine needs none. All methods raise `OSError`, such as those in `errors`.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+import time
+from contextlib import suppress
+from dataclasses import replace
+from math import inf
+from typing import Final, TypeVar
+
+from google.protobuf.message import DecodeError, Message
+
+from conclave.cluster.observe.errors import NeedsUser, NotEtcd, Refused
+from conclave.cluster.observe.login import NEEDS_LOGIN, Login, Session
+from conclave.cluster.observe.metrics import Metrics, parse_metrics
+from conclave.cluster.observe.observation import (
+    Alarm,
+    MemberList,
+    Observation,
+    alarms_in_health,
+    from_member_list,
+    from_status,
+    from_variables,
+)
+from conclave.cluster.observe.pages import Pages
+from conclave.cluster.observe.tls import Tls, grpc_endpoint
+from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
+from conclave.node.client.connection import Address
+from conclave.node.proto import rpc
+
+STATUS: Final = "/etcdserverpb.Maintenance/Status"
+MEMBER_LIST: Final = "/etcdserverpb.Cluster/MemberList"
+RANGE: Final = "/etcdserverpb.KV/Range"
+PING: Final = "/grpc.health.v1.Health/Check"
+LINEARIZABLE: Final = rpc.MemberListRequest(linearizable=True).SerializeToString()
+ONE_KEY: Final = rpc.RangeRequest(key=b"health", count_only=True).SerializeToString()
+NEEDS_USER: Final = (*NEEDS_LOGIN, "permission denied")
+"""In a linearizable read, etcd checks the user after a majority has confirmed the leader.
+Source: etcd server/etcdserver/server.go (MemberList) and v3_server.go (Range)."""
+ALARMS_S: Final = 3.0
+TOTAL_RETRANSMISSIONS: Final = struct.Struct("100xI")
+"""`tcpi_total_retrans` in `struct tcp_info` of linux/tcp.h."""
+M = TypeVar("M", bound=Message)
+
+
+class _Connection(AsyncConnection):
+    def retransmissions(self) -> int:
+        with suppress(OSError, struct.error):
+            if self._transport is not None:
+                own = self._transport.get_extra_info("socket")
+                info = own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 104)
+                return int(TOTAL_RETRANSMISSIONS.unpack(info)[0])
+        return 0
+
+
+class Reader:
+    """One endpoint. gRPC requests need `connect` first, and may run at the same time.
+
+    Args:
+        tls: for an endpoint with https://.
+        session: has the token; None = requests have none.
+        alarms_s: the time between two readings of the alarms from /health. During an alarm, etcd
+            logs each request for that page.
+
+    Raises:
+        ClientError: the endpoint is invalid.
+    """
+
+    def __init__(
+        self,
+        endpoint: str,
+        tls: Tls | None,
+        session: Session | None = None,
+        *,
+        alarms_s: float = ALARMS_S,
+    ) -> None:
+        self.endpoint = endpoint
+        self._address = Address.parse(endpoint)
+        self._tls = tls
+        self._session = session or Session(Login())
+        self._pages = Pages(self._address, tls)
+        self._connection: _Connection | None = None
+        self._token = ""
+        """The token of all requests on that connection."""
+        self._refusal: NeedsUser | None = None
+        """The response to a status on that connection. The same token would get it again."""
+        self._has_responded = False
+        """Whether any gRPC request has had a response."""
+        self._alarms_s = alarms_s
+        self._alarms: tuple[Alarm, ...] | None = None
+        self._alarms_due_s = -inf
+        """The last alarms from /health, and when they are read again."""
+        self._is_voter = False
+        """The metrics have shown a voter, which never becomes a learner."""
+
+    # The connection.
+
+    @property
+    def place(self) -> Endpoint:
+        """The address, TLS context and token of the next connection."""
+        return grpc_endpoint(self._address, self._tls, self._session.token)
+
+    @property
+    def is_connected(self) -> bool:
+        return self._connection is not None and self._connection.connected
+
+    @property
+    def has_new_token(self) -> bool:
+        """Whether the session has replaced the token. Only a new connection uses it."""
+        return self._token != self._session.token
+
+    @property
+    def certificate(self) -> bytes:
+        """The one that the member has presented at `connect`, as DER; empty = none."""
+        return self._connection.peer_certificate if self._connection else b""
+
+    @property
+    def retransmissions(self) -> int:
+        """The TCP segments that this end has sent again since `connect`."""
+        return self._connection.retransmissions() if self._connection else 0
+
+    async def connect(self) -> None:
+        """Open a new connection for gRPC."""
+        self.disconnect()
+        place = self.place
+        self._connection, self._token, self._refusal = _Connection(place), place.token, None
+        await self._connection.connect()
+
+    def disconnect(self) -> None:
+        """Close the connection for gRPC. Its open requests fail."""
+        if self._connection is not None:
+            self._connection.drop()
+
+    def close(self) -> None:
+        """Close all connections. The reader can be used again."""
+        self.disconnect()
+        self._pages.close()
+
+    # The member's own state.
+
+    async def status(self) -> Observation:
+        """The complete observation. etcd 3.5 panics if it is asked for that while it stops."""
+        asked_s = time.monotonic()
+        status = _decode(rpc.StatusResponse, await self._call(STATUS))
+        return from_status(status, asked_s, time.monotonic() - asked_s)
+
+    async def observe(self, *, is_learner: bool | None = None) -> Observation:
+        """The status, or as much of it as the pages show without a user. They also work when a
+        token has expired and there is no quorum for a login.
+
+        Args:
+            is_learner: for those pages, which do not tell; None = read it from the metrics.
+
+        Raises:
+            NeedsUser: the member refuses the status, and does not serve the pages.
+        """
+        if (refusal := self._refusal) is None:
+            try:
+                return await self.status()
+            except NeedsUser as error:
+                refusal = self._refusal = error
+        with suppress(ConnectionError):
+            if (found := await self._observe_by_pages(is_learner)) is not None:
+                return replace(found, refusal=str(refusal))
+        raise NeedsUser(str(refusal), refusal.status)
+
+    async def _observe_by_pages(self, is_learner: bool | None) -> Observation | None:
+        if time.monotonic() > self._alarms_due_s:
+            health = await self._pages.get("/health?serializable=true")
+            self._alarms = alarms_in_health(health.body)
+            self._alarms_due_s = time.monotonic() + self._alarms_s
+        if is_learner is None:
+            self._is_voter = self._is_voter or not (await self.metrics()).is_learner
+            is_learner = not self._is_voter
+        asked_s = time.monotonic()
+        page = await self._pages.get("/debug/vars")
+        found = from_variables(page.body, asked_s, time.monotonic() - asked_s)
+        return found and replace(found, is_learner=is_learner, alarms=self._alarms)
+
+    async def metrics(self) -> Metrics:
+        """A page costs the member milliseconds of CPU time."""
+        asked_s = time.monotonic()
+        return parse_metrics((await self._pages.get("/metrics")).body, self.endpoint, asked_s)
+
+    async def members(self) -> MemberList:
+        """The member's own list, which needs no quorum."""
+        return await self._list(b"")
+
+    async def range(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
+        """Read keys. A transaction is no alternative: etcd checks even one that only reads against
+        the quota, and may raise an alarm for it."""
+        return _decode(rpc.RangeResponse, await self._call(RANGE, request.SerializeToString()))
+
+    async def ping(self) -> float:
+        """Return when any response has arrived, also an error, on the monotonic clock."""
+        return _ended_s(await self._request(PING, b""))
+
+    # The member's contact with a majority. Its status still names the leader when it is cut off,
+    # but a linearizable read needs both directions.
+
+    async def read_members(self) -> MemberList | None:
+        """Make a linearizable read that needs no permission for any key, and that etcd does not
+        count as a range. None = it was confirmed, but the list needs a user."""
+        try:
+            return await self._list(LINEARIZABLE)
+        except NeedsUser:
+            return None
+
+    async def read_key(self) -> None:
+        """Make a linearizable read that also etcd 3.4 has. It needs no permission either."""
+        with suppress(NeedsUser):
+            await self._call(RANGE, ONE_KEY)
+
+    async def learner_reads(self) -> bool | None:
+        """Whether a learner can make a linearizable read. It refuses those of clients, but its
+        /health makes one. None = its port does not serve that page."""
+        try:
+            page = await self._pages.get("/health?exclude=NOSPACE")
+        except OSError as error:
+            return False if isinstance(error, TimeoutError) else None
+        return {200: True, 503: False}.get(page.status)
+
+    async def _list(self, request: bytes) -> MemberList:
+        result = await self._call(MEMBER_LIST, request)
+        return from_member_list(_decode(rpc.MemberListResponse, result), _ended_s(result))
+
+    async def _call(self, path: str, request: bytes = b"") -> CallResult:
+        """Return a result that has a message."""
+        result = await self._request(path, request)
+        self._session.note(result)
+        if result.message is None:
+            kind = NeedsUser if result.error.endswith(NEEDS_USER) else Refused
+            raise kind(result.error, result.status or 0)
+        return result
+
+    async def _request(self, path: str, request: bytes) -> CallResult:
+        """Return a result that the member has sent."""
+        assert self._connection is not None
+        result = await self._connection.request(path, request)
+        if result.status is None:
+            missing = "a client certificate" if self._address.secure else "https://"
+            advice = "" if self._has_responded else f"; it may require {missing}"
+            raise ConnectionError(f"the connection was closed{advice}")
+        self._has_responded = True
+        return result
+
+
+def _decode(kind: type[M], result: CallResult) -> M:
+    try:
+        return kind.FromString(result.message or b"")
+    except DecodeError:
+        raise NotEtcd from None
+
+
+def _ended_s(result: CallResult) -> float:
+    """The arrival of a response. The task that waits for it may run later."""
+    return (result.at_ns or time.monotonic_ns()) / 1e9
