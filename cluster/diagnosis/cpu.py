@@ -17,16 +17,25 @@ from conclave.cluster.diagnosis.signals import THROTTLED, Member, Signals
 from conclave.wording import format_measured, listed
 
 STALL_MS: Final = 5.0
+"""The least mean wait of a member that stands out from the others."""
 ALL_STALL_MS: Final = 15.0
+"""The same if there is no better member to compare with. A busy machine delays them all a
+little."""
 CLEAR_STALL_MS: Final = 40.0
+"""From this wait, a member is compared with the best of the others, instead of their median."""
 SILENCE_MS: Final = 400.0
 """One pause of this length counts. It is about an election timeout."""
 SLOW_PINGS_MIN: Final = 3
+"""A single slow ping happens on any busy machine."""
 OUTLIER: Final = 3.0
+"""A member stands out if its signal is so many times that of the others."""
 QUEUED: Final = 0.2
+"""The fraction of the time in the kernel's run queue that shows a lack of CPU time."""
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
+    """A starved member stands out from its peers. If most are starved alike, the cause is shared,
+    unless a load explains it."""
     members = [each for each in seen.running if not found_at(earlier, each.name, "down")]
     starved = [each for each in members if stalls(each) and _is_starved(seen, each, earlier)]
     if outliers := [each for each in starved if _is_outlier(seen, each)]:
@@ -39,6 +48,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
 
 def stalls(member: Member) -> bool:
     """Whether its responses are late, for whatever reason."""
+    # The records have no pings. Their lateness is a mean of many timers.
     is_repeated = member.slow_pings >= SLOW_PINGS_MIN or not member.pings_ms
     is_silent = member.silence_ms - member.link_ms >= SILENCE_MS
     return is_silent or (is_repeated and member.stall_ms >= STALL_MS)
@@ -60,11 +70,13 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
 
 
 def _is_starved(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
+    """Whether late responses come from its process, and not from a link, a load or its disk."""
     if member.is_held:
         return True
     has_other_cause = found_at(earlier, member.name, "load") or _has_own_slow_disk(member, earlier)
     if has_other_cause or member.may_have_paused:
         return False
+    # The lateness of a node's own timers includes neither a link nor its disk.
     times_itself = not (member.pings_ms or member.last.lateness_includes_disk)
     if member.queued >= QUEUED or (member.processes and times_itself):
         return True

@@ -28,11 +28,17 @@ COMMIT_SYNCS: Final = 2.5
 PAUSED_SYNCS: Final = 1.5
 """Pauses lengthen the mean sync by less than they delay a ping."""
 UNDER_LOAD_MS: Final = 100.0
+"""Under a load, which slows the syncs of all members, only this mean or an outlier counts."""
 STALL_MS: Final = 500.0
+"""A single wait of this length counts, also among fast syncs."""
 SYNCS_MIN: Final = 3
+"""A mean of fewer syncs may be that of one pause."""
 OUTLIER: Final = 4.0
+"""A disk stands out if its syncs take so many times as long as those of the others."""
 FULL_BYTES: Final = 4 << 20
+"""A disk with less free space counts as full."""
 FAILURES: Final = {"no space left": "was full", "input/output error": "has failed"}
+"""The system's errors in the exit of a member, and what each says about its disk."""
 STEPS: Final = {
     "is full": "free space there",
     "was full": "check that it has enough space now",
@@ -43,6 +49,7 @@ STEPS: Final = {
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     broken = [each for each in seen.members.values() if has_failed(each) or _is_full(each)]
     if broken:
+        # Members that are all out of space get one finding.
         is_shared = len(broken) > 1 and all(map(_is_full, broken))
         yield from (_broken(seen, each) for each in ([broken] if is_shared else zip(broken)))
     members = [m for m in seen.running if m not in broken and not found_at(earlier, m.name, "down")]
@@ -92,8 +99,9 @@ def _is_outlier(seen: Signals, member: Member) -> bool:
 
 
 def _is_slow(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
-    if member.may_have_paused or member.has_untimed_pauses:
+    if member.may_have_paused or member.has_untimed_pauses:  # they can explain any sync
         return False
+    # Whether its silences are pauses of the process. Otherwise they may be waits for the disk.
     pauses = member.is_held or not member.last.lateness_includes_disk
     has_load = any(each.cause == "load" for each in earlier)
     stall_ms = max(STALL_MS * (1 + has_load), 2 * member.silence_ms * pauses)
@@ -173,5 +181,5 @@ def _broken(seen: Signals, members: Sequence[Member]) -> Finding:
         evidence={} if free is None else {"free_bytes": free},
         details={"kind": words.split()[-1], **({"exit": ending} if ending else {})},
         next=step,
-        weight_ms=2 * OUTAGE_MS,
+        weight_ms=2 * OUTAGE_MS,  # before the outages that follow from it
     )

@@ -14,14 +14,17 @@ PAUSE_MS: Final = 2_900.0
 """The timeout of a ping. A process with shorter pauses runs, but lacks CPU time."""
 IDLE_CPU: Final = 0.1
 IDLE_QUEUED: Final = 0.3
+"""A silent process that uses and awaits a CPU for less than these fractions of the time is
+frozen."""
 HARMLESS_EXITS: Final = ("SIGKILL", "SIGTERM", "exit code 0")
+"""After these, the next step is a start. Any other exit has its reason in the log."""
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     for member in seen.members.values():
         presences = {each.presence for each in member.samples}
         if "down" in presences:
-            if not has_failed(member):
+            if not has_failed(member):  # else the rule `disk` names the cause of the exit
                 yield _exited(seen, member)
         elif "paused" in presences or _is_frozen(member):
             yield _paused(seen, member)
@@ -44,6 +47,7 @@ def _is_frozen(member: Member) -> bool:
 
 def _exited(seen: Signals, member: Member) -> Finding:
     measured, name = seen.measured, member.name
+    # The last sample of a past incident can be older than the member's return.
     is_down = member.last.presence == "down" and not measured.is_past
     ending = next((each.exit for each in reversed(member.samples) if each.exit), "")
     if measured.is_external:

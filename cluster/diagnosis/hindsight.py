@@ -1,13 +1,20 @@
 """Chooses the samples that explain an incident, and applies the rules to them.
 
-A long incident is judged in *stretches*, because only the recent samples are kept. It keeps the
-distinct causes of all its stretches.
+An incident is judged again and again while it lasts. The supervisor keeps only the samples of the
+last minute, so a long incident is judged in overlapping *windows*, and keeps the distinct causes of
+all of them. Times are seconds since the epoch.
+
+              began                                       ended
+    incident    ├───────────────────────────────────────────┤
+    windows  ├───────────────────┤
+                           ├───────────────────┤
+                                         ├───────────────────┤
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
@@ -17,16 +24,23 @@ from conclave.cluster.diagnosis.sample import Measurements, Sample
 from conclave.cluster.model.diagnosis import Cause
 
 BEFORE_S: Final = 3.0
-"""A cause precedes its incident."""
+"""Samples count from this long before an incident, because its cause precedes it."""
 AFTER_S: Final = 1.0
-"""A member reports a stall only after it."""
+"""Samples count until this long after it, because a member reports a stall only at its end."""
 SETTLE_S: Final = 7.0
-"""The metrics of a real etcd arrive this late."""
-STRETCH_S: Final = 20.0
-NARROW_SAMPLES: Final = (3, 2)
-CORE_MIN: Final = 3
+"""The metrics of a real etcd arrive this late. So a sample may change for this long, and windows
+overlap by as much."""
+WINDOW_S: Final = 20.0
+"""A window is closed at this length, well before its first samples are dropped."""
+SHORT_RUNS: Final = (3, 2)
+"""The numbers of consecutive samples in which a short stall is looked for, in this order."""
+INNER_SAMPLES_MIN: Final = 3
+"""So many samples must lie wholly inside an incident to be judged without the others."""
 CAUSES_MAX: Final = 8
 SAMPLES_MAX: Final = 15
+"""These two limit the size of an incident's record."""
+CauseKey: TypeAlias = tuple[str, str | None]
+"""The kind of a cause and its member. Two causes with one key differ only in their details."""
 
 
 class Hindsight:
@@ -34,76 +48,108 @@ class Hindsight:
 
     def __init__(self, period: Period) -> None:
         self.period = period
+        """The incident. The timeline changes it while it lasts."""
         self.samples: list[Sample] = []
-        """Those around its beginning."""
-        self._from = self._before(period.began)
-        self._earlier: list[Cause] = []
-        """The causes of the stretches that are over."""
-        self._present: list[Cause] = []
+        """The first `SAMPLES_MAX` of the first window, for the record."""
+        self._window_began = self._first_relevant(period.began)
+        """The start of the open window. It only moves forward."""
+        self._closed_causes: list[Cause] = []
+        """Those of the closed windows, oldest first, one for each key."""
+        self._open_causes: list[Cause] = []
+        """Those of the open window, by the last `judge`. A key may occur twice."""
 
     @property
     def has_all_samples(self) -> bool:
-        """Whether the first stretch is over."""
-        return self._from >= self.period.began
+        """Whether the first window is closed, so that `samples` no longer changes."""
+        return self._window_began >= self.period.began
 
     def judge(self, recent: Measurements) -> None:
-        """Judge the present stretch again. `recent` has at least its samples."""
+        """Judge the open window again. `recent` has at least its samples."""
         period, now = self.period, recent.samples[-1].at
         until = now if period.ended is None else period.ended
-        stretch = between(recent.samples, self._from, until + AFTER_S)
+        samples = between(recent.samples, self._window_began, until + AFTER_S)
+        window = replace(recent, samples=samples, is_past=period.ended is not None)
         if not self.has_all_samples:
-            self.samples = stretch[:SAMPLES_MAX]
+            self.samples = samples[:SAMPLES_MAX]
+        of_losses = self._judge_losses(recent, now)
+        # An intended incident needs no cause, so a few odd samples in it are not searched for one.
+        of_window = diagnose(window).causes if period.is_intended else causes_or_stalls(window)
+        # The inner samples add no cause. They only give more precise numbers.
+        precise = _by_key([*of_window, *self._inner_causes(window, until)])
+        self._open_causes = _reworded([*of_losses, *of_window], precise)
+        if period.ended is None and now - self._window_began > WINDOW_S:
+            self._close_window(window, now)
+
+    def _judge_losses(self, recent: Measurements, now: float) -> list[Cause]:
+        """Give each recent loss of a leader its cause, from the samples around that moment alone.
+        Returns all decided causes of those samples."""
         found = []
-        for loss in period.losses:
-            if not loss.is_intended and now - loss.at <= STRETCH_S:
-                around = between(recent.samples, self._before(loss.at), loss.at + AFTER_S)
-                causes = decided(sharpest(replace(recent, samples=around, is_past=True)))
+        for loss in self.period.losses:
+            if not loss.is_intended and now - loss.at <= WINDOW_S:
+                samples = between(recent.samples, self._first_relevant(loss.at), loss.at + AFTER_S)
+                causes = decided(causes_or_stalls(replace(recent, samples=samples, is_past=True)))
                 loss.cause = self._cause_of(loss, causes)
                 found += causes
-        measured = replace(recent, samples=stretch, is_past=period.ended is not None)
-        whole = diagnose(measured).causes if period.is_intended else sharpest(measured)
-        # The calm seconds at both ends weaken the numbers.
-        core = [e for e in stretch if period.began <= e.at - e.seconds and e.at <= until]
-        exact = diagnose(replace(measured, samples=core)).causes if len(core) >= CORE_MIN else []
-        best = {identity(e): e for e in (*whole, *(e for e in exact if e["cause"] != "down"))}
-        self._present = [best.get(identity(each), each) for each in (*found, *whole)]
-        if period.ended is None and now - self._from > STRETCH_S:
-            past = _with_tense(diagnose(replace(measured, is_past=True)).causes)
-            over = (past.get(identity(each), each) for each in _specific(self._present))
-            self._earlier = distinct([*self._earlier, *over])
-            self._from = now - SETTLE_S
+        return found
 
-    def _before(self, at: float) -> float:
+    def _cause_of(self, loss: Loss, causes: Sequence[Cause]) -> Cause | None:
+        """A cause at the leader comes first. One at another member counts only if it is new, since
+        the leader has outlasted those of the closed windows."""
+        is_later = loss.at - self.period.began > BEFORE_S
+        outlasted = _by_key(self._closed_causes if is_later else ())
+        at_leader = (each for each in causes if each["node"] == loss.leader)
+        new = (each for each in causes if _key(each) not in outlasted)
+        return next(at_leader, None) or next(new, loss.cause)
+
+    def _inner_causes(self, window: Measurements, until: float) -> list[Cause]:
+        """The causes in the samples that lie wholly inside the incident. The calm seconds at both
+        ends of a window weaken its numbers. `down` is left out, because the samples at both ends
+        count for the length of an absence."""
+        began = self.period.began
+        samples = [e for e in window.samples if began <= e.at - e.seconds and e.at <= until]
+        if len(samples) < INNER_SAMPLES_MIN:
+            return []
+        causes = diagnose(replace(window, samples=samples)).causes
+        return [each for each in causes if each["cause"] != "down"]
+
+    def _close_window(self, window: Measurements, now: float) -> None:
+        """Keep its causes in the past tense. They are not judged again, and "it is down" would tell
+        the user to start a member that is back."""
+        past = _with_tense(diagnose(replace(window, is_past=True)).causes)
+        closed = _reworded(_specific(self._open_causes), past)
+        self._closed_causes = distinct([*self._closed_causes, *closed])
+        self._window_began = now - SETTLE_S
+
+    def _first_relevant(self, at: float) -> float:
         """From when samples can explain a moment. Those of the previous incident cannot."""
         return max(at - BEFORE_S, self.period.calm_since + AFTER_S)
 
-    def _cause_of(self, loss: Loss, causes: Sequence[Cause]) -> Cause | None:
-        """A cause at the leader, or else one that is not much older than the loss."""
-        old = [*map(identity, self._earlier)] if loss.at - self.period.began > BEFORE_S else []
-        own = (each for each in causes if each["node"] == loss.leader)
-        new = (each for each in causes if identity(each) not in old)
-        return next(own, None) or next(new, loss.cause)
-
     def causes(self, cluster: str) -> list[Cause]:
         """The most likely first. An incident that was not intended has at least one."""
-        period = self.period
-        of_losses = [loss.cause for loss in period.losses if loss.cause and not loss.is_intended]
-        present = {identity(each): each for each in self._present}
-        first = [present.get(identity(each), each) for each in of_losses]
-        lasting = _with_tense(self._present) if period.ended is None else {}
-        found = distinct([*self._earlier, *first, *_specific(self._present)])
+        period, candidates = self.period, self._candidates()
+        # A cause of a closed window that still lasts is in the present tense again.
+        lasting = _with_tense(self._open_causes) if period.ended is None else {}
         causes = [
-            lasting.get(identity(each), each)
-            for each in decided(found)
+            each
+            for each in _reworded(decided(candidates), lasting)
+            # A member is expected not to run while it is added or removed.
             if each["cause"] != "down" or each["node"] not in period.changed_members
         ]
-        if not period.is_intended:
-            explained = {each["node"] for each in decided(found)} | period.changed_members
-            causes += [each for each in found if each["node"] not in explained]
+        if not period.is_intended:  # one cause must not hide another member that was silent
+            explained = {each["node"] for each in decided(candidates)} | period.changed_members
+            causes += [each for each in candidates if each["node"] not in explained]
         if causes or period.is_intended:
             return causes[:CAUSES_MAX]
-        doubts = [each for each in self._present if each["cause"] == "undecided"]
-        return doubts[:1] or [undecided(period, cluster, is_recorded=True)]
+        symptoms = [each for each in self._open_causes if each["cause"] == "undecided"]
+        return symptoms[:1] or [undecided(period, cluster, is_recorded=True)]
+
+    def _candidates(self) -> list[Cause]:
+        """One cause for each key: those of the closed windows, those that have ended a leadership,
+        then the others of the open window."""
+        losses = self.period.losses
+        of_losses = [loss.cause for loss in losses if loss.cause and not loss.is_intended]
+        of_losses = _reworded(of_losses, _by_key(self._open_causes))
+        return distinct([*self._closed_causes, *of_losses, *_specific(self._open_causes)])
 
 
 def between(samples: Iterable[Sample], began: float, ended: float) -> list[Sample]:
@@ -111,25 +157,45 @@ def between(samples: Iterable[Sample], began: float, ended: float) -> list[Sampl
     return [each for each in samples if each.at > began and each.at - each.seconds <= ended]
 
 
-def sharpest(measured: Measurements) -> list[Cause]:
-    """The causes in all samples. If none is decided, those in a few consecutive samples, because
-    the calm seconds around a short stall hide it."""
+def causes_or_stalls(measured: Measurements) -> list[Cause]:
+    """The causes in all samples. If none is decided, those in the first few consecutive samples
+    that have one. The rules use means, so the calm seconds around a short stall hide it."""
     samples = measured.samples
-    causes = diagnose(measured).causes
-    for width in () if decided(causes) else NARROW_SAMPLES:
-        for first in range(len(samples) - width + 1 if len(samples) > width else 0):
-            narrow = replace(measured, samples=samples[first : first + width])
-            if found := decided(diagnose(narrow).causes):
+    if decided(causes := diagnose(measured).causes):
+        return causes
+    for length in (each for each in SHORT_RUNS if each < len(samples)):
+        for first in range(len(samples) - length + 1):
+            run = replace(measured, samples=samples[first : first + length])
+            if found := decided(diagnose(run).causes):
                 return found
     return causes
 
 
 def decided(causes: Iterable[Cause]) -> list[Cause]:
+    """Without the symptoms for which no rule has found a cause."""
     return [each for each in causes if each["cause"] != "undecided"]
 
 
-def identity(cause: Cause) -> tuple[str, str | None]:
+def distinct(causes: Iterable[Cause]) -> list[Cause]:
+    """The first of each kind at each member."""
+    found: dict[CauseKey, Cause] = {}
+    for each in causes:
+        found.setdefault(_key(each), each)
+    return list(found.values())
+
+
+def _key(cause: Cause) -> CauseKey:
     return cause["cause"], cause["node"]
+
+
+def _by_key(causes: Iterable[Cause]) -> dict[CauseKey, Cause]:
+    """The last cause of each key."""
+    return {_key(each): each for each in causes}
+
+
+def _reworded(causes: Iterable[Cause], versions: Mapping[CauseKey, Cause]) -> list[Cause]:
+    """Replace the causes of which there is another version. None is added or moved."""
+    return [versions.get(_key(each), each) for each in causes]
 
 
 def _specific(causes: Iterable[Cause]) -> list[Cause]:
@@ -137,21 +203,13 @@ def _specific(causes: Iterable[Cause]) -> list[Cause]:
     return [each for each in causes if each["cause"] != "undecided" or each["node"]]
 
 
-def _with_tense(causes: Iterable[Cause]) -> dict[tuple[str, str | None], Cause]:
+def _with_tense(causes: Iterable[Cause]) -> dict[CauseKey, Cause]:
     """The causes whose text and next step depend on whether they last."""
-    return {
-        identity(each): each
+    return _by_key(
+        each
         for each in causes
         if each["cause"] in ("down", "space") or each["details"].get("kind") == "connections"
-    }
-
-
-def distinct(causes: Iterable[Cause]) -> list[Cause]:
-    """The first of each kind at each member."""
-    found: dict[tuple[str, str | None], Cause] = {}
-    for each in causes:
-        found.setdefault(identity(each), each)
-    return list(found.values())
+    )
 
 
 def undecided(period: Period, cluster: str, *, is_recorded: bool) -> Cause:

@@ -38,9 +38,11 @@ class Loss:
     leader: str
     at: float
     is_intended: bool = False
+    """A command has stopped or removed the leader, or has transferred its leadership."""
     succeeded: str = ""
     """The `ts` of the event at which the next leadership began."""
     cause: Cause | None = None
+    """`hindsight` sets it; None = none was found."""
 
 
 @dataclass(slots=True)
@@ -49,9 +51,11 @@ class Period:
 
     began: float
     ended: float | None = None
+    """None = it lasts. It is None again if the next incident is joined to it."""
     calm_since: float = 0.0
     """The end of the previous incident."""
     state: State = "healthy"
+    """The worst so far, in the order of `STATES`."""
     terms: list[int] = field(default_factory=list)
     losses: list[Loss] = field(default_factory=list)
     """The last `TERMS_MAX`, like the terms."""
@@ -60,6 +64,7 @@ class Period:
     reasons: str = ""
     """Those of the first health that was not healthy."""
     has_intention: bool = False
+    """A stop, a transfer, a change of the members or a restore was requested."""
     has_accident: bool = False
     """A member exited or was paused, and no command stopped it."""
     changed_members: set[str] = field(default_factory=set)
@@ -110,6 +115,7 @@ class Timeline:
         self._changed_at = 0.0
         """When the health or the leader has changed last."""
         self._transfer_at = 0.0
+        """When a transfer was requested that no loss has followed yet; 0 = none was."""
         self._early: list[tuple[float, Event]] = []
         """Recent events that may explain the next incident."""
 

@@ -24,6 +24,7 @@ EXPENSIVE_CPU: Final = 0.5
 LOGIN_CPU_S: Final = 0.05
 """About the time that a member needs to check a password, with bcrypt's default cost."""
 DELAY_MS: Final = 5.0
+"""The least wait of other requests. Without it, the cluster serves its load well."""
 STALLS_MAX: Final = 25.0
 """A load delays a read at most about so many times as long as a ping. More has another cause."""
 UNEVEN: Final = 2.0
@@ -38,6 +39,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
             return
     if not members:
         return
+    # A transaction counts by its puts. Each member applies all of them, so they are not added up.
     puts = max(each.rate(lambda sample: sample.puts) for each in members)
     traffic = max(sum(map(_traffic, members)), puts / HEAVY_REQUESTS)
     is_heavy = traffic >= 1 and max(map(_wanted_cpu, members)) >= BUSY_CPU
@@ -119,6 +121,7 @@ def _overload(seen: Signals, members: list[Member], busiest: Member, delay_ms: f
 def _main_request(member: Member) -> str:
     """The metrics count the bytes of all methods together. Only ranges have large responses."""
     requests = member.requests
+    # Logins come first, so that they are not blamed on the ranges that follow them.
     if 0 < member.cpu / 3 <= LOGIN_CPU_S * requests["Authenticate"] / member.seconds:
         return "Authenticate"
     events = member.count(lambda each: each.watch_events)

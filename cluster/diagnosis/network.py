@@ -35,9 +35,11 @@ DELAY_MS: Final = 12.0
 LOST_MS: Final = 50.0
 """A read that takes this much longer than the fastest has waited for a retransmission."""
 UNANSWERED: Final = 0.1
+"""A link loses messages if this fraction of its heartbeats gets no response."""
 SLOW_SAMPLES_MIN: Final = 3
 """A link must be slow in so many samples, or in half of them."""
 ELECTION_SAMPLES: Final = 3
+"""The samples before an election in which the followers lose their leader one by one."""
 WAITS: Final = 3.0
 """A read can wait this many times for each pause or sync at the ends of its link."""
 STALLS: Final = 8.0
@@ -92,7 +94,7 @@ class Link:
         least_ms = max(DELAY_MS, self.mean_ms / 2)
         slow = sum(max(each) >= least_ms for each in self.delays_ms)
         lasts = slow >= min(SLOW_SAMPLES_MIN, len(self.delays_ms) / 2)
-        # A rare loss changes the mean little.
+        # A rare loss changes the mean little, but shows in many samples.
         late_ms = max(LOST_MS, WAITS * self.explained_ms)
         is_often_late = sum(max(each) >= late_ms for each in self.delays_ms) > SLOW_SAMPLES_MIN
         is_delayed = lasts and self.excess_ms >= DELAY_MS
@@ -103,12 +105,14 @@ class Link:
         return self.unanswered >= UNANSWERED
 
     def is_worse_than(self, other: Link) -> bool:
+        """In an overloaded cluster all links look slow, and some cross the threshold by chance."""
         is_slower = self.mean_ms >= 2 * other.mean_ms or self.fast_ms >= 2 * other.fast_ms
         return self.is_cut or self.is_lossy or is_slower
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     found: dict[str | None, Finding] = {}
+    # A member gets one finding, that of its worst term.
     for (leader, _), group in groupby(seen.samples, lambda each: (each.leader, each.term)):
         samples = list(group)
         if samples[0] is not seen.samples[0]:
@@ -176,7 +180,7 @@ def _link(
     troubles_ms = sum(_trouble_ms(seen, each, member, earlier) for each in ends)
     stalls_ms = sum(each.stall_ms for each in ends if not each.is_lossy)
     if max([troubles_ms, *(e.silence_ms for e in ends if not e.is_lossy)]) >= LONG_WAIT_MS:
-        cut, unanswered = 0, []
+        cut, unanswered = 0, []  # an end explains the lost contact
     cut_min = max(1, min(SLOW_SAMPLES_MIN, len(samples) // 2)) if member.pings_ms else 1
     observing_ms = member.stall_ms + seen.own_lateness_ms
     return Link(

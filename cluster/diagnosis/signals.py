@@ -15,14 +15,19 @@ from typing import Final
 from conclave.cluster.diagnosis.sample import Durations, Measurements, MemberSample, Process, Sample
 
 SLOW_PING_MS: Final = 10.0
+"""A ping is slow if it takes this much longer than the fastest."""
 RAFT_BYTES: Final = 150
 """The heartbeats of one sample, or their responses, are larger. Keep-alives are smaller."""
 LONG_SILENCE_MS: Final = 1_000.0
+"""From this length, a silence may be a pause of the process (`Member.may_have_paused`)."""
 STATUS_SYNCS: Final = 4.0
 """etcd's status waits for at most so many syncs."""
 ECHO_RATIO: Final = 0.4
+"""Echoes are faster than pings if they wait less than this fraction of a ping's wait."""
 THROTTLED: Final = 0.05
+"""The fraction of the time at a cgroup's CPU limit from which that limit holds a member."""
 MACHINE_BUSY: Final = 0.85
+"""The fraction of all CPUs in use from which a machine is busy."""
 
 
 class Member:
@@ -91,6 +96,7 @@ class Member:
         if not self.echoes_ms:
             return False
         slow_echoes = sum(ms - self.link_ms >= SLOW_PING_MS for ms in self.echoes_ms)
+        # Two counts of equally likely events differ by about the root of their sum.
         is_beyond_chance = self.slow_pings - slow_echoes > 2 * sqrt(self.slow_pings + slow_echoes)
         return is_beyond_chance or self.wait_ms(self.echoes_ms) < ECHO_RATIO * self.stall_ms
 
@@ -181,6 +187,7 @@ class Signals:
 
 
 def lacks_contact(member: MemberSample) -> bool:
+    """By the health, or because all reads of the sample have failed."""
     return not member.has_contact or 0 < member.reads_failed == len(member.reads_ms)
 
 
@@ -192,6 +199,7 @@ def _is_troubled(name: str, sample: Sample) -> bool:
 
 
 def _runs_raft(member: MemberSample) -> bool:
+    """Each of these signs needs a turn of the Raft loop, also giving up the leader."""
     has_sent = max(member.peer_sent_bytes.values(), default=0) >= RAFT_BYTES
     has_read = len(member.reads_ms) > member.reads_failed
     has_heartbeats = bool(member.round_trips or member.unanswered)

@@ -12,6 +12,7 @@ from conclave.cluster.model.hints import DEFRAG, FREE_SPACE_HINT, LARGER_QUOTA, 
 from conclave.wording import format_duration, format_size, listed
 
 NEARLY_FULL: Final = 0.8
+"""From this fraction of the quota, a database counts whether or not it grows."""
 HALF_FULL: Final = 0.5
 SOON_S: Final = 600.0
 """A database that is half full counts if it reaches the quota within this time."""
@@ -90,6 +91,7 @@ def _contents(
     holders = "1 key holds" if keyspace.keys == 1 else f"{keyspace.keys} keys hold"
     keys = f"{holders} {'about ' * keyspace.is_estimate}{format_size(keyspace.bytes)}"
     details: dict[str, Any] = {"prefixes": keyspace.prefixes}
+    # The history cannot be read. It is the space that the present keys cannot occupy.
     if history > used / 3:
         if keyspace.revisions is not None and keyspace.revisions <= 1:
             text = f"{keys}. The rest was compacted, but is not returned yet."

@@ -13,8 +13,11 @@ from conclave.cluster.model.diagnosis import CauseKind
 from conclave.wording import format_measured, listed
 
 SLOW_READS_MS: Final = 50.0
+"""The least wait of reads, beyond what pings explain, that is reported without a cause."""
 OWN_LATENESS_MS: Final = 10.0
+"""An observer that is this late cannot see delays of a similar length."""
 EXPLANATIONS: Final[tuple[CauseKind, ...]] = ("down", "disk", "cpu", "network", "load")
+"""The causes that explain a late or silent member. A lack of space does not."""
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
@@ -30,6 +33,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         yield _finding(None, "the CORRUPT alarm is active", "The members' data differs.", step, [])
     if silent or any(each.cause in EXPLANATIONS for each in earlier):
         return
+    # Only one symptom is reported. Those of a single member come first.
     stuck = [each for each in seen.running if each.is_stuck and len(each.troubled) > 1]
     paused = [each for each in seen.running if each.may_have_paused]
     if len(paused) == 1:

@@ -6,7 +6,13 @@ import time
 from dataclasses import dataclass
 from typing import Final
 
-from conclave.cluster.diagnosis.hindsight import SETTLE_S, Hindsight, between, decided, sharpest
+from conclave.cluster.diagnosis.hindsight import (
+    SETTLE_S,
+    Hindsight,
+    between,
+    causes_or_stalls,
+    decided,
+)
 from conclave.cluster.diagnosis.incident import Timeline
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Measurements, Sample
@@ -96,7 +102,7 @@ class Recorder:
         if self._sampler.interrupted:
             self._sample(health)
         return self.causes(health) or _still_valid(
-            decided(sharpest(self._recent(PRESENT_S))), health
+            decided(causes_or_stalls(self._recent(PRESENT_S))), health
         )
 
     def _sample(self, health: HealthDocument, late_s: float | None = None) -> None:
