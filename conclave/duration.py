@@ -13,7 +13,7 @@ NUMBER: Final = r"[0-9]+(?:\.[0-9]+)?"
 BARE: Final = rf"-?{NUMBER}"
 # durationpy has more units, and would read the typing mistake `5mm` as five months.
 DURATION: Final = rf"(?:{NUMBER}(?:us|ms|s|m|h|d))+"
-GO_DURATION: Final = r"[-+]?(?:0|(?:[0-9.]+(?:[nuµμm]?s|m|h))+)"
+GO_DURATION: Final = r"[-+]?(?:0|(?:(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[nuµμm]?s|m|h))+)"
 """Source: Go's time.ParseDuration."""
 DURATION_MS_MAX: Final = 100 * 365 * 86_400_000
 
@@ -44,10 +44,12 @@ def go_duration(text: str) -> float:
     Raises:
         ValueError: the text is not a duration.
     """
-    if re.fullmatch(GO_DURATION, text):
-        with suppress(ValueError):
-            return _microseconds(text) / 1e6
-    raise ValueError(f"invalid duration {text!r}: expected a value such as 10m, 1h30m or 90s")
+    if not re.fullmatch(GO_DURATION, text):
+        raise ValueError(f"invalid duration {text!r}: expected a value such as 10m, 1h30m or 90s")
+    try:
+        return _microseconds(text) / 1e6
+    except ValueError:
+        raise ValueError(f"duration {text[:20]!r} is too long") from None
 
 
 def write_duration(seconds: float) -> str:
