@@ -18,6 +18,7 @@ import msgspec
 
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.external import Kind
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
@@ -45,6 +46,8 @@ class Engine(Protocol):
     Methods with a body are for engines that derive from this class and have nothing to add.
     """
 
+    kind: Kind = Kind.LOCAL
+    """It decides which management commands are permitted."""
     permission: Permission | None = None
     """What may be done to a cluster that others run; None = the cluster is conclave's."""
     peers_use_tcp: bool = False
@@ -81,14 +84,6 @@ class Engine(Protocol):
     ) -> msgspec.Struct:
         """The configuration of a node's process; see
         `cluster.resources.node_config.node_config`."""
-
-    def check_command(self, method: str) -> None:
-        """Check a management command before it runs.
-
-        Raises:
-            BadRequest: the engine does not permit it.
-        """
-        return
 
     def check_settings(self, config: ClusterConfig) -> None:
         """Check that members with these settings can run beside the present ones. It may block.

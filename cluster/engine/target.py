@@ -17,9 +17,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable
 from contextlib import suppress
-from types import MappingProxyType
 from typing import Final
 
 import msgspec
@@ -36,6 +35,7 @@ from conclave.cluster.engine.target_access import DrillLock, TargetAccess
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, StartFailed, Unsafe
+from conclave.cluster.model.external import NOT_ON_TARGETS, Kind
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import Login, Session
 from conclave.cluster.observe.observation import Observation
@@ -55,14 +55,6 @@ SILENCE_S: Final = 3.0
 RENEWAL_S: Final = 3.0
 LOGIN_PAUSES_S: Final = (0.2, 0.2)
 """A drill times the return of a member, which has forgotten its token. So the pause stays short."""
-REFUSED: Final[Mapping[str, str]] = MappingProxyType(
-    {
-        "authenticate": "the target file names the user",
-        "slow": "the target has no command for this fault",
-        "failpoint": "failpoints are not supported on a target",
-        "link": "a target's member can only be isolated from all other members; use 'partition'",
-    }
-)
 
 
 class TargetMember(ExternalMember, frozen=True, kw_only=True):
@@ -135,6 +127,8 @@ class ObservedMember:
 class TargetEngine(ExternalEngine[TargetCluster]):
     """The engine of one target."""
 
+    kind = Kind.TARGET
+
     def __init__(
         self,
         config: ClusterConfig,
@@ -173,11 +167,6 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         """The IDs of the live cluster."""
         rows = tuple((member.name, member.id) for member in self._cluster.members)
         return Identity(self._cluster.cluster_id, rows)
-
-    def check_command(self, method: str) -> None:
-        super().check_command(method)
-        if method in REFUSED:
-            raise BadRequest(f"{method}: {REFUSED[method]}", hint="conclave status")
 
     def process_of(self, name: str) -> Outside:
         return self._members[name].process
@@ -279,7 +268,7 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         for name in cut & self._networks.cut:
             self._effects[name].cut(time.monotonic())
         if self._uncut:
-            raise BadRequest(REFUSED["link"])
+            raise BadRequest(NOT_ON_TARGETS["link"])
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
         """The child is the attendant. Note what is known about the member."""

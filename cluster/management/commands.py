@@ -33,6 +33,7 @@ from conclave.cluster.model.errors import (
     PartlyDone,
     Stopping,
 )
+from conclave.cluster.model.external import not_permitted
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import DOWN, State
@@ -108,7 +109,9 @@ class Commands:
         """
         if method not in self._handlers:
             raise BadRequest(f"unknown command {method!r}", data={"verbs": sorted(self._handlers)})
-        self.engine.check_command(method)
+        kind, permitted = self.engine.kind, METHODS[method].engines
+        if kind not in permitted:
+            raise not_permitted(method, self.supervisor.config.name, kind, permitted)
         parsed = parse_params(method, params, METHODS[method].params)
         try:
             return await self._handlers[method](parsed)

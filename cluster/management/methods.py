@@ -1,4 +1,4 @@
-"""The table of all management commands: name → parameters, answer, purpose.
+"""The table of all management commands: name → permitted engines, parameters, answer, purpose.
 
 `Commands` checks requests with it, and the reference page and the tests of the clients read it. A
 command needs a row here, a handler (`Commands.register`), a method of `ClusterClient`, and a module
@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from conclave.cluster.management import params
 from conclave.cluster.model import backup, diagnosis, document, recovery
+from conclave.cluster.model.external import Kind
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
@@ -21,6 +22,8 @@ from conclave.cluster.operations import params as data
 class Method(NamedTuple):
     """A command. Programs call it with POST /v1/rpc."""
 
+    engines: Kind
+    """The kinds of clusters that permit it."""
     params: type[Params]
     answer: type | str
     """A TypedDict of `cluster.model`, or the answer's keys, separated by spaces."""
@@ -28,86 +31,97 @@ class Method(NamedTuple):
     """"" = the docstring of its parameters."""
 
 
+LOCAL = Kind.LOCAL
+DRILLS = LOCAL | Kind.TARGET
+MAINTENANCE = DRILLS | Kind.MAINTAINED
+ALL = MAINTENANCE | Kind.OBSERVED
 AFFECTED, CHANGED = document.Affected, document.FaultsChanged
 SECTIONS: Mapping[str, Mapping[str, Method]] = {
     "Cluster": {
-        "status": Method(Params, document.StatusDocument, "Same as `GET /v1/status`."),
-        "health": Method(params.Health, document.HealthDocument),
-        "leader": Method(Params, document.LeaderDocument, "Same as `GET /v1/leader`."),
-        "history": Method(Params, document.HistoryDocument, "Same as `GET /v1/history`."),
-        "diagnose": Method(params.Diagnose, diagnosis.DiagnosisDocument),
+        "status": Method(ALL, Params, document.StatusDocument, "Same as `GET /v1/status`."),
+        "health": Method(ALL, params.Health, document.HealthDocument),
+        "leader": Method(ALL, Params, document.LeaderDocument, "Same as `GET /v1/leader`."),
+        "history": Method(ALL, Params, document.HistoryDocument, "Same as `GET /v1/history`."),
+        "diagnose": Method(ALL, params.Diagnose, diagnosis.DiagnosisDocument),
         "ping": Method(
+            ALL,
             Params,
             "pid uptime_ms started_monotonic_ms",
             "Check that the supervisor responds. `started_monotonic_ms` plus an event's `t_ms` is "
             "a time of CLOCK_MONOTONIC.",
         ),
-        "wait": Method(params.Wait, document.ConditionMet),
-        "dashboard": Method(params.OpenDashboard, "url port closed"),
+        "wait": Method(ALL, params.Wait, document.ConditionMet),
+        "dashboard": Method(ALL, params.OpenDashboard, "url port closed"),
         "token": Method(
+            ALL,
             Params,
             "token login",
             "Return the token that authenticates the supervisor to the nodes. It authorizes "
             "every etcd request. `login` contains a target's user and password, and is otherwise "
             "`null`.",
         ),
-        "reconfigure": Method(params.Reconfigure, Reconfigured),
-        "down": Method(params.Down, "stopped wiped"),
+        "reconfigure": Method(LOCAL, params.Reconfigure, Reconfigured),
+        "down": Method(ALL, params.Down, "stopped wiped"),
     },
     "Data": {
-        "snapshot.save": Method(data.SaveSnapshot, backup.SavedSnapshot),
-        "snapshot.status": Method(data.CheckSnapshot, backup.SnapshotStatus),
-        "snapshot.list": Method(data.ListSnapshots, backup.SnapshotList),
-        "snapshot.restore": Method(data.RestoreSnapshot, backup.RestoredSnapshot),
-        "kv.restore": Method(data.RestoreKeys, RestoredKeys),
-        "kv.revision": Method(data.FindRevision, RevisionAt),
-        "save": Method(params.Save, "name ms"),
-        "restore": Method(params.Restore, "name ms restarted"),
-        "recover": Method(data.Recover, recovery.Recovery),
-        "install": Method(data.Install, recovery.Replaced),
-        "compact": Method(data.Compact, "revision"),
-        "alarm.list": Method(Params, "alarms", "Return the active alarms, with their members."),
-        "alarm.disarm": Method(data.Disarm, "alarms"),
+        "snapshot.save": Method(ALL, data.SaveSnapshot, backup.SavedSnapshot),
+        "snapshot.status": Method(ALL, data.CheckSnapshot, backup.SnapshotStatus),
+        "snapshot.list": Method(ALL, data.ListSnapshots, backup.SnapshotList),
+        "snapshot.restore": Method(LOCAL, data.RestoreSnapshot, backup.RestoredSnapshot),
+        "kv.restore": Method(MAINTENANCE, data.RestoreKeys, RestoredKeys),
+        "kv.revision": Method(ALL, data.FindRevision, RevisionAt),
+        "save": Method(LOCAL, params.Save, "name ms"),
+        "restore": Method(LOCAL, params.Restore, "name ms restarted"),
+        "recover": Method(LOCAL, data.Recover, recovery.Recovery),
+        "install": Method(LOCAL, data.Install, recovery.Replaced),
+        "compact": Method(MAINTENANCE, data.Compact, "revision"),
+        "alarm.list": Method(
+            ALL, Params, "alarms", "Return the active alarms, with their members."
+        ),
+        "alarm.disarm": Method(MAINTENANCE, data.Disarm, "alarms"),
     },
     "Nodes": {
-        "resolve": Method(params.Resolve, "selector resolved"),
-        "logs": Method(params.OnNodes, "paths", "Return the paths of the log files."),
-        "start": Method(params.Start, AFFECTED),
-        "stop": Method(params.Stop, AFFECTED),
-        "restart": Method(params.RestartNodes, AFFECTED),
-        "kill": Method(params.Kill, AFFECTED),
-        "pause": Method(params.Pause, AFFECTED),
-        "resume": Method(params.Resume, AFFECTED),
-        "transfer": Method(params.Transfer, "from to term ms"),
-        "defrag": Method(params.Defrag, AFFECTED),
+        "resolve": Method(ALL, params.Resolve, "selector resolved"),
+        "logs": Method(ALL, params.OnNodes, "paths", "Return the paths of the log files."),
+        "start": Method(DRILLS, params.Start, AFFECTED),
+        "stop": Method(DRILLS, params.Stop, AFFECTED),
+        "restart": Method(MAINTENANCE, params.RestartNodes, AFFECTED),
+        "kill": Method(DRILLS, params.Kill, AFFECTED),
+        "pause": Method(DRILLS, params.Pause, AFFECTED),
+        "resume": Method(DRILLS, params.Resume, AFFECTED),
+        "transfer": Method(MAINTENANCE, params.Transfer, "from to term ms"),
+        "defrag": Method(MAINTENANCE, params.Defrag, AFFECTED),
     },
     "Members": {
-        "add": Method(params.Add, "node id role client ms"),
-        "promote": Method(params.Promote, AFFECTED),
-        "remove": Method(params.Remove, AFFECTED),
-        "replace": Method(params.Replace, AFFECTED),
-        "authenticate": Method(params.Authenticate, "user per_call"),
+        "add": Method(LOCAL, params.Add, "node id role client ms"),
+        "promote": Method(LOCAL, params.Promote, AFFECTED),
+        "remove": Method(LOCAL, params.Remove, AFFECTED),
+        "replace": Method(LOCAL, params.Replace, AFFECTED),
+        "authenticate": Method(ALL & ~Kind.TARGET, params.Authenticate, "user per_call"),
     },
     "Faults": {
-        "faults": Method(Params, document.FaultsDocument, "Same as `GET /v1/faults`."),
-        "partition": Method(params.Partition, CHANGED),
-        "link": Method(params.Link, CHANGED),
-        "slow": Method(params.Slow, CHANGED),
-        "failpoint": Method(params.Failpoint, CHANGED),
-        "heal": Method(params.Heal, CHANGED),
+        "faults": Method(ALL, Params, document.FaultsDocument, "Same as `GET /v1/faults`."),
+        "partition": Method(DRILLS, params.Partition, CHANGED),
+        "link": Method(LOCAL, params.Link, CHANGED),
+        "slow": Method(LOCAL, params.Slow, CHANGED),
+        "failpoint": Method(LOCAL, params.Failpoint, CHANGED),
+        "heal": Method(DRILLS, params.Heal, CHANGED),
     },
     "Services": {
-        "service.add": Method(params.AddService, "name port pid"),
-        "service.rm": Method(params.RemoveService, "name"),
-        "service.answers": Method(params.ServiceAnswers, document.AnswersDocument),
-        "service.record": Method(params.RecordService, "name"),
-        "service.promises": Method(params.ServicePromises, document.PromisesDocument),
-        "traces": Method(params.Traces, "paths untraced"),
-        "trace.open": Method(params.OpenTrace, "name variables path"),
-        "trace.close": Method(params.CloseTrace, "name"),
-        "trap.set": Method(params.SetTrap, "replicas"),
-        "trap.release": Method(Params, "released", "Release the call that the trap is holding."),
+        "service.add": Method(DRILLS, params.AddService, "name port pid"),
+        "service.rm": Method(DRILLS, params.RemoveService, "name"),
+        "service.answers": Method(DRILLS, params.ServiceAnswers, document.AnswersDocument),
+        "service.record": Method(DRILLS, params.RecordService, "name"),
+        "service.promises": Method(DRILLS, params.ServicePromises, document.PromisesDocument),
+        "traces": Method(DRILLS, params.Traces, "paths untraced"),
+        "trace.open": Method(DRILLS, params.OpenTrace, "name variables path"),
+        "trace.close": Method(DRILLS, params.CloseTrace, "name"),
+        "trap.set": Method(DRILLS, params.SetTrap, "replicas"),
+        "trap.release": Method(
+            DRILLS, Params, "released", "Release the call that the trap is holding."
+        ),
         "trap.deliver": Method(
+            DRILLS,
             Params,
             "delivered",
             "Send the request that a released `late` trap has kept. `delivered` is true if the "

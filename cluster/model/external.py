@@ -1,12 +1,13 @@
-"""Which commands an external etcd permits, and what to do instead of the others. Pure.
+"""The kinds of clusters, and what to do instead of the commands that an external etcd refuses.
 
-A *connected cluster* is an external etcd that `conclave connect` has named. A command that is not
-listed here is refused there.
+A *connected cluster* is an external etcd that `conclave connect` has named. A *target* is one that
+a drill uses. `cluster.management.methods` says which kinds permit each command. Pure.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.model.errors import BadRequest, Degraded
@@ -14,14 +15,19 @@ from conclave.cluster.model.errors import BadRequest, Degraded
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
 
-OBSERVATION: Final = frozenset(
-    {"ping", "status", "health", "leader", "history", "wait", "resolve", "faults", "logs"}
-    | {"diagnose", "dashboard", "token", "authenticate", "down"}
-    | {"alarm.list", "snapshot.save", "snapshot.status", "snapshot.list", "kv.revision"}
-)
-MAINTENANCE: Final = frozenset(
-    {"compact", "defrag", "alarm.disarm", "transfer", "restart", "kv.restore"}
-)
+
+class Kind(Flag):
+    """The kind of a cluster's engine, or several kinds."""
+
+    LOCAL = auto()
+    """conclave's nodes, or real etcds that it runs."""
+    TARGET = auto()
+    OBSERVED = auto()
+    """A connected cluster without `--allow-maintenance`."""
+    MAINTAINED = auto()
+    """A connected cluster with it."""
+
+
 MEMBERS: Final = "conclave does not manage the members of an external etcd"
 DATA: Final = "conclave does not manage the data of an external etcd"
 RECONFIGURATION: Final = "follow 'Runtime reconfiguration' in etcd's operations guide"
@@ -36,24 +42,26 @@ PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
     "save": (DATA, "conclave snapshot save FILE"),
     **dict.fromkeys(("restore", "recover", "install", "snapshot.restore"), (DATA, RECOVERY)),
 }
-"""Commands that no permission allows, each with the reason and a hint."""
+"""Commands that no external etcd permits, each with the reason and a hint."""
+NOT_ON_TARGETS: Final[Mapping[str, str]] = {
+    "authenticate": "the target file names the user",
+    "slow": "the target has no command for this fault",
+    "failpoint": "failpoints are not supported on a target",
+    "link": "a target's member can only be isolated from all other members; use 'partition'",
+}
+"""The reasons for the other commands that a target refuses."""
 DRILL_HINT: Final = "faults and test loads need a drill: conclave drill run DRILL --target FILE"
 
 
-def check_procedure(method: str) -> None:
-    """Raise `BadRequest` for a command that changes the members or replaces the data."""
+def not_permitted(method: str, cluster: str, kind: Kind, permitted: Kind) -> BadRequest:
+    """The error for a command that only other kinds of clusters permit."""
     if method in PROCEDURES:
         reason, hint = PROCEDURES[method]
-        raise BadRequest(f"{method}: {reason}", hint=hint)
-
-
-def check_permitted(method: str, cluster: str, allows_maintenance: bool) -> None:
-    """Raise `BadRequest` for a command that a connected cluster does not permit."""
-    command = method.replace(".", " ")
-    if method not in OBSERVATION | MAINTENANCE:
-        raise refusal(command, cluster)
-    if method in MAINTENANCE and not allows_maintenance:
-        raise only_observed(command, cluster)
+        return BadRequest(f"{method}: {reason}", hint=hint)
+    if kind is Kind.TARGET:
+        return BadRequest(f"{method}: {NOT_ON_TARGETS[method]}", hint="conclave status")
+    explain = only_observed if Kind.MAINTAINED in permitted else refusal
+    return explain(method.replace(".", " "), cluster)
 
 
 def only_observed(what: str, cluster: str) -> BadRequest:

@@ -25,6 +25,7 @@ from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
 from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.model.external import Kind
 from conclave.cluster.observe.login import TIMEOUT_S
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.zygote import ForkedChild
@@ -48,10 +49,6 @@ class ExternalEngine(Engine, Generic[C]):
         self._cluster = cluster
         self._paths = paths
         self._secrets = Secrets.take()
-
-    def check_command(self, method: str) -> None:
-        """Refuse restores and changes of the members."""
-        external.check_procedure(method)
 
     def login(self) -> tuple[str, str] | None:
         """The user. A token is not enough: a restarted member forgets it."""
@@ -102,6 +99,7 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
     def __init__(self, config: ClusterConfig, paths: ClusterPaths, *_: object) -> None:
         super().__init__(described_in(config), paths)
         self._name = config.name
+        self.kind = Kind.MAINTAINED if self._cluster.allows_maintenance else Kind.OBSERVED
         self._monitor = Monitor(self._cluster, self._secrets.password)
         self._view = View(self._monitor, config.name)
         self._login_end_s = time.monotonic() + TIMEOUT_S
@@ -116,10 +114,6 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
     def draw(self, names: tuple[str, ...]) -> Identity:
         """No member is the supervisor's own. The description lists them."""
         return Identity(self._cluster.cluster_id, ())
-
-    def check_command(self, method: str) -> None:
-        super().check_command(method)
-        external.check_permitted(method, self._name, self._cluster.allows_maintenance)
 
     def login(self) -> tuple[str, str] | None:
         return None if self._monitor.login.is_needless else super().login()

@@ -19,6 +19,7 @@ from conclave.cluster.model import (
     recovery,
     restored_keys,
 )
+from conclave.cluster.model.external import Kind
 from conclave.cluster.model.service_settings import settings as service_settings
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
@@ -163,6 +164,8 @@ each of them also restarts `deadline_ms`.
 
 `nodes` takes names and [selectors](cli.md#nodes). `start`, `stop`, `restart`, `kill`, `pause`,
 `resume` and `logs` also take names of services.
+
+A local cluster has all methods. An external etcd has only those that say so.
 """
 
 
@@ -207,18 +210,29 @@ def page() -> str:
             parts += [f"#### {name}\n", f"{method.purpose or summary(method.params)}\n"]
             parts.append(parameter_table(method.params, field_texts(method.params)))
             parts.append(f"Response: {answer_of(method)}\n")
+            parts.append(EXTERNAL[method.engines & ~Kind.LOCAL])
     parts.append("## Documents\n")
     for kind in reachable():
         parts += [f"### {kind.__name__}\n", f"{summary_of(kind)}\n", document_table(kind)]
     return "\n".join(filter(None, parts))
 
 
+CONNECTED = Kind.OBSERVED | Kind.MAINTAINED
+EXTERNAL = {
+    Kind(0): "",
+    Kind.TARGET: "Also on a drill's target.\n",
+    Kind.TARGET | Kind.MAINTAINED: "Also on a target, and with `connect --allow-maintenance`.\n",
+    Kind.TARGET | CONNECTED: "Also on any external etcd.\n",
+    CONNECTED: "Also on a connected cluster.\n",
+}
 ENVELOPE = {
     "method": "The method name.",
     "id": "Echoed in the response. A string is also in the field `request` of the events that the "
     "method causes directly, up to 64 characters.",
     "params": "The parameters.",
-    "login": "An etcd user and its password for this call. Only a connected cluster uses them.",
+    "login": "An etcd user and its password for this call. A connected cluster uses them. Other "
+    "clusters use them for `kv.restore` and `snapshot.save`, and with `--engine etcd` for `compact` "
+    "and the alarms.",
     "deadline_ms": "Timeout for the call. It must be longer than the method's own `timeout_ms`. "
     "Default: 60 s without progress.",
 }
