@@ -54,7 +54,7 @@ def test_duration_is_parsed_as_in_go(text: str, seconds: float) -> None:
     ],
 )
 def test_invalid_duration_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="invalid duration"):
+    with pytest.raises(ValueError, match=r"invalid duration|is too long"):
         go_duration(text)
 
 

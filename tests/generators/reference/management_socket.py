@@ -231,8 +231,8 @@ ENVELOPE = {
     "method causes directly, up to 64 characters.",
     "params": "The parameters.",
     "login": "An etcd user and its password for this call. A connected cluster uses them. Other "
-    "clusters use them for `kv.restore` and `snapshot.save`, and with `--engine etcd` for `compact` "
-    "and the alarms.",
+    "clusters use them for `kv.restore` and `snapshot.save`, and with `--engine etcd` for "
+    "`compact` and the alarms.",
     "deadline_ms": "Timeout for the call. It must be longer than the method's own `timeout_ms`. "
     "Default: 60 s without progress.",
 }
