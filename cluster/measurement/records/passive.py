@@ -1,4 +1,4 @@
-"""Takes samples from the status pages and the kernel. It sends no request to any member."""
+"""Takes samples from the members' last reports and the kernel. It sends no request."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SAMPLES_MAX: Final = 60
 NODE_REPORT_MS: Final = 550.0
 ETCD_REPORT_MS: Final = 100.0
 CONNECTED_REPORT_MS: Final = 1_300.0
-"""The usual longest time between two writes of a status page."""
+"""The usual longest time between two reports of a member."""
 RETURN_S: Final = 1.5
 HEARTBEATS_S: Final = 4.0
 """After a pause or an exit, a member's timers and heartbeats still show it for this long."""
