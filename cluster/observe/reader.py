@@ -9,6 +9,7 @@
     learner_reads   /health                     a quorum
     metrics         /metrics                    nothing, but etcd may serve it only at another port
     range           KV.Range                    a voter, and the permission for the keys
+    hash            Maintenance.HashKV          a voter, and the role root
     ping            gRPC's health check         nothing
 
 The pages have a time limit. The other requests have none, because it depends on the link, and a
@@ -46,6 +47,7 @@ from conclave.node.client.connection import Address
 from conclave.node.proto import rpc
 
 STATUS: Final = "/etcdserverpb.Maintenance/Status"
+HASH_KV: Final = "/etcdserverpb.Maintenance/HashKV"
 MEMBER_LIST: Final = "/etcdserverpb.Cluster/MemberList"
 RANGE: Final = "/etcdserverpb.KV/Range"
 PING: Final = "/grpc.health.v1.Health/Check"
@@ -207,6 +209,12 @@ class Reader:
         """Read keys. A transaction is no alternative: etcd checks even one that only reads against
         the quota, and may raise an alarm for it."""
         return _decode(rpc.RangeResponse, await self._call(RANGE, request.SerializeToString()))
+
+    async def hash(self, revision: int) -> rpc.HashKVResponse:
+        """The checksum of the keys up to a revision; 0 = the present one. The member scans its
+        whole database, and applies no write meanwhile."""
+        request = rpc.HashKVRequest(revision=revision).SerializeToString()
+        return _decode(rpc.HashKVResponse, await self._call(HASH_KV, request))
 
     async def ping(self) -> float:
         """Return when any response has arrived, also an error, on the monotonic clock."""
