@@ -21,6 +21,7 @@ import traceback
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from random import SystemRandom
@@ -259,7 +260,7 @@ class Daemon:
         commands, engine, tracker = self._commands, self._engine, self._tracker
         transfers = Transfers(commands, self._requests.move_leader, self._diagnosis.note_transfer)
         if tracker is None:
-            defrag = self._member_commands.defrag
+            defrag = partial(self._member_commands.defrag, transfers)
             commands.register(restart=processes.restart, defrag=defrag, transfer=transfers.transfer)
             return
         from conclave.cluster.engine.external.engine import ConnectedEngine  # few clusters need it

@@ -113,8 +113,9 @@ class Transfer(Params, frozen=True):
 
 
 class Defrag(OnNodes, frozen=True):
-    """Defragment the nodes' databases, one node at a time and the leader last, until one fails. A
-    real etcd does not serve requests during defragmentation."""
+    """Defragment the nodes' databases, one node at a time and the leader last, until one fails.
+    Learners are skipped. A real etcd does not serve requests during defragmentation, so its leader
+    first hands over the leadership."""
 
     timeout_ms: Milliseconds | None = None
     """Time out after this duration. Default: after 2 minutes without progress."""

@@ -632,7 +632,7 @@ class Affected(TypedDict):
     lost_disks: NotRequired[LostDisks]
     """Only after `kill` with `lose_disk`."""
     skipped: NotRequired[dict[str, str]]
-    """Only after `defrag` with `if_free`: node → reason. These nodes are also `unchanged`."""
+    """Only after `defrag`: node → reason. These nodes are also `unchanged`."""
 
 
 class ConditionMet(TypedDict):

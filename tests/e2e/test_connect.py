@@ -257,7 +257,8 @@ def test_maintenance_takes_the_leader_last(home, staging):
         *followers_of(staging),
         leader,
     ]
-    assert home.document("transfer")["to"] == staging.leader() != leader
+    assert (successor := staging.leader()) != leader
+    assert home.document("transfer")["to"] == staging.leader() != successor
 
 
 @pytest.mark.long

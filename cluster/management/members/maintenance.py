@@ -143,12 +143,14 @@ class ConnectedMaintenance:
             return IDLE_MS["defrag"] / 1e3 if end_s is None else end_s - time.monotonic()
 
         async def defragment(node: Node) -> bool:
-            if node.learner:  # it refuses the request
+            if gain.skips_learner(node):
                 return False
             self._check_responding([node.name])
             if await gain.is_too_small(node, Deadline(left_s() * 1e3, fixed=True)):
                 return False
             await rolling.check(node)
+            if await self._transfers.hand_over(node):
+                await rolling.check(node)
             report(f"defragmenting {node.name}", 0)
             request = (await self._requests.client()).defragment
             await asyncio.to_thread(request, node.endpoint, left_s(), member_id=node.member_id)

@@ -253,7 +253,7 @@ class KeyRestore:
         request, file = self._request, f"before-compaction-{self._planned_at}.db"
         commands: list[tuple[str, ...]] = [("snapshot", "save", file)]
         if self._status:
-            commands += [("compact",), ("defrag", "followers", "leader"), ("alarm", "disarm")]
+            commands += [("compact",), ("defrag", "running"), ("alarm", "disarm")]
         steps = [joined(("conclave", *words, *request.connection)) for words in commands]
         again = request.command(snapshot=request.snapshot or file, until=0)
         if self._status:

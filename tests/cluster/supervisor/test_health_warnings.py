@@ -20,7 +20,7 @@ from tests.support.status_document import health_document, status_document
 
 MIB, GIB, TIB = 1 << 20, 1 << 30, 1 << 40
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
-DEFRAG = "conclave defrag followers leader"
+DEFRAG = "conclave defrag running"
 DISK = Disk(path="/my data", nodes=("n1", "n2"), total_bytes=100 * GIB, free_bytes=3 * GIB)
 
 

@@ -146,7 +146,7 @@ def test_status_lines_full_store_with_the_way_out() -> None:
     lines = status_lines(status_document(*full))
 
     assert [line for line in lines if "the database quota is exceeded" in line] == lines[-1:]
-    assert "conclave defrag followers leader && conclave alarm disarm" in lines[-1]
+    assert "conclave defrag running && conclave alarm disarm" in lines[-1]
     assert "full" not in "\n".join(status_lines(status_document()))
 
 
