@@ -102,7 +102,7 @@ $(TEST_GROUPS:%=test-%): test-%: compile etcd
 # Most pages are in one file, and they share no cluster.
 test-pages: SPREAD = --dist worksteal
 
-## test-connect: The tests of connected clusters, on etcd 3.5, 3.6 and 3.7 [ETCD KUBE_BIN]
+## test-connect: Connected clusters, on etcd 3.5, 3.6 and 3.7 [ETCD KUBE_BIN]
 test-connect: compile $(or $(ETCD),$(ETCDS))
 	failed=0; for etcd in $(abspath $(or $(ETCD),$(ETCDS))); do echo "== $$etcd"; \
 		CONCLAVE_ETCD=$$etcd $(PYTEST) -n 2 tests/e2e/test_connect*.py || failed=$$?; \
