@@ -28,9 +28,6 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         yield _unreachable(seen)
         return
     yield from map(_silent, silent)
-    if any("CORRUPT" in each.last.alarms for each in members):
-        step = f"{command(seen.measured, 'health')} names the member"
-        yield _finding(None, "the CORRUPT alarm is active", "The members' data differs.", step, [])
     if silent or any(each.cause in EXPLANATIONS for each in earlier):
         return
     # Only one symptom is reported. Those of a single member come first.

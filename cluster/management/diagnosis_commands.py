@@ -113,6 +113,7 @@ class DiagnosisCommands:
     async def _live(self, seconds: float) -> Result:
         from conclave.cluster.measurement.live import diagnose_live
 
+        await self._supervisor.health.measure_disks()
         settings = self._status()["settings"]
         return await diagnose_live(self._supervisor, self._access(), seconds, settings)
 
