@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from conclave.cluster.client.permission import client_for
 from conclave.cluster.model.document import StatusDocument
@@ -29,6 +30,9 @@ from conclave.node.client.etcd_client import (
     EtcdClient,
 )
 from conclave.transport.grpc import Status
+
+if TYPE_CHECKING:
+    from conclave.cluster.client.client import ClusterClient
 
 CALL_S = 5.0
 UNANSWERED = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE, Status.CANCELLED)
@@ -53,6 +57,13 @@ def connect(status: StatusDocument, token: str, timeout_s: float) -> EtcdClient:
         Degraded: no voter runs.
     """
     return open_client(status, serving_endpoints(status), token=token, timeout_s=timeout_s)
+
+
+def connect_through(cluster: ClusterClient, status: StatusDocument, timeout_s: float) -> EtcdClient:
+    """As `connect`, with the supervisor's rights. The token of an external etcd is renewed."""
+    token, login = cluster.credentials()
+    endpoints, tls = serving_endpoints(status), files_of(status)
+    return client_for(status, endpoints, timeout_s=timeout_s, tls=tls, token=token, login=login)
 
 
 @contextmanager

@@ -105,4 +105,4 @@ def refusal(what: str, cluster: str) -> BadRequest:
 
 def replaced_hint(cluster: str) -> str:
     """The hint if another cluster responds at the endpoints of a connected one."""
-    return f"if the cluster was replaced: conclave rm {cluster} --yes, then connect again"
+    return f"if the cluster was restored or replaced: conclave connect {cluster}"

@@ -29,7 +29,7 @@ from typing import Final, TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from conclave.cluster.observe.errors import NeedsUser, NotEtcd, Refused
-from conclave.cluster.observe.login import NEEDS_LOGIN, Login, Session
+from conclave.cluster.observe.login import Login, Session
 from conclave.cluster.observe.metrics import Metrics, parse_metrics
 from conclave.cluster.observe.observation import (
     Alarm,
@@ -44,6 +44,7 @@ from conclave.cluster.observe.pages import Pages
 from conclave.cluster.observe.tls import Tls, grpc_endpoint
 from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
 from conclave.node.client.connection import Address
+from conclave.node.client.token import NEEDS_LOGIN
 from conclave.node.proto import rpc
 
 STATUS: Final = "/etcdserverpb.Maintenance/Status"
@@ -127,11 +128,6 @@ class Reader:
     def has_new_token(self) -> bool:
         """Whether the session has replaced the token. Only a new connection uses it."""
         return self._token != self._session.token
-
-    @property
-    def certificate(self) -> bytes:
-        """The one that the member has presented at `connect`, as DER; empty = none."""
-        return self._connection.peer_certificate if self._connection else b""
 
     @property
     def retransmissions(self) -> int:

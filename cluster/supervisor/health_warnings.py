@@ -9,7 +9,7 @@ A fact that was not seen causes no warning. A warning changes the state only in 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil
 from shlex import quote
@@ -158,19 +158,38 @@ def _quota_hint(outlook: Outlook, quota_bytes: int, *, is_fragmented: bool) -> s
 
 
 def _of_certificates(outlook: Outlook) -> Iterator[HealthWarning]:
-    """A certificate that several members present is named once."""
-    near: dict[Expiry, list[Certificate]] = {}
-    for each in outlook.certificates:
-        if each.expiry.is_near(outlook.now_s):
-            near.setdefault(each.expiry, []).append(each)
-    for expiry, found in sorted(near.items()):
+    now_s = outlook.now_s
+    valid = (each for each in outlook.certificates if not each.expiry.has_passed(now_s))
+    for found in _described((each for each in valid if each.expiry.is_near(now_s)), "expires"):
+        yield _warning("certificate-expiring", *found)
+
+
+def expired(certificates: Iterable[Certificate], now_s: float) -> list[HealthReason]:
+    """A reason for each certificate that has expired."""
+    found = (each for each in certificates if each.expiry.has_passed(now_s))
+    return [
+        {"member": member, "code": "unseen", "text": text, "hint": hint}
+        for member, text, hint in _described(found, "expired")
+    ]
+
+
+def _described(
+    certificates: Iterable[Certificate], verb: str
+) -> Iterator[tuple[str | None, str, str]]:
+    """The member, the text and the hint of each. One that several ports present is named once."""
+    by_expiry: dict[Expiry, list[Certificate]] = {}
+    for each in certificates:
+        by_expiry.setdefault(each.expiry, []).append(each)
+    for expiry, found in sorted(by_expiry.items()):
         endpoints = listed([each.endpoint for each in found])
         place = f"in {expiry.path}" if expiry.path else f"of {endpoints}"
-        verb = "expires" if expiry.not_after.timestamp() > outlook.now_s else "expired"
         when = f"{expiry.not_after:%Y-%m-%d %H:%M:%S} UTC"
-        text = f"the certificate {expiry.subject!r} {place} {verb} at {when}"
-        member = found[0].member if len(found) == 1 else None
-        yield _warning("certificate-expiring", member, text, found[0].hint)
+        members = {each.member for each in found}
+        yield (
+            members.pop() if len(members) == 1 else None,
+            f"the certificate {expiry.subject!r} {place} {verb} at {when}",
+            found[0].hint,
+        )
 
 
 def _warning(code: WarningCode, member: str | None, text: str, hint: str) -> HealthWarning:

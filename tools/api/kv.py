@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from typing import Final, TypeAlias, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
+from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect_through
 from conclave.cluster.model.errors import BadRequest
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_range
@@ -77,7 +77,7 @@ class KeyValues:
         """Write many keys in batched transactions. `timeout` applies to each transaction."""
         status = self._cluster.status()
         keys_max = int(status["settings"].get("max-txn-ops", TXN_OPS_MAX))
-        client = connect(status, self._cluster.token(), seconds(timeout))
+        client = connect_through(self._cluster, status, seconds(timeout))
         with cluster_errors("update", writes=True), client:
             for batch in _batches(_puts(pairs, lease), keys_max):
                 client.txn(rpc.TxnRequest(success=batch))
@@ -180,7 +180,7 @@ class KeyValues:
             yield client
 
     def _connect(self, timeout: Duration) -> EtcdClient:
-        return connect(self._cluster.status(), self._cluster.token(), seconds(timeout))
+        return connect_through(self._cluster, self._cluster.status(), seconds(timeout))
 
 
 def _first_read_timeout_s(timeout: Duration) -> float:

@@ -10,6 +10,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -52,10 +53,14 @@ class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
     allows_maintenance: bool = False
 
     def config(self, name: str) -> ClusterConfig:
-        """The settings of its supervisor."""
+        """The default settings of its supervisor."""
+        return self.within(ClusterConfig(name=name, engine="etcd"))
+
+    def within(self, config: ClusterConfig) -> ClusterConfig:
+        """The settings of a supervisor, with this cluster in them."""
         nodes = min(max(1, len(self.members)), NODES_MAX)
         target = msgspec.json.encode(self).decode()
-        return ClusterConfig(name=name, nodes=nodes, engine="etcd", target=target)
+        return replace(config, nodes=nodes, target=target)
 
     def credentials(self) -> Credentials | None:
         """The certificate files for clients; None = no TLS."""

@@ -51,6 +51,8 @@ class Member:
     """False = it was added, and has not published its name and URLs."""
     advertised: tuple[str, ...] = ()
     """Its client URLs in the member list, as endpoints."""
+    peer_urls: tuple[str, ...] = ()
+    """Its peer URLs there, as endpoints."""
     endpoint: str = ""
     """Where it has responded last; "" = nowhere, or another member responds there now."""
     responds: bool = False
@@ -166,6 +168,7 @@ class Evidence:
                 bool(each.name or each.client_urls),
             )
             member.advertised = tuple(filter(None, map(endpoint_of, each.client_urls)))
+            member.peer_urls = tuple(filter(None, map(endpoint_of, each.peer_urls)))
             if member.name == f"{each.id:x}" and self._is_usable(each.name):
                 member.name = each.name
 

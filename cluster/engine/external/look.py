@@ -65,16 +65,27 @@ class Look:
         return self._monitor.login.token
 
     async def status(self) -> StatusDocument:
+        await self._await_details()
+        return self._status()
+
+    def _status(self) -> StatusDocument:
         credentials, nowhere = self._monitor.cluster.credentials(), ClusterPaths(Path(), Path())
         tls = credentials.document() if credentials else None
         status = status_document(self.supervisor, nowhere, None, {}, time.monotonic_ns(), tls)
         return self.tracker.status({**status, "directory": ""})
 
     async def health(self, limit_ms: float | None = None) -> HealthDocument:
-        with suppress(WaitTimeout):  # before etcd 3.6, only the metrics have the quota
-            tried = self._monitor.has_tried_metrics
-            await self.supervisor.until(tried, ENDPOINTS_S * 1e3, "metrics")
+        await self._await_details()
         return await self.supervisor.measured_health(limit_ms, since_ns=0)
+
+    async def _await_details(self) -> None:
+        """Wait for the certificates, and for the metrics: before etcd 3.6, they have the quota."""
+
+        def has_tried() -> bool:
+            return self._monitor.has_tried_metrics() and self.view.certificates.has_tried()
+
+        with suppress(WaitTimeout):
+            await self.supervisor.until(has_tried, ENDPOINTS_S * 1e3, "metrics")
 
     async def leader(self) -> LeaderDocument:
         """Raises `Degraded` if no majority has confirmed a leader."""
@@ -83,7 +94,7 @@ class Look:
                 self.supervisor.with_obstacles("no leader is confirmed"),
                 hint="run the command again after an election",
             )
-        return leader_document(self.supervisor, await self.status())
+        return leader_document(self.supervisor, self._status())
 
     async def description(self) -> ExternalCluster:
         """The cluster with its members.
@@ -93,7 +104,7 @@ class Look:
             Degraded: none responds.
         """
         if not self._monitor.responding():
-            for route in self._monitor.given():
+            for route in self._monitor.routes.values():
                 if isinstance(route.error, Foreign):
                     raise Conflict(f"cannot use the endpoint {route.problem}")
             raise Degraded(

@@ -133,6 +133,9 @@ class Monitor:
     def _choose_routes(self, group: asyncio.TaskGroup) -> None:
         members, given = self.evidence.members, self.cluster.endpoints
         known = [*given, *(e for each in members.values() for e in self._endpoints_of(each))]
+        # Where a member was last. Another cluster may be there now, and the user's endpoints gone.
+        stored = (each for each in self.cluster.members if each.endpoint and each.id in members)
+        known += [each.endpoint for each in stored if not members[each.id].endpoint]
         self.routes = {
             each: self.routes.get(each) or Route(each, self._shared, is_given=each in given)
             for each in known

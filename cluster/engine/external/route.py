@@ -4,7 +4,6 @@
     the status                 every 0.6 s              leader, log, alarms, the delay of the link
     a linearizable read        after each status        contact with a majority, and the members
     the metrics                every 5 s, or 1.7 s      see `scraper`
-    a TLS handshake            every minute             the certificate, which may be renewed
 
 `cluster.observe` has the requests. Times are seconds of the monotonic clock.
 """
@@ -15,7 +14,6 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
-from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -33,7 +31,6 @@ POLL_S: Final = 0.6
 """With the metrics, a member gets at most five requests a second."""
 FOREIGN_S: Final = 10.0
 """The pause after an endpoint has turned out to be `Foreign`."""
-CERTIFICATE_S: Final = 60.0
 ATTEMPTS: Final = 3
 """After so many failed polls in a row, a wait for the endpoint ends."""
 FIRST_TIMEOUT_S: Final = 2.0
@@ -96,8 +93,6 @@ class Route:
         """The member that has responded to the last successful poll; 0 = none has succeeded."""
         self.error: OSError | None = None
         """Why the last poll has failed; None = it has succeeded, or none has ended."""
-        self.certificate = b""
-        """The one that the endpoint has presented last, as DER; empty = none."""
         self.scraper = Scraper(endpoint, shared.tls, shared.evidence)
         """Reads the metrics. It starts after a successful poll, and ends with a closed port."""
         self._shared = shared
@@ -154,7 +149,7 @@ class Route:
                 except OSError as error:
                     await self._take_lost_connection(error, began_s)
         finally:
-            self._side_tasks.cancel("read", "metrics", "certificate")
+            self._side_tasks.cancel("read", "metrics")
             self._session.close()
 
     async def _take_lost_connection(self, error: OSError, began_s: float) -> None:
@@ -162,6 +157,8 @@ class Route:
         of such a connection is not a failure while the endpoint still counts as responding."""
         if not isinstance(error, TimeoutError):  # a silent member may still serve its metrics
             self._side_tasks.cancel("metrics")
+        elif self._failures and self._session.token:  # see `node.client.token`
+            self._session.renew_soon()
         now_s = time.monotonic()
         has_worked = self._responded_s > began_s + POLL_S or self.is_balanced(now_s)
         if has_worked and self.responds(now_s) and not isinstance(error, Foreign):
@@ -184,16 +181,12 @@ class Route:
         """Poll until the token changes, or the reads are stuck. A load balancer may then choose a
         member that is not cut off."""
         reader, began_s = self._reader, time.monotonic()
-        self._responder, certificate_due_s = 0, began_s + CERTIFICATE_S
+        self._responder = 0
         try:
             async with asyncio.timeout(self._timeout_s()):
                 await reader.connect()
-            self.certificate = reader.certificate
             while not reader.has_new_token:
                 now_s = time.monotonic()
-                if self.certificate and now_s > certificate_due_s:
-                    certificate_due_s = now_s + CERTIFICATE_S
-                    self._side_tasks.begin("certificate", self._read_certificate)
                 member = await self._poll()
                 await asyncio.sleep(now_s + POLL_S - time.monotonic())
                 if self._are_reads_stuck(member, began_s):
@@ -205,13 +198,6 @@ class Route:
         finally:
             self._side_tasks.cancel("read")
             reader.close()
-
-    async def _read_certificate(self) -> None:
-        """The connection of the polls keeps the certificate with which it began."""
-        with closing(Reader(self.endpoint, self._shared.tls)) as reader, suppress(OSError):
-            async with asyncio.timeout(self._timeout_s()):
-                await reader.connect()
-            self.certificate = reader.certificate or self.certificate
 
     def _are_reads_stuck(self, member: Member, connected_s: float) -> bool:
         now_s = time.monotonic()

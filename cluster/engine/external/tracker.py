@@ -5,6 +5,7 @@ The supervisor then reports health, events and history as it does for its own no
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -57,7 +58,9 @@ class Tracker:
             self.update()
             self._on_news()
 
-        await self._monitor.run(update)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._view.certificates.run())
+            await self._monitor.run(update)
 
     def update(self) -> None:
         """Bring the view and the supervisor up to date with the evidence."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
 from dataclasses import replace
 from itertools import combinations
 from math import inf
@@ -11,6 +10,7 @@ from math import inf
 import msgspec
 
 from conclave.cluster.engine.external import latency
+from conclave.cluster.engine.external.certificates import Certificates
 from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
 from conclave.cluster.engine.external.evidence import NEVER, Member
 from conclave.cluster.engine.external.links import links
@@ -28,7 +28,7 @@ from conclave.cluster.model.errors import NoSuchNode
 from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.model.hints import free_space_hint
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
-from conclave.cluster.supervisor.health_warnings import Certificate, Database, Outlook
+from conclave.cluster.supervisor.health_warnings import Database, Outlook, expired
 from conclave.cluster.supervisor.heartbeats import Heartbeats
 
 
@@ -39,6 +39,7 @@ class View:
     def __init__(self, monitor: Monitor, name: str) -> None:
         """`name` is that of the cluster, for hints."""
         self.monitor = monitor
+        self.certificates = Certificates(monitor)
         self._name = name
         self._evidence = monitor.evidence
         self.seen: dict[str, tuple[Member, Verdict]] = {}
@@ -84,7 +85,7 @@ class View:
             facts,
             members=[self._member_facts(each, facts.leader) for each in facts.members],
             link_ages_ms=ages_ms,
-            access=self._access_reasons(),
+            access=[*self._access_reasons(), *expired(self.certificates.in_use(), time.time())],
             not_seen=[
                 f"{name} itself ({member.error}); {verdict.witness}"
                 for name, (member, verdict) in self.seen.items()
@@ -99,23 +100,9 @@ class View:
         return replace(
             outlook,
             databases=[_database(each) for each in recent],
-            certificates=list(self._certificates()),
+            certificates=self.certificates.in_use(),
             allows_maintenance=self.monitor.cluster.allows_maintenance,
         )
-
-    def _certificates(self) -> Iterator[Certificate]:
-        if (files := self.monitor.cluster.tls) is None:
-            return
-        from conclave.cluster.settings.expiry import of_connection  # loads cryptography
-
-        for expiry in of_connection(files, b""):
-            yield Certificate(expiry, f"renew {expiry.path}")
-        for route in self.monitor.responding():
-            member = self._evidence.members[route.member_id]
-            name = member.name if member.endpoint == route.endpoint else None
-            for expiry in of_connection(files, route.certificate):
-                hint = f"renew {expiry.path or 'it where the server runs (--cert-file)'}"
-                yield Certificate(expiry, hint, route.endpoint, None if expiry.path else name)
 
     def _member_facts(self, facts: MemberFacts, leader: str | None) -> MemberFacts:
         _, verdict = self.seen[facts.name]
@@ -136,10 +123,11 @@ class View:
         name = self._name
         foreign = "; ".join(route.problem for route in given if isinstance(route.error, Foreign))
         if self.is_blind:
-            problems = "; ".join(route.problem for route in given)
+            others = [r for r in self.monitor.routes.values() if isinstance(r.error, Foreign)]
+            problems = "; ".join(route.problem for route in dict.fromkeys([*given, *others]))
             text = f"no member responds, so the state of the cluster is unknown ({problems})"
             reasons.append({"member": None, "code": "unreachable", "text": text})
-            if foreign:
+            if others:
                 reasons[-1]["hint"] = replaced_hint(name)
         elif foreign:
             hint = "connect again without that endpoint"

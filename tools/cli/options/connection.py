@@ -57,10 +57,9 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     if status is not None:
         endpoints = serving_first(status, endpoints)
     login = read_login(options)
-    access: dict[str, Any] = {"timeout_s": options["timeout"] / 1_000, "tls": tls}
+    access: dict[str, Any] = {"timeout_s": options["timeout"] / 1_000, "tls": tls, "login": login}
     if status and "connection" in status and login is None and not options["cert"]:
-        supervisor = connect(session)  # a connected cluster has its own user
-        access |= {"token": supervisor.token(), "login": supervisor.login()}
+        access["token"], access["login"] = connect(session).credentials()  # its own user
     with (
         explaining_calls(options, endpoints, status),
         client_for(status, endpoints, **access) as client,
