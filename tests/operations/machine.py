@@ -1,13 +1,18 @@
-"""Runs one sequence inside a sandbox: `python -m tests.operations.machine SEED TIMEOUT_S ETCD`."""
+"""Runs one sequence inside a sandbox.
+
+python -m tests.operations.machine own|connected SEED TIMEOUT_S ETCD
+"""
 
 import sys
 
 from tests.operations.cluster import Cluster
-from tests.operations.plan import Plan, plan_of
+from tests.operations.connected import steps
+from tests.operations.plan import plan_of
 from tests.operations.shell import Shell, Violation
 
 
-def follow(plan: Plan, shell: Shell, etcd: str) -> None:
+def follow(seed: int, shell: Shell, etcd: str) -> None:
+    plan = plan_of(seed)
     cluster = Cluster(shell, plan.setup, etcd)
     cluster.begin()
     for step in plan.steps:
@@ -19,11 +24,11 @@ def follow(plan: Plan, shell: Shell, etcd: str) -> None:
         cluster.write()
 
 
-def main(seed: str, timeout_s: str, etcd: str) -> int:
+def main(kind: str, seed: str, timeout_s: str, etcd: str) -> int:
     """Print the sequence as a script, with each violation at its place."""
     shell = Shell(int(timeout_s))
     try:
-        follow(plan_of(int(seed)), shell, etcd)
+        {"own": follow, "connected": steps.follow}[kind](int(seed), shell, etcd)
     except Violation as violation:
         shell.report(str(violation))
     finally:

@@ -9,6 +9,9 @@ from typing import NamedTuple
 
 ROOT = Path(__file__).parents[2]
 SANDBOX = "tests/operations/sandbox.sh"
+MACHINE = "tests.operations.machine"
+TIMEOUTS_MAX = 40
+"""A whole sequence may take this many times as long as one command or state."""
 PROGRAM = os.environ.get("CONCLAVE") or str(Path(sys.executable).with_name("conclave"))
 
 
@@ -18,8 +21,12 @@ class Outcome(NamedTuple):
     """Repeats the sequence from the root of the checkout."""
 
 
-def run_sequence(seed: int, timeout_s: int, program: str = PROGRAM, etcd: str = "") -> Outcome:
-    machine = [sys.executable, "-m", "tests.operations.machine", str(seed), str(timeout_s), etcd]
+def run_sequence(
+    seed: int, timeout_s: int, program: str = PROGRAM, etcd: str = "", kind: str = "own"
+) -> Outcome:
+    """`kind` is "own" for a cluster that conclave runs, or "connected" for an external `etcd`."""
+    arguments = [kind, str(seed), str(timeout_s), etcd]
+    machine = ["timeout", str(TIMEOUTS_MAX * timeout_s), sys.executable, "-m", MACHINE, *arguments]
     ran = subprocess.run(
         [ROOT / SANDBOX, *machine],
         cwd=ROOT,
