@@ -115,7 +115,8 @@ test-languages: compile
 
 ##@ Search for bugs in conclave
 .PHONY: sim sim-coverage sim-determinism sim-mutants
-.PHONY: differential drills busy-kills operations recoveries stalls blind-test fuzz
+.PHONY: differential drills busy-kills operations operations-connected
+.PHONY: recoveries stalls blind-test fuzz
 
 # The argument is the default number of seeds.
 SEED_RANGE = --seeds $(or $(SEEDS),$1) --first $(or $(FIRST),0)
@@ -160,6 +161,12 @@ operations: compile
 	$(MODULE) tests.operations --jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) $(SEEDS:%=--seeds %) $(FIRST:%=--first %) \
 		$(CONCLAVE:%=--conclave %) $(ETCD:%=--etcd %) $(TIMEOUT:%=--timeout %)
+
+## operations-connected: Run 100 sequences on a connected etcd [SEED SEEDS FIRST JOBS ETCD]
+operations-connected: compile $(or $(ETCD),$(ETCDS))
+	$(MODULE) tests.operations --connect $(dir $(or $(ETCD),$(ETCDS))) --jobs $(JOBS) \
+		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %) \
+		$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
 
 ## recoveries: Interrupt 100 recoveries of a lost quorum, on both engines [SEEDS]
 recoveries: compile

@@ -9,9 +9,6 @@ from typing import NamedTuple
 
 ROOT = Path(__file__).parents[2]
 SANDBOX = "tests/operations/sandbox.sh"
-MACHINE = "tests.operations.machine"
-TIMEOUTS_MAX = 40
-"""A whole sequence may take this many times as long as one command or state."""
 PROGRAM = os.environ.get("CONCLAVE") or str(Path(sys.executable).with_name("conclave"))
 
 
@@ -26,7 +23,7 @@ def run_sequence(
 ) -> Outcome:
     """`kind` is "own" for a cluster that conclave runs, or "connected" for an external `etcd`."""
     arguments = [kind, str(seed), str(timeout_s), etcd]
-    machine = ["timeout", str(TIMEOUTS_MAX * timeout_s), sys.executable, "-m", MACHINE, *arguments]
+    machine = [sys.executable, "-m", "tests.operations.machine", *arguments]
     ran = subprocess.run(
         [ROOT / SANDBOX, *machine],
         cwd=ROOT,

@@ -21,6 +21,7 @@ class Checks:
         self._user, self._etcd, self._shell, self._backups = user, user.etcd, user.shell, backups
         self._incidents: list[dict] = []
         self._events: set[str] = set()
+        self._failed: list[Callable[[], str]] = []
 
     def check(self) -> None:
         """Check the connection against the state that the etcd is in."""
@@ -47,6 +48,9 @@ class Checks:
             self._shell.report(f"an incident is lost: {lost['began']} {lost['summary']}")
 
     def _eventually(self, find_error: Callable[[], str], delay_s: int = 0) -> None:
+        """A check that has failed is left out from then on, because it would wait each time."""
+        if find_error in self._failed:
+            return
         began = time.monotonic()
         for pause_s in pauses(self._shell.timeout_s + delay_s):
             if not (error := find_error()):
@@ -55,6 +59,7 @@ class Checks:
         if (waited_s := round(time.monotonic() - began)) > 1:
             self._shell.script.append(f"sleep {waited_s}  # {find_error.__name__.split('_')[-1]}")
         if error:
+            self._failed.append(find_error)
             self._shell.report(error)
 
     def _document(self, command: str) -> dict:

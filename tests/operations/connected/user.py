@@ -7,7 +7,7 @@ from tests.operations.connected.etcd import USER, Etcd, listed
 from tests.operations.connected.history import Content, difference, document_in
 from tests.operations.connected.verdicts import accused_in, named_in, names
 from tests.operations.hints import HINT, leading_commands_of
-from tests.operations.shell import Result
+from tests.operations.shell import Result, Violation
 
 BACKUP_KEEP = 200
 LOGINS = {
@@ -18,6 +18,7 @@ LOGINS = {
 }
 UNHEALTHY = (5, 6)
 """The exit codes of a command that works, and reports a problem."""
+FORGETS = re.compile(r"conclave (rm|down .*--wipe)\b")
 ENDLESS = re.compile(r"conclave (top|dashboard|wait)\b| (-f|--follow)\b")
 
 
@@ -63,6 +64,8 @@ class User:
             if command not in self.obeyed and not ENDLESS.search(command)
         ]
         for command in dict.fromkeys(commands):
+            if FORGETS.match(command):
+                raise Violation(f"a hint deletes the schedule and the incidents: {command}")
             self.obeyed.add(command)
             is_slow = command.startswith("conclave diagnose") and "--since" not in command
             result = self.shell.run(command + " --for 1s" * is_slow, "hint")
