@@ -46,7 +46,9 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
-    if hidden := [each.name for each in seen.members.values() if each.last.presence == "hidden"]:
+    reporting = {each.node for each in findings if each.details.get("request") == "Defragment"}
+    members = (each for each in seen.members.values() if each.name not in reporting)
+    if hidden := [each.name for each in members if each.last.presence == "hidden"]:
         yield f"{listed(hidden)}: the peers hear it, but the observer needs an endpoint of its own"
     probed = [each for each in seen.running if each.has_responded]
     if blind := [e.name for e in probed if not any(sample.quota_bytes for sample in e.samples)]:

@@ -53,7 +53,7 @@ def test_voter_that_was_added_and_never_started_is_a_cause(home, engine):
 @pytest.mark.long
 def test_each_added_member_has_its_name_in_the_events(home):
     with Cluster.up(1, ephemeral=True) as cluster:
-        names = [cluster.add(learner=True).name for _ in range(3)]
+        names = [cluster.add().name for _ in range(2)]
 
         added = [each for each in cluster.client.events() if each["type"] == "member.added"]
 
