@@ -263,9 +263,16 @@ class EtcdClient:
         return rpc.StatusResponse.FromString(answer)
 
     def has_auth(self) -> bool:
-        """Whether authentication is enabled. A real etcd may tell that only to `root`."""
-        answer = self._read("Auth/AuthStatus", rpc.AuthStatusRequest().SerializeToString())
-        return rpc.AuthStatusResponse.FromString(answer).enabled
+        """Whether authentication is enabled, by a login without a name, which always fails. etcd
+        would add an entry to its log for AuthStatus, and tells that only to `root`."""
+        try:
+            self._read("Auth/Authenticate", rpc.AuthenticateRequest().SerializeToString())
+        except CallFailed as error:
+            if error.text.endswith("authentication is not enabled"):
+                return False
+            if "authentication failed" not in error.text:
+                raise
+        return True
 
     def alarms(self) -> list[rpc.AlarmMember]:
         """List the raised alarms."""
