@@ -1,14 +1,19 @@
 """Commands that observe a real etcd, and dry runs, add no log entry and raise no alarm."""
 
+import asyncio
 import subprocess
 import time
+from contextlib import closing
 
 import pytest
 
 from conclave import Cluster
 from conclave.cluster.engine.binary import find_etcd
+from conclave.cluster.observe.reader import Reader
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
+from tests.support.api_client import ApiClient
+from tests.support.auth_client import enable, make_users
 from tests.support.connected import NEEDS_HOSTS, await_health, operator_of, position_of
 from tests.support.etcd_cluster import EtcdCluster
 from tests.support.home import at_home
@@ -105,3 +110,23 @@ def test_dry_run_above_the_quota_raises_no_alarm(tmp_path):
 
         assert (plan["created"], plan["transactions"]) == (2, 1)
         assert (client.status().raftIndex, client.status().errors) == (before, [])
+
+
+@pytest.mark.long
+def test_member_with_users_gets_no_entry_without_a_login(tmp_path):
+    """Later releases refuse the status then, so the reader falls back to the pages."""
+
+    async def commit(endpoint):
+        with closing(Reader(endpoint, None)) as reader:
+            await reader.connect()
+            return (await reader.observe()).commit
+
+    with EtcdCluster(tmp_path, 1, v2_flags()) as etcd, EtcdClient(etcd.endpoints) as client:
+        assert not client.has_auth()
+        with ApiClient(etcd.endpoints[0]) as api:
+            make_users(api)
+            enable(api)
+        before = asyncio.run(commit(etcd.endpoints[0]))
+
+        assert client.has_auth()
+        assert asyncio.run(commit(etcd.endpoints[0])) == before
