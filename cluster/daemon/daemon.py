@@ -188,6 +188,7 @@ class Daemon:
         )
         self.supervisor = Supervisor(config, self._registry.rows(), self.events, hooks, engine.view)
         self._tracker = engine.tracker(self.supervisor)
+        self._comparer = engine.comparer(self.supervisor)
         self._taps = Taps(
             self.supervisor,
             engine,
@@ -210,7 +211,7 @@ class Daemon:
         )
         ServiceRelay(self._services, self.supervisor.faults, config.host)
         self._commands = Commands(self.supervisor, self._services, SystemRandom(), engine)
-        ClusterCommands(self._commands, self, self._tracker)
+        ClusterCommands(self._commands, self, self._tracker, self._comparer)
         processes = ProcessCommands(self._commands, self)
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
@@ -318,6 +319,8 @@ class Daemon:
         ]
         if self._tracker is not None:
             helpers.append(asyncio.create_task(self._tracker.run()))
+        if self._comparer is not None:
+            helpers.append(asyncio.create_task(self._comparer.run()))
         for helper in helpers:
             helper.add_done_callback(_report_task_error)
         await self._stopped.wait()

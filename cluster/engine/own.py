@@ -27,6 +27,7 @@ from conclave.transport.tls import ServerFiles
 
 if TYPE_CHECKING:
     from conclave.cluster.client.permission import Permission
+    from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.engine.external.tracker import Tracker
     from conclave.cluster.supervisor.health_monitor import RemoteView
     from conclave.cluster.supervisor.supervisor import Supervisor
@@ -63,6 +64,10 @@ class Engine(Protocol):
 
     def tracker(self, supervisor: Supervisor) -> Tracker | None:
         """Create the part that fills a supervisor's table from `view`; None = there is no view."""
+        return None
+
+    def comparer(self, supervisor: Supervisor) -> Comparer | None:
+        """Create the part that compares the members; None = the supervisor does not do that."""
         return None
 
     def draw(self, names: tuple[str, ...]) -> Identity:

@@ -27,6 +27,7 @@ from conclave.cluster.supervisor.status import leader_document
 from conclave.cluster.supervisor.table import Node
 
 if TYPE_CHECKING:
+    from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.engine.external.tracker import Tracker
 
 RETRY_S = 0.05
@@ -54,10 +55,15 @@ class ClusterCommands:
     """Registers the commands."""
 
     def __init__(
-        self, commands: Commands, daemon: DaemonPort, tracker: Tracker | None = None
+        self,
+        commands: Commands,
+        daemon: DaemonPort,
+        tracker: Tracker | None = None,
+        comparer: Comparer | None = None,
     ) -> None:
-        """`tracker` is that of a connected cluster."""
+        """`tracker` is that of a connected cluster, and `comparer` that of a real etcd."""
         self._tracker = tracker
+        self._comparer = comparer
         self._commands = commands
         self._supervisor = commands.supervisor
         self._daemon = daemon
@@ -86,6 +92,8 @@ class ClusterCommands:
         since_ns = time.monotonic_ns()
         if self._tracker is not None:
             await self._tracker.refresh()
+        if self._comparer is not None:
+            await self._comparer.refresh()
         await self._supervisor.health.measure_disks()
         health = await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
         health = self._daemon.explained(health)

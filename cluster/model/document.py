@@ -40,6 +40,8 @@ ReasonCode: TypeAlias = Literal[
     "paused",
     "silent",
     "corrupt",
+    "differs",
+    "foreign",
     "out-of-touch",
     "late",
     "behind",

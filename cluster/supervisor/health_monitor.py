@@ -121,6 +121,7 @@ class HealthMonitor:
         self._recording = False
         self._recorded: object = None
         self._disks = Disks()
+        self._differences: Sequence[HealthReason] = ()
         self._sizes: dict[str, tuple[float, int, int]] = {}
         """By node, the monotonic time and the arguments of the last `note_sizes`."""
 
@@ -159,6 +160,11 @@ class HealthMonitor:
                 **marks,
             )
         return health
+
+    def note_comparison(self, differences: Sequence[HealthReason]) -> None:
+        """Use this result of comparing the members, until the next one."""
+        self._differences = differences
+        self.look()
 
     def note_sizes(self, name: str, total_bytes: int, in_use_bytes: int) -> None:
         """Use these sizes of a node's database while its reported ones may be older."""
@@ -295,6 +301,7 @@ class HealthMonitor:
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
             unfinished=concerns.unfinished,
             access=concerns.access,
+            differences=self._differences,
             backups=concerns.backups,
             runs_etcd=self._config.engine == "etcd",
         )

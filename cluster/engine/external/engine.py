@@ -17,6 +17,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
+from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
 from conclave.cluster.engine.external.monitor import BATCH_S, Monitor
 from conclave.cluster.engine.external.tracker import Tracker
@@ -114,6 +115,9 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
 
     def tracker(self, supervisor: Supervisor) -> Tracker:
         return Tracker(self.view, supervisor, self._store_members)
+
+    def comparer(self, supervisor: Supervisor) -> Comparer:
+        return self.view.comparer(supervisor)
 
     def draw(self, names: tuple[str, ...]) -> Identity:
         """No member is the supervisor's own. The description lists them."""

@@ -14,11 +14,19 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 from conclave.cluster.engine.external import latency
-from conclave.cluster.engine.external.evidence import NEVER, STATUSES_MAX, Evidence, Member, Read
+from conclave.cluster.engine.external.evidence import (
+    NEVER,
+    STATUSES_MAX,
+    Evidence,
+    Member,
+    Read,
+    quorum_of,
+)
 from conclave.cluster.engine.external.scraper import Scraper
 from conclave.cluster.engine.external.verdict import patience_s
 from conclave.cluster.observe.errors import NeedsUser, NotEtcd, Refused, describe
@@ -44,6 +52,11 @@ TOO_OLD: Final = ("3.0.", "3.1.", "3.2.", "3.3.", "3.4.")
 
 class Foreign(ConnectionError):
     """The endpoint responds, but not as a member of this cluster that can be observed."""
+
+    def __init__(self, text: str, cluster_id: int = 0) -> None:
+        super().__init__(text)
+        self.cluster_id = cluster_id
+        """That of the different cluster to which it belongs; 0 = the reason is another one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,6 +173,9 @@ class Route:
         elif self._failures and self._session.token:  # see `node.client.token`
             self._session.renew_soon()
         now_s = time.monotonic()
+        member = self._shared.evidence.members.get(self.member_id)
+        if member is not None and not (isinstance(error, TimeoutError) or self.is_balanced(now_s)):
+            member.scraped_s = NEVER  # only the metrics show a restart between two polls
         has_worked = self._responded_s > began_s + POLL_S or self.is_balanced(now_s)
         if has_worked and self.responds(now_s) and not isinstance(error, Foreign):
             await asyncio.sleep(began_s + POLL_S / 2 - now_s)  # limits the rate of connections
@@ -260,7 +276,7 @@ class Route:
 
     async def _list_members(self) -> None:
         """Take the member's own list, which needs no quorum but may be old. While other members
-        respond, only their linearizable lists count."""
+        respond, only their linearizable lists count, or one that a larger quorum confirms."""
         evidence, sent_s = self._shared.evidence, time.monotonic()
         listed = await self._reader.members()
         if not listed.cluster_id:
@@ -269,11 +285,17 @@ class Route:
         if all(sent_s - each.observed_s > STALE_S for each in evidence.members.values()):
             evidence.cluster_id = listed.cluster_id
             evidence.take_members(listed.members, sent_s, time.monotonic())
+        elif quorum_of(listed.members) > evidence.quorum:
+            with suppress(Refused, TimeoutError):
+                async with asyncio.timeout(POLL_S + 2 * self._delay_s):
+                    confirmed = await self._reader.read_members()
+                if confirmed is not None:  # it replaces even a list that has come meanwhile
+                    evidence.take_members(confirmed.members, confirmed.ended_s, time.monotonic())
 
     def _check_cluster(self, found: int) -> None:
         own = self._shared.evidence.cluster_id
         if own and found and own != found:
-            raise Foreign(f"it belongs to a different cluster, {found:x} instead of {own:x}")
+            raise Foreign(f"it belongs to a different cluster, {found:x} instead of {own:x}", found)
 
     def _note_responder(self, member_id: int) -> None:
         if self._responder not in (0, member_id):
@@ -298,10 +320,15 @@ class Route:
                     return
                 self._check_cluster(listed.cluster_id)
                 self._note_responder(listed.member_id)
-                evidence.take_members(listed.members, sent_s, time.monotonic())
+                if evidence.is_outvoted(listed.member_id, listed.members, time.monotonic()):
+                    leader = 0
+                else:
+                    evidence.take_members(listed.members, sent_s, time.monotonic())
                 member = evidence.members.get(listed.member_id, member)
                 if listed.term != seen.term:  # an election has happened since the observation
                     leader = 0
+        if member.id in evidence.estranged:
+            leader = 0
         now_s = time.monotonic()
         wait_s = latency.wait_s(now_s - sent_s, self._delay_s)
         evidence.take_read(member, Read(sent_s, now_s, leader, wait_s, seen.commit), seen.term)

@@ -199,7 +199,7 @@ def _add_metrics(node: NodeDocument, member: Member, verdict: Verdict, leader: s
         )
     if not (member.responds and member.metrics):
         return
-    first, last = member.metrics[0], member.metrics[-1]
+    first, last = member.recent_metrics[0], member.metrics[-1]
     if last.started_at is not None:
         node["uptime_ms"] = round(max(0.0, time.time() - last.started_at) * 1e3, 3)
     if last.rss_bytes is not None:

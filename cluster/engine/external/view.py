@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from dataclasses import replace
 from itertools import combinations
 from math import inf
 
 import msgspec
 
+from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external import latency
 from conclave.cluster.engine.external.certificates import Certificates
 from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
@@ -27,9 +29,13 @@ from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.errors import NoSuchNode
 from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.model.hints import free_space_hint
+from conclave.cluster.observe.agreement import Difference
+from conclave.cluster.observe.observation import Alarm
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
 from conclave.cluster.supervisor.health_warnings import Database, Outlook, expired
 from conclave.cluster.supervisor.heartbeats import Heartbeats
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
 
 
 class View:
@@ -72,6 +78,24 @@ class View:
         }
         self.is_blind, self.judged_s = is_blind(evidence, now_s), now_s
 
+    def comparer(self, supervisor: Supervisor) -> Comparer:
+        """Create the part that compares the members."""
+
+        def take(differing: Mapping[int, Difference]) -> None:
+            estranged = (member for member, each in differing.items() if not each.is_of_data)
+            self._evidence.estranged = frozenset(estranged)
+
+        monitor = self.monitor
+        return Comparer(supervisor, monitor.tls, monitor.login, self._compared_at, take)
+
+    def _compared_at(self, node: Node) -> str:
+        """A member that its peers hear is not the etcd of another cluster at its address."""
+        member, verdict = self.seen[node.name]
+        if member.responds:
+            return member.endpoint
+        is_missing = verdict.reason is not None and not verdict.is_pending
+        return self.monitor.foreign_endpoint(member) if is_missing else ""
+
     def heartbeats(self, leader: str, name: str) -> Heartbeats:
         member, verdict = self.seen[name]
         return Heartbeats() if verdict.reason else latency.heartbeats(member, self.member(leader))
@@ -105,13 +129,16 @@ class View:
         )
 
     def _member_facts(self, facts: MemberFacts, leader: str | None) -> MemberFacts:
-        _, verdict = self.seen[facts.name]
+        member, verdict = self.seen[facts.name]
+        reports = (each.observation for each in recent_members(self._evidence, self.judged_s))
+        alarms = {alarm for each in reports if each for alarm in each.alarms or ()}
         follows = leader is not None and leader != facts.name
         trips = self.heartbeats(leader, facts.name).answered[-2:] if leader and follows else ()
         age_ms = (time.monotonic() - verdict.contact_s) * 1e3
         return replace(
             facts,
             is_remote=True,
+            corrupt=Alarm("CORRUPT", member.id) in alarms,
             verdict=verdict.reason,
             contact_age_ms=round(age_ms, 3) if follows and age_ms < inf else None,
             round_trip_ms=min(ns for _, ns in trips) / 1e6 if len(trips) == 2 else None,
@@ -129,7 +156,7 @@ class View:
             reasons.append({"member": None, "code": "unreachable", "text": text})
             if others:
                 reasons[-1]["hint"] = replaced_hint(name)
-        elif foreign:
+        elif foreign and not self._evidence.estranged:
             hint = "connect again without that endpoint"
             hint += ", with --allow-maintenance" if self.monitor.cluster.allows_maintenance else ""
             reasons.append({"member": None, "code": "unseen", "text": foreign, "hint": hint})

@@ -114,6 +114,7 @@ EVENTS: Mapping[str, str] = {
     "node.disk_lost": "its data was moved to the directory `set_aside`",
     "node.power_lost": "`bytes` of unsynced data were discarded",
     "member.added, member.promoted, member.removed": "membership changes",
+    "member.differs, member.agrees": "a real etcd's member begins or ceases to differ",
     "change.finished, change.cancelled": "the `command` add, remove, replace or reconfigure is "
     "complete, or has ended without an effect",
     "fault.set, fault.hit, fault.cleared, fault.expired": "`fault` is its ID",
