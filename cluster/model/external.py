@@ -37,12 +37,13 @@ PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
         verb: (MEMBERS, f"{RECONFIGURATION} (etcdctl member {verb})")
         for verb in ("add", "promote", "remove")
     },
+    "start": (MEMBERS, "start it on its machine, for example with systemctl start etcd"),
     "replace": (MEMBERS, f"{RECONFIGURATION} (etcdctl member remove, then member add)"),
     "reconfigure": (MEMBERS, "change their flags, then conclave restart all --rolling"),
     "save": (DATA, "conclave snapshot save FILE"),
     **dict.fromkeys(("restore", "recover", "install", "snapshot.restore"), (DATA, RECOVERY)),
 }
-"""Commands that no external etcd permits, each with the reason and a hint."""
+"""Commands that a connected cluster never permits, each with the reason and a hint."""
 NOT_ON_TARGETS: Final[Mapping[str, str]] = {
     "authenticate": "the target file names the user",
     "slow": "the target has no command for this fault",

@@ -88,6 +88,7 @@ def test_output_for_a_connected_cluster_names_no_refused_command(home, tmp_path,
             "diagnose --for 1s",
             "diagnose --since 1h",
             "logs m2",
+            "start m2",
             "kv put k v",
             "transfer m2",
             "defrag all",
@@ -101,3 +102,4 @@ def test_output_for_a_connected_cluster_names_no_refused_command(home, tmp_path,
         for text in (result.stdout + result.stderr).splitlines():
             assert refused_in(text, kind) == [], (line, text)
     assert "journalctl" in results["logs m2"].stderr
+    assert "systemctl start" in results["start m2"].stderr
