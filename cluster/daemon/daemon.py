@@ -33,6 +33,7 @@ from conclave.cluster.daemon.linked_socket import LinkedSocket
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.daemon.trial import Trial, may_begin_again, roll_back
 from conclave.cluster.dashboard.command import DashboardCommand
+from conclave.cluster.dashboard.metrics_port import MetricsPort
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
@@ -123,6 +124,7 @@ from conclave.progress import Step, listening, throttled
 from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
+    from conclave.cluster.daemon.successor import Successor
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
@@ -255,6 +257,9 @@ class Daemon:
         self.wipe = config.ephemeral
         self.failure = ""
         """Why the cluster ends, if no command stopped it."""
+        self.successor: Successor | None = None
+        """The supervisor that `conclave connect` has asked for."""
+        self._is_owned = False
 
     def _register_maintenance(self, processes: ProcessCommands) -> None:
         """`restart`, `defrag` and `transfer` have stricter handlers on a connected cluster."""
@@ -285,6 +290,7 @@ class Daemon:
             loop.add_signal_handler(number, self._stop_soon, KILL_TIMEOUT_MS)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})  # see `cluster.__main__`
         if owner is not None:
+            self._is_owned = True
             loop.add_reader(owner, self._owner_ended, owner)
         self._services.recall()
         management = ManagementSocket(self)
@@ -315,6 +321,7 @@ class Daemon:
             asyncio.create_task(self._sample_forever()),
             asyncio.create_task(self._backups.run()),
             asyncio.create_task(dashboard.reopen()),
+            asyncio.create_task(MetricsPort(self.supervisor, management.handle).run()),
             asyncio.create_task(linked.keep_linked()),
         ]
         if self._tracker is not None:
@@ -327,7 +334,8 @@ class Daemon:
         for helper in helpers:
             helper.cancel()
         await asyncio.gather(*helpers, return_exceptions=True)
-        self.events.append("cluster.stopped", **({"reason": self.failure} if self.failure else {}))
+        facts: dict[str, Any] = {"reason": self.failure, "reconnects": self.successor is not None}
+        self.events.append("cluster.stopped", **{key: each for key, each in facts.items() if each})
         dashboard.close()
         linked.close()
         await management.close()
@@ -460,6 +468,13 @@ class Daemon:
         killed."""
         self.wipe = self.wipe or wipe
         await asyncio.shield(self._stop_soon(timeout_ms))
+
+    def expect_successor(self, wanted: Mapping[str, Any]) -> bool:
+        """Return whether this process will launch it. Raises as `Successor`."""
+        from conclave.cluster.daemon.successor import Successor  # few clusters need it
+
+        self.successor = Successor(wanted, self._config)
+        return self._is_owned
 
     def _stop_soon(self, timeout_ms: int) -> asyncio.Task[None]:
         if self._stopping is None:
@@ -748,6 +763,7 @@ def run(
     program: Program = NODE,
     *,
     owner: int | None = None,
+    owner_pid: int | None = None,
 ) -> int:
     """Run the supervisor of one cluster; returns the exit code of the process.
 
@@ -756,13 +772,14 @@ def run(
         progress_fd: the launcher's pipe, if there is a launcher.
         launched_at: when this process was started, on the monotonic clock.
         owner: pidfd of a process whose end stops the cluster.
+        owner_pid: its pid, for a successor.
     """
     progress = ProgressPipe(progress_fd)
     become_subreaper()
     paths = configuration.paths_of(wanted)
     try:
         try:
-            _run_locked(wanted, paths, zygote, progress, launched_at, program, owner)
+            successor = _run_locked(wanted, paths, zygote, progress, launched_at, program, owner)
         finally:
             zygote.stop(at_once=True)  # a start that is refused ends while the zygote still loads
     except ClusterError as error:
@@ -775,6 +792,8 @@ def run(
         raise
     finally:
         progress.close()
+    if successor is not None and owner_pid is not None:
+        successor.launch(owner_pid, program.conclave)
     return 0
 
 
@@ -786,7 +805,7 @@ def _run_locked(
     launched_at: float,
     program: Program,
     owner: int | None,
-) -> None:
+) -> Successor | None:
     """Run with both directories locked, and release them in any case."""
     directories = ClaimedDirectories(wanted, paths)
     paths = directories.paths
@@ -827,6 +846,7 @@ def _run_locked(
         engine.close()
         reservation.close()
         wipe, failure = daemon.wipe, daemon.failure
+        return daemon.successor
     finally:
         trial.end()
         directories.leave(wipe=wipe)

@@ -250,6 +250,7 @@ class EtcdEngine(Engine):
         """Start an observer, whose reports replace those that etcd does not write."""
         reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         os.close(child.report)
+        node.version = self._etcd.release.text
         if refusal := self._refusals.pop(node.name, ""):
             _write_report(writer, "quarantined", reason=refusal)
         if self._client_links:

@@ -23,6 +23,7 @@ from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.supervisor.table import Node, Table
+from conclave.node.release import ETCD_VERSION
 from conclave.transport.tls import ServerFiles
 
 if TYPE_CHECKING:
@@ -226,7 +227,8 @@ class OwnEngine(Engine):
         return node.endpoint
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
-        """Nothing to add."""
+        """The node reports everything else itself."""
+        node.version = ETCD_VERSION
         return child
 
     async def work(self, fork: Fork, faults_path: str) -> None:

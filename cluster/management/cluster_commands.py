@@ -50,6 +50,9 @@ class DaemonPort(Protocol):
     async def shut_down(self, *, wipe: bool, timeout_ms: int) -> None:
         """Stop all nodes. The supervisor ends after the answer was sent."""
 
+    def expect_successor(self, wanted: dict[str, Any]) -> bool:
+        """Note the next supervisor, and return whether this one will launch it."""
+
 
 class ClusterCommands:
     """Registers the commands."""
@@ -150,8 +153,11 @@ class ClusterCommands:
 
     async def _down(self, params: Down) -> Result:
         names = [node.name for node in self._supervisor.nodes if node.live and node.starts]
+        relaunches = params.reconnect and self._daemon.expect_successor(params.reconnect)
         await self._daemon.shut_down(wipe=params.wipe, timeout_ms=params.timeout_ms)
-        return {"stopped": names, "wiped": params.wipe}
+        return {"stopped": names, "wiped": params.wipe} | (
+            {"relaunches": True} if relaunches else {}
+        )
 
     async def _until(self, params: Wait) -> None:
         condition = parse(params.condition)

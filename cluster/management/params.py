@@ -238,6 +238,9 @@ class Down(Params, frozen=True):
     """Delete the data."""
     timeout_ms: Milliseconds = 10_000
     """Kill the nodes after this time."""
+    reconnect: dict[str, Any] | None = None
+    """For `conclave connect`: the `settings` and `secrets` of the next supervisor. If `up --attach`
+    owns this one, it starts the next, and the result has `relaunches`."""
 
 
 class OpenDashboard(Params, frozen=True):

@@ -41,6 +41,7 @@ STILL_SERVING: frozenset[ReasonCode] = frozenset(
         "unseen",
         "unfinished",
         "backup-overdue",
+        "certificate-expired",
         "differs",
     }
 )

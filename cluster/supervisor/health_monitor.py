@@ -170,6 +170,13 @@ class HealthMonitor:
         """Use these sizes of a node's database while its reported ones may be older."""
         self._sizes[name] = time.monotonic(), total_bytes, in_use_bytes
 
+    def database_of(self, node: Node) -> Database:
+        """The sizes that a node has reported last."""
+        if (totals := node.page.totals()) is None:
+            return Database(node.name, 0, 0, 0)
+        sizes = totals.database_bytes, totals.in_use_bytes, totals.quota_bytes
+        return self._with_noted_sizes(Database(node.name, *sizes))
+
     def _with_noted_sizes(self, database: Database) -> Database:
         noted_s, total, in_use = self._sizes.get(database.member, (-inf, 0, 0))
         if time.monotonic() - noted_s > SIZES_AGE_S_MAX:
@@ -257,11 +264,8 @@ class HealthMonitor:
             name=self._config.name,
             now_s=time.time(),
             disks=self._disks.latest(),
-            databases=[
-                Database(node.name, totals.database_bytes, totals.in_use_bytes, totals.quota_bytes)
-                for node in self._nodes.serving
-                if (totals := node.page.totals())
-            ],
+            databases=[self.database_of(node) for node in self._nodes.serving],
+            versions={node.name: node.version for node in self._nodes.serving if node.version},
             certificates=concerns.certificates,
             is_external=bool(self._config.target),
             allows_maintenance=not self._config.target,

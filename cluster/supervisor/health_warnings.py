@@ -3,14 +3,15 @@
     disk-low               a file system with a node's store is short of space or of inodes
     quota-near             a database is close to its quota
     certificate-expiring   a certificate in use expires soon
+    mixed-versions         the members run different versions of etcd
 
 A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from math import ceil
 from shlex import quote
 from typing import Final, NamedTuple
@@ -87,6 +88,8 @@ class Outlook:
     disks: Sequence[Disk] = ()
     databases: Sequence[Database] = ()
     certificates: Sequence[Certificate] = ()
+    versions: Mapping[str, str] = field(default_factory=dict)
+    """Of the members that serve, where known."""
     is_external: bool = False
     allows_maintenance: bool = True
 
@@ -96,6 +99,7 @@ def warnings_of(outlook: Outlook) -> list[HealthWarning]:
         *(warning for disk in outlook.disks for warning in _of_disk(disk)),
         *_of_quota(outlook),
         *_of_certificates(outlook),
+        *_of_versions(outlook.versions),
     ]
 
 
@@ -157,6 +161,17 @@ def _quota_hint(outlook: Outlook, quota_bytes: int, *, is_fragmented: bool) -> s
     return f"conclave up --rolling --quota-backend-bytes {doubled}, or {compact}"
 
 
+def _of_versions(versions: Mapping[str, str]) -> Iterator[HealthWarning]:
+    """etcd supports mixed versions only during an upgrade."""
+    members: dict[str, list[str]] = {}
+    for name, version in versions.items():
+        members.setdefault(version, []).append(name)
+    if len(members) > 1:
+        groups = "; ".join(f"{version} on {listed(names)}" for version, names in members.items())
+        text = f"the members run different versions: {groups}"
+        yield _warning("mixed-versions", None, text, "finish the upgrade, one member at a time")
+
+
 def _of_certificates(outlook: Outlook) -> Iterator[HealthWarning]:
     now_s = outlook.now_s
     valid = (each for each in outlook.certificates if not each.expiry.has_passed(now_s))
@@ -164,12 +179,14 @@ def _of_certificates(outlook: Outlook) -> Iterator[HealthWarning]:
         yield _warning("certificate-expiring", *found)
 
 
-def expired(certificates: Iterable[Certificate], now_s: float) -> list[HealthReason]:
-    """A reason for each certificate that has expired."""
+def expired(
+    certificates: Iterable[Certificate], now_s: float, verb: str = "expired"
+) -> list[HealthReason]:
+    """A reason for each certificate that has expired by a time, in seconds since 1970."""
     found = (each for each in certificates if each.expiry.has_passed(now_s))
     return [
-        {"member": member, "code": "unseen", "text": text, "hint": hint}
-        for member, text, hint in _described(found, "expired")
+        {"member": member, "code": "certificate-expired", "text": text, "hint": hint}
+        for member, text, hint in _described(found, verb)
     ]
 
 

@@ -8,8 +8,8 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: The supervisor is not responding. The cluster has stopped, or the dashboard port is closed.
-          next: conclave ls; conclave up; conclave dashboard --port 2378 --no-open
+          summary: The supervisor is not responding. The cluster has stopped, or it has no --metrics-listen.
+          next: conclave ls; conclave up
       - alert: ConclaveUnavailable
         expr: conclave_health{state="unavailable"} == 1
         for: 10s
@@ -113,6 +113,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used more than 90% of its storage quota."
           next: conclave diagnose
+      - alert: ConclaveQuotaNear
+        # It needs only the supervisor, unlike the rule above.
+        expr: conclave_node_database_size_bytes > 0.8 * conclave_node_database_quota_bytes
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} has used more than 80% of its storage quota."
+          next: conclave health
+      - alert: ConclaveMixedVersions
+        expr: conclave_health_warning{code="mixed-versions"} == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: The members have run different versions for 30 minutes.
+          next: conclave status
       - alert: ConclaveStateDiffers
         expr: increase(conclave_state_mismatches_total[10m]) > 0
         labels: { severity: critical }

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from conclave.transport.tls.context import BadCertificate
 from conclave.transport.tls.files import ServerFiles
+from conclave.transport.tls.inspect import any_serial_number, presented_chain
 from conclave.transport.tls.names import common_name_of, names_host
 
 if TYPE_CHECKING:
@@ -74,11 +75,5 @@ def _serials(tls: ssl.SSLObject) -> list[int]:
     """Return the serial numbers of all certificates that the client sent."""
     from cryptography import x509
 
-    if hasattr(tls, "get_unverified_chain"):  # from Python 3.13 on
-        chain = tls.get_unverified_chain()
-    else:
-        inner = tls._sslobj  # type: ignore[attr-defined]  # the same, before it was public
-        chain = [
-            ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in inner.get_unverified_chain()
-        ]
-    return [x509.load_der_x509_certificate(each).serial_number for each in chain]
+    with any_serial_number():
+        return [x509.load_der_x509_certificate(each).serial_number for each in presented_chain(tls)]

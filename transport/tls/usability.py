@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from conclave.transport.tls.check import shake_hands
 from conclave.transport.tls.context import BadCertificate, reason_of
 from conclave.transport.tls.files import ClientFiles
+from conclave.transport.tls.inspect import any_serial_number
 from conclave.transport.tls.peer import PeerContexts
 from conclave.transport.tls.peer_files import PeerFiles
 
@@ -124,6 +125,7 @@ def _certificates(path: str) -> list[x509.Certificate]:
     from cryptography import x509  # slow to load
 
     try:
-        return x509.load_pem_x509_certificates(Path(path).read_bytes())
+        with any_serial_number():
+            return x509.load_pem_x509_certificates(Path(path).read_bytes())
     except (OSError, ValueError, x509.InvalidVersion):
         return []

@@ -23,8 +23,6 @@ from conclave.transport.tls import ClientFiles, ServerFiles
 
 VARIABLE: Final = "CONCLAVE_TARGET_SECRETS"
 NO_SERVER: Final = ServerFiles(cert_file="", key_file="")
-NEVER_S: Final = 253_370_764_800.0
-"""The year 9999. conclave does not track the expiry of an external etcd's certificates."""
 ENDPOINT: Final = re.compile(
     r"(https?://)?((?:(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?|\[[\da-fA-F:.]+\]):(\d{1,5}))/*", re.ASCII
 )
@@ -64,7 +62,7 @@ class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
 
     def credentials(self) -> Credentials | None:
         """The certificate files for clients; None = no TLS."""
-        return None if self.tls is None else Credentials(NO_SERVER, self.tls, NEVER_S)
+        return None if self.tls is None else Credentials(NO_SERVER, self.tls, None)
 
 
 def described_in(config: ClusterConfig) -> ExternalCluster:

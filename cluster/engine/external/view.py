@@ -123,7 +123,7 @@ class View:
         recent = recent_members(self._evidence, time.monotonic())
         return replace(
             outlook,
-            databases=[_database(each) for each in recent],
+            databases=[database_of(each) for each in recent],
             certificates=self.certificates.in_use(),
             allows_maintenance=self.monitor.cluster.allows_maintenance,
         )
@@ -167,7 +167,7 @@ class View:
         return reasons
 
 
-def _database(member: Member) -> Database:
+def database_of(member: Member) -> Database:
     """If etcd refuses the status, only the metrics have the sizes."""
     sources = (member.observation, member.metrics[-1] if member.metrics else None)
     sizes = ((e.database_bytes, e.in_use_bytes) for e in sources if e and e.database_bytes)

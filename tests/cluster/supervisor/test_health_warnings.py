@@ -128,6 +128,13 @@ def test_expired_certificate_is_a_reason(left_days, members):
     assert all("of https://a:1 expired at 2029-12-31" in each["text"] for each in reasons)
 
 
+def test_mixed_versions_are_named():
+    (warning,) = found(versions={"a": "3.6.1", "b": "3.5.9", "c": "3.6.1"})
+
+    assert warning["text"].endswith("different versions: 3.6.1 on a and c; 3.5.9 on b")
+    assert found(versions={"a": "3.6.1", "b": "3.6.1"}) == []
+
+
 def test_certificate_of_several_members_is_named_once():
     shared = [Certificate(expiry(365, 2), "renew it", f"https://{n}:1", n) for n in "ab"]
 

@@ -125,6 +125,7 @@ EVENTS: Mapping[str, str] = {
     "service.paused, service.resumed": "a service is paused or resumed",
     "service.backoff, service.failed": "a restart is delayed or abandoned",
     "raft.*": "events from a node's Raft core, such as `raft.campaign`",
+    "metrics.failed": "the `reason` why the port of `--metrics-listen` cannot be opened",
     "dashboard.opened, dashboard.failed": "`port`, or the `reason`",
     "zygote.started, zygote.exited": "the process that forks the nodes",
     "trap.held": "the proxy holds the request or watch event that `trap.set` specified",
