@@ -39,7 +39,7 @@ class Checks:
         """Check what the supervisor has recorded since the cluster was last healthy."""
         lines = self._shell.query("conclave events -c prod -n 10000").output.splitlines()
         for line in (line for line in lines if line not in self._events):
-            for member in verdicts.accused_in_events(line) - names(self._etcd.suspects):
+            for member in verdicts.accused_in_event(line) - names(self._etcd.suspects):
                 self._shell.report(f"an event accuses the healthy member {member}\n{line}")
         self._events.update(lines)
         before = self._incidents

@@ -137,6 +137,9 @@ class Etcd:
         self.shell.require(f"stop_member {signal} {listed(members)}")
         self.stopped |= {*members}
 
+    def cluster_id(self) -> int:
+        return self.ctl("member list")["header"]["cluster_id"]
+
     def id_of(self, member: int) -> str:
         """In hex; "" = it is not a member."""
         found = self.ctl("member list")["members"]

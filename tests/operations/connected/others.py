@@ -88,7 +88,7 @@ def resize(etcd: Etcd, place: int, as_learner: bool) -> Iterator[None]:
 def restore(etcd: Etcd, lost_writes: int, has_new_token: bool, bump: int) -> Iterator[None]:
     """With the first token and the first members, the cluster gets its IDs again."""
     etcd.insist(f"ctl {etcd.sound[0]} snapshot save theirs.db")
-    saved = etcd.history.now
+    saved, cluster_id = etcd.history.now, etcd.cluster_id()
     for _ in range(lost_writes):
         etcd.write_any()
     options = [
@@ -101,6 +101,8 @@ def restore(etcd: Etcd, lost_writes: int, has_new_token: bool, bump: int) -> Ite
         etcd.shell.require(f"restore_member {member} theirs.db {' '.join(filter(None, options))}")
     etcd.history.restore(Content(saved.revision + bump, saved.keys))
     etcd.start(etcd.members)
+    if etcd.cluster_id() != cluster_id:  # until the user accepts it, this is another cluster
+        etcd.suspects.update(etcd.members)
     yield
 
 

@@ -17,7 +17,7 @@ def test_unknown_reason_is_an_accusation_and_absence_is_not():
 def test_event_accuses_only_the_member_before_the_word():
     event = "health.degraded - reasons=m1 is down; m2 differs from m1 and m3"
 
-    assert verdicts.accused_in_events(event) == {"m2"}
+    assert verdicts.accused_in_event(event) == {"m2"}
 
 
 def test_incident_may_be_joined_but_must_keep_its_samples():

@@ -5,7 +5,12 @@ import re
 from tests.operations.connected.backups import DIRECTORY, Backups
 from tests.operations.connected.etcd import USER, Etcd, listed
 from tests.operations.connected.history import Content, difference, document_in
-from tests.operations.connected.verdicts import accused_in, named_in, names
+from tests.operations.connected.verdicts import (
+    accused_in,
+    named_in,
+    names,
+    says_that_members_differ,
+)
 from tests.operations.hints import HINT, leading_commands_of
 from tests.operations.shell import Result, Violation
 
@@ -77,6 +82,8 @@ class User:
     def check_accusations(self, document: dict, source: str) -> None:
         for member in accused_in(document) - names(self.etcd.suspects):
             self.shell.report(f"{source} accuses the healthy member {member}\n{document}"[:900])
+        if says_that_members_differ(document) and not self.etcd.suspects:
+            self.shell.report(f"{source} accuses a healthy cluster\n{document}"[:900])
 
     def down(self) -> None:
         self.shell.require("conclave down -c prod")

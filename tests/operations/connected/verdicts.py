@@ -10,7 +10,9 @@ ABSENCE = {
 }
 """The reasons and causes that a restart or a busy machine can give to any member for a moment.
 Each other one says that something is wrong with the member itself."""
-DIFFERS = re.compile(r"\b(m\d+)\b(?:(?!\bm\d)[^;])*?(?:differ|corrupt|another cluster)")
+DIFFERS = re.compile(
+    r"member\.differs +(\S+)|\b(m\d+)\b(?:(?!\bm\d)[^;])*?(?:differ|corrupt|another cluster)"
+)
 BACKUP_ALERTS = ("conclave_backup_failing", "conclave_backup_overdue")
 HEALTHY = 'conclave_health{state="healthy"}'
 EXPIRY = "conclave_certificate_expiry_timestamp_seconds"
@@ -36,8 +38,12 @@ def accused_in(document: dict) -> set[str]:
     return {member for member, code in findings_in(document) if member and code not in ABSENCE}
 
 
-def accused_in_events(text: str) -> set[str]:
-    return {member for line in text.splitlines() for member in DIFFERS.findall(line)}
+def says_that_members_differ(document: dict) -> bool:
+    return any(code in ("differs", "foreign", "corrupt") for _, code in findings_in(document))
+
+
+def accused_in_event(text: str) -> set[str]:
+    return {"".join(groups) for groups in DIFFERS.findall(text)}
 
 
 def series_in(metrics: str) -> dict[str, float]:
