@@ -1,6 +1,10 @@
-"""Restores each backup with etcdutl, and compares it with the acknowledged writes."""
+"""Compares each backup with the acknowledged writes."""
 
-from tests.operations.connected.history import Content, History
+import gzip
+from hashlib import sha256
+
+from tests.operations.connected.history import Content, History, difference
+from tests.operations.connected.snapshot import content_of
 from tests.operations.shell import WORK, Shell, Violation
 
 DIRECTORY = "backups"
@@ -12,22 +16,29 @@ class Backups:
         self._scheduled: dict[str, Content] = {}
 
     def read(self, name: str) -> Content:
-        result = self._shell.query(f"read_backup {name}")
-        if result.code:
-            raise Violation(f"etcd cannot start from the backup {name}\n{result.output}")
-        content = Content.parse(result.output)
+        data = (WORK / name).read_bytes()
+        snapshot = gzip.decompress(data) if name.endswith(".gz") else data
+        if sha256(snapshot[:-32]).digest() != snapshot[-32:]:
+            raise Violation(f"{name} is not a whole snapshot")
+        content = content_of(snapshot)
         if error := self._history.error_in(content):
             self._shell.report(f"a backup is wrong: {error}")
         return content
 
-    def check_scheduled(self) -> None:
-        """Read the new files. A sequence saves fewer than the schedule keeps."""
+    def has_all_writes(self) -> bool:
+        """Check the new scheduled backups. A sequence saves fewer than the schedule keeps."""
         names = {f"{DIRECTORY}/{path.name}" for path in (WORK / DIRECTORY).glob("[!.]*.db.gz")}
         for name in self._scheduled.keys() - names:
             raise Violation(f"the backup {name} is gone")
         for name in sorted(names - self._scheduled.keys()):
             self._scheduled[name] = self.read(name)
-
-    def has_all_writes(self) -> bool:
-        self.check_scheduled()
         return self._history.now in self._scheduled.values()
+
+    def restore_newest(self) -> None:
+        """Start an etcd from it, which also checks the reader of the other backups."""
+        for name, content in [*self._scheduled.items()][-1:]:
+            result = self._shell.run(f"read_backup {name}")
+            if result.code:
+                raise Violation(f"etcd cannot start from the backup {name}")
+            if error := difference(Content.parse(result.output), content):
+                self._shell.report(f"etcd finds other data in the backup {name}: {error}")

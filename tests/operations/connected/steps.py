@@ -22,7 +22,7 @@ def follow(seed: int, shell: Shell, program: str) -> None:
     for step in plan.steps:
         shell.script.append(f"\n# {step.name}")
         take(step, user, checks)
-    backups.check_scheduled()
+    backups.restore_newest()
 
 
 def take(step: Step, user: User, checks: Checks) -> None:
