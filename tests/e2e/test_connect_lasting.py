@@ -135,6 +135,22 @@ def test_backups_go_on_after_a_restore_to_a_shorter_log(home, tmp_path):
         assert (tmp_path / last).exists()
 
 
+@LONG
+def test_hint_for_a_corrupt_description_keeps_the_schedule(home, tmp_path):
+    with EtcdCluster(tmp_path, 1, FAST) as etcd:
+        connect(home, etcd)
+        home.done("down", "-c", "prod")
+        path = tmp_path / "data/conclave/prod/cluster.json"
+        stored = json.loads(path.read_text())
+        stored["config"]["target"] = "{"
+        path.write_text(json.dumps(stored))
+
+        hint = home.document("connect", "prod")["hint"]
+        home.done(*hint.replace("URL", etcd.endpoints[0]).split()[1:])
+
+        assert backups(home)["every_ms"] == 1_000
+
+
 @pytest.mark.parametrize("is_owner", [True, pytest.param(False, marks=LONG)])
 def test_attached_command_stays_through_a_second_connect(home, tmp_path, is_owner):
     with EtcdCluster(tmp_path, 1, FAST) as etcd:

@@ -72,7 +72,7 @@ def described_in(config: ClusterConfig) -> ExternalCluster:
     except msgspec.MsgspecError as error:
         raise BadRequest(
             f"the stored connection {config.name!r} is corrupt: {error}",
-            hint=f"conclave rm {config.name}, then connect again",
+            hint=f"conclave connect {config.name} --endpoints URL",
         ) from error
 
 

@@ -72,7 +72,9 @@ class Connection:
         if config is not None and not config.is_connected:
             raise other_kind(config)
         self._config = config
-        self._stored = None if config is None else described_in(config)
+        self._stored = None
+        with suppress(BadRequest):  # new endpoints replace a corrupt description
+            self._stored = None if config is None else described_in(config)
         self.was_running, self._login = False, None
         with suppress(NotRunning):
             self._login, self.was_running = self.client.login(), True
@@ -139,6 +141,8 @@ class Connection:
 
     def _wanted(self, options: Options) -> tuple[ExternalCluster, Secrets]:
         allowed = options["allow_maintenance"]
+        if self._config and not (options["endpoints"] or options["target"]):
+            described_in(self._config)  # raises if it is corrupt
         if self._stored and options["endpoints"] is None and not options["target"]:
             options = with_stored(options, self._stored)
             allowed = self._stored.allows_maintenance if allowed is None else allowed
