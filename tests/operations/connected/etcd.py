@@ -44,7 +44,7 @@ class Etcd:
         self.different: set[int] = set()
         """The members whose data or cluster is not that of the majority."""
         self.suspects: set[int] = set()
-        """The members that may have been different since the cluster was last healthy."""
+        """The members that had a fault of their own since the cluster was last healthy."""
         self.accepts_user = True
         """Whether the connection's user may log in and take snapshots."""
         self.certificate_days = VALID_DAYS

@@ -135,6 +135,8 @@ def age_certificate(etcd: Etcd, place: int, kind: str, days: int) -> Iterator[No
     name = USER if kind == "client" else f"{kind}{member}"
     etcd.shell.require(f"issue_certificates {days} {name}")
     etcd.certificate_days = days
+    if days < 0 and kind != "client":
+        etcd.suspects.add(member)
     yield
     etcd.shell.require(f"issue_certificates {VALID_DAYS} {name}")
     etcd.certificate_days = VALID_DAYS

@@ -4,7 +4,6 @@ It shares no code with conclave. An etcd for each backup would double a sequence
 """
 
 from collections.abc import Iterator
-from itertools import count
 from struct import unpack_from
 
 from tests.operations.connected.history import Content
@@ -49,11 +48,8 @@ def fields_of(message: bytes) -> dict[int, str]:
     stream, fields = iter(message), {}
 
     def number() -> int:
-        total = 0
-        for shift in count(0, 7):
-            total |= ((byte := next(stream)) & 0x7F) << shift
-            if byte < 0x80:
-                return total
+        byte = next(stream)
+        return byte if byte < 0x80 else (byte & 0x7F) | number() << 7
 
     for tag in stream:
         value = number()
