@@ -19,8 +19,9 @@ class Content(NamedTuple):
 
 
 def document_in(output: str) -> dict:
-    """The first line that is a JSON object; {} = none. Warnings may surround it."""
-    return json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
+    """The first line that is a JSON object, and not a warning of etcdctl; {} = none."""
+    lines = (line for line in output.splitlines() if not line.startswith('{"level"'))
+    return json.loads(next((line for line in lines if line.startswith("{")), "{}"))
 
 
 class History:
