@@ -21,7 +21,7 @@ from conclave.cluster.model.errors import (
     OutcomeUnknown,
 )
 from conclave.cluster.model.hints import AS_ROOT
-from conclave.cluster.model.node_choice import endpoints_of, serving_first
+from conclave.cluster.model.node_choice import endpoints_of, serving_first, without_objected
 from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import (
     AnswerLost,
@@ -93,7 +93,7 @@ def serving_endpoints(status: StatusDocument) -> list[str]:
     if not voters:
         raise Degraded("no node is serving clients", hint="conclave start all")
     voters.sort(key=lambda node: node["name"] != status["leader"])
-    return serving_first(status, [node["client"] for node in voters])
+    return serving_first(status, without_objected(status, [node["client"] for node in voters]))
 
 
 @contextmanager

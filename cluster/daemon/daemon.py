@@ -218,7 +218,9 @@ class Daemon:
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
-        self._diagnosis = DiagnosisCommands(self._commands, paths, self.status, self._access)
+        self._diagnosis = DiagnosisCommands(
+            self._commands, paths, self.status, self._access, self._comparer
+        )
         turns = Turns()
         self._requests = requests = Requests(self.supervisor, self._load_members)
         controller = Controller(self.supervisor, self._registry, paths, requests)
@@ -346,6 +348,8 @@ class Daemon:
     async def _start_and_reconcile(self, progress: ProgressPipe, launched_at: float) -> None:
         if self._tracker is not None:  # there is nothing to start
             await self._tracker.refresh()
+            if self._comparer is not None:
+                await self._comparer.refresh()
             self.supervisor.health.record(not self.supervisor.closing)
             progress.report("ready", (time.monotonic() - launched_at) * 1e3, status=self.status())
             progress.close()

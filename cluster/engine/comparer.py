@@ -155,7 +155,9 @@ class Comparer:
     def _suspects_conflict(self) -> bool:
         has_left = not self._differing.keys() <= {each.id for each in self._candidates()}
         aspects = {each.aspect for each in self._differing.values()}
-        if self._is_disputed or has_left or aspects - {"hash"}:
+        nodes = (node for node in self._supervisor.nodes if node.state is not State.RUNNING)
+        is_replaced = any(map(self._endpoint_of, nodes))  # by the etcd of another cluster
+        if self._is_disputed or has_left or is_replaced or aspects - {"hash"}:
             return True
         return any(
             a.leader != b.leader

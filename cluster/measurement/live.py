@@ -18,6 +18,7 @@ import msgspec
 from conclave.cluster.diagnosis.reasons import lasting
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Durations, Measurements, Sample
+from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.look import Look, look
 from conclave.cluster.host.event import rfc3339
@@ -27,6 +28,7 @@ from conclave.cluster.measurement.members import basic_sample
 from conclave.cluster.measurement.observed import METRICS_S, OUTER_METRICS_S, ObservedMembers
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument
 from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.observe.agreement import NO_MAJORITY, Comparison
 from conclave.cluster.observe.errors import NeedsUser
 from conclave.cluster.supervisor.supervisor import Supervisor
 
@@ -35,9 +37,15 @@ TICK_S: Final = 0.02
 
 
 async def diagnose_live(
-    supervisor: Supervisor, access: Access, seconds: float, settings: Mapping[str, Any]
+    supervisor: Supervisor,
+    access: Access,
+    seconds: float,
+    settings: Mapping[str, Any],
+    comparer: Comparer | None = None,
 ) -> DiagnosisDocument:
-    """Diagnose the cluster of a supervisor."""
+    """Diagnose the cluster of a supervisor. A difference between members is a reason of the health.
+    They are compared first, because their scans would look like a slow disk."""
+    compared = await comparer.compare() if comparer else Comparison()
     members = ObservedMembers(supervisor, access)
     neighbours = await asyncio.to_thread(Neighbours)
     with closing(members):
@@ -60,6 +68,8 @@ async def diagnose_live(
     if any(each["cause"] == "space" and "kind" not in each["details"] for each in causes):
         measured.keyspace = await members.keyspace()
         causes, not_seen = diagnose(measured)
+    if compared.obstacle not in ("", NO_MAJORITY) and not compared.dispute:
+        not_seen.append(f"whether the members have the same keys: {compared.obstacle}")
     return {
         "schema": DIAGNOSIS_SCHEMA,
         "cluster": supervisor.config.name,
@@ -91,7 +101,7 @@ def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -
             endpoint_errors=tuple(route.problem for route in failed),
             lacks_login=any(isinstance(route.error, NeedsUser) for route in failed),
         )
-        return await diagnose_live(found.supervisor, access, seconds, {})
+        return await diagnose_live(found.supervisor, access, seconds, {}, found.comparer)
 
     return look(cluster, password, ask)
 

@@ -11,6 +11,7 @@ from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.model.errors import BadRequest, Degraded
+from conclave.cluster.model.node_choice import without_objected
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
@@ -90,7 +91,7 @@ def known_endpoints(status: StatusDocument) -> list[str]:
             f"no member responds, so cluster {status['cluster']!r} has no known endpoint",
             hint=f"conclave health -c {status['cluster']}",
         )
-    return status["endpoints"]
+    return without_objected(status, status["endpoints"])
 
 
 def check_not_connected(status: StatusDocument | None, what: str) -> None:

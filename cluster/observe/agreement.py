@@ -17,11 +17,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from itertools import combinations, pairwise, permutations
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from conclave.cluster.observe.observation import Alarm, Observation
 from conclave.wording import listed
 
+NO_MAJORITY: Final = "no majority has responded"
 Aspect: TypeAlias = Literal["cluster", "members", "leader", "revision", "hash"]
 
 

@@ -18,7 +18,7 @@ from contextlib import ExitStack, closing
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeVar
 
-from conclave.cluster.observe.agreement import Comparison, Hash, Reading, decide
+from conclave.cluster.observe.agreement import NO_MAJORITY, Comparison, Hash, Reading, decide
 from conclave.cluster.observe.errors import NeedsUser, Refused, describe
 from conclave.cluster.observe.login import Login, Session
 from conclave.cluster.observe.observation import MemberList, Observation
@@ -49,9 +49,9 @@ async def compare(
     candidates: Sequence[Candidate], tls: Tls | None, login: Login, *, hashes: bool = True
 ) -> Comparison:
     """Compare all members of a cluster. A member that fails is left out."""
-    if len(candidates) == 1:
-        only = frozenset({candidates[0].name})
-        return Comparison(consistent=only, verified=only)
+    if len(candidates) == 1:  # it is its own majority, so a scan would show nothing
+        only, found = frozenset({candidates[0].name}), await _round(candidates, tls, login, False)
+        return Comparison(consistent=only, verified=only, alarmed=found.alarmed)
     first = await _round(candidates, tls, login, hashes)
     if not (first.differing or first.disputed):
         return first
@@ -218,7 +218,7 @@ async def _round(
     if found.verified:
         return found
     if len(rest) <= len(voters) // 2:
-        return replace(found, obstacle="no majority has responded")
+        return replace(found, obstacle=NO_MAJORITY)
     errors = (each.error for each in rest if each.error and not each.hash)
     unasked = "no majority had a hash at one revision" if hashes else "no hashes were requested"
     return replace(found, obstacle=next(errors, unasked))

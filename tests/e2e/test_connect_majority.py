@@ -57,6 +57,16 @@ def looked(home, *endpoints):
     return reasons_of(json.loads(found.stdout))
 
 
+def assert_only_right_data(home, etcd, directory):
+    """The first endpoint is that of the member that differs."""
+    for place in (("-c", "prod"), ("--endpoints", ",".join(etcd.endpoints))):
+        saved = home.document("snapshot", "save", str(directory / "s.db"), *place)
+        assert "m0 differs from the majority" in saved["warnings"][0]
+        assert WRONG not in (directory / "s.db").read_bytes()
+    assert RIGHT.decode() in home.done("kv", "get", "secret", "-c", "prod")
+    assert Cluster("prod").env()["ETCDCTL_ENDPOINTS"] == ",".join(etcd.endpoints[1:])
+
+
 def test_member_with_altered_data_is_named_until_it_is_repaired(home, etcd, tmp_path):
     connect(home, etcd)
 
@@ -65,6 +75,11 @@ def test_member_with_altered_data_is_named_until_it_is_repaired(home, etcd, tmp_
     assert await_health(home, "degraded", "m0 differs")["may_fail"] == 0
     assert 'conclave_health_reason{code="differs",member="m0"} 1.0' in Cluster("prod").metrics()
     assert looked(home, etcd.endpoints[0]) == {"m0 differs"}
+    assert_only_right_data(home, etcd, tmp_path)
+    diagnosis = home("diagnose", "--for", "1s", "--endpoints", etcd.endpoints[1])
+    assert "m0: it differs from the majority" in diagnosis.stdout
+    refused = home("snapshot", "save", str(tmp_path / "no.db"), "--endpoints", etcd.endpoints[0])
+    assert "no snapshot was taken: m0 differs" in refused.stderr
 
     alter(etcd, tmp_path, 0, WRONG, RIGHT)
 
@@ -73,7 +88,7 @@ def test_member_with_altered_data_is_named_until_it_is_repaired(home, etcd, tmp_
     assert events == [("member.differs", "m0"), ("member.agrees", "m0")]
 
 
-def test_lone_forced_member_is_named_and_not_followed(home, etcd):
+def test_lone_forced_member_is_named_and_not_followed(home, etcd, tmp_path):
     connect(home, etcd)
 
     force_new_cluster(etcd, 0)
@@ -81,6 +96,7 @@ def test_lone_forced_member_is_named_and_not_followed(home, etcd):
     health = await_health(home, "degraded", "m0 foreign")
     assert "--force-new-cluster" in health["reasons"][0]["text"]
     assert Cluster("prod").leadership()["endpoint"] != etcd.endpoints[0]
+    assert_only_right_data(home, etcd, tmp_path)
     assert looked(home, etcd.endpoints[1]) == looked(home, *etcd.endpoints) == {"m0 foreign"}
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.model.node_choice import serving_first
+from conclave.cluster.model.node_choice import data_warnings, serving_first
 from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect, status_after_election
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.etcd_failures import (
@@ -56,6 +56,7 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     endpoints, tls, status = destination(session, options)
     if status is not None:
         endpoints = serving_first(status, endpoints)
+        session.warn(data_warnings(status, endpoints))
     login = read_login(options)
     access: dict[str, Any] = {"timeout_s": options["timeout"] / 1_000, "tls": tls, "login": login}
     if status and "connection" in status and login is None and not options["cert"]:
