@@ -8,6 +8,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from conclave import Cluster
+from conclave.cluster.model.errors import Conflict
+from conclave.cluster.operations.access import Access
+from conclave.cluster.operations.jobs import save_snapshot
 from conclave.cluster.settings.certificate import key_pem
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.client.http import http_get
@@ -90,7 +93,7 @@ def test_schedule_outlives_the_first_endpoint_and_a_new_cluster_id(home, tmp_pat
         home.done("down", "-c", "prod")
         home.done("up", "-c", "prod")
         await_backup_of_a_write(home, etcd.endpoints[1:])
-        last = backups(home)["newest"]["path"]
+        before = home.client("prod").status()
 
         etcd.stop()
         other = f"--initial-cluster=m1={etcd.peer_urls[1]}", "--initial-cluster-token=other"
@@ -102,7 +105,10 @@ def test_schedule_outlives_the_first_endpoint_and_a_new_cluster_id(home, tmp_pat
         reason = Cluster("prod").health()["reasons"][0]
         assert reason["hint"].endswith(": conclave connect prod")
         assert home("compact", "-c", "prod").returncode != 0
-        assert backups(home)["newest"]["path"] == last
+        last = backups(home)["newest"]["path"]
+        assert backups(home)["newest"]["revision"] == before["backups"]["newest"]["revision"]
+        with pytest.raises(Conflict):  # a job that began before the change
+            save_snapshot(Access(before), tmp_path / "late.db", compress=False)
 
         accepted = home.document("connect", "prod", "--backup-keep", "1")
         assert "now names cluster" in accepted["warnings"][0]

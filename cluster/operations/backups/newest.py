@@ -16,7 +16,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, WaitTimeout
+from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Conflict, WaitTimeout
+from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.model.node_choice import serving_first
 from conclave.cluster.observe.agreement import NO_MAJORITY
 from conclave.cluster.operations.access import Access
@@ -82,6 +83,8 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
     warnings = tuple(filter(None, [*avoided, "" if is_said else unchecked]))
     with connect(chosen) as client:
         try:
+            if status and "connection" in status:
+                _check_cluster(client, chosen, status)
             yield Newest(name, doubt, client.snapshot(), warnings)
         except CallFailed as error:
             if error.status != Status.DEADLINE_EXCEEDED:
@@ -92,6 +95,14 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
             )
             data = {"cause": cause, "grpc_status": error.status}
             raise WaitTimeout(error.text, hint="conclave status", data=data) from error
+
+
+def _check_cluster(client: EtcdClient, endpoint: str, status: StatusDocument) -> None:
+    """Another cluster may have taken the endpoint since the supervisor's last poll."""
+    found = f"{client.status().header.cluster_id:x}"
+    if found != status["connection"]["cluster_id"]:
+        text = f"{endpoint} belongs to a different cluster, {found}"
+        raise Conflict(text, hint=replaced_hint(status["cluster"]))
 
 
 def _most_current(endpoints: Iterable[str], connect: Connect) -> tuple[str, int, str]:
