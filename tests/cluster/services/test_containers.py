@@ -155,7 +155,8 @@ def test_link_fault_concerns_one_container(
     mount = f"--volume {script}:/ask.py:ro"
 
     def last(name: str) -> str:
-        return podman("logs", "--tail", "1", name).strip()
+        """podman also prints the lines that arrive while it reads."""
+        return podman("logs", "--tail", "1", name).strip().rpartition("\n")[2]
 
     with (
         podman.running(*command, options=mount) as cut,
