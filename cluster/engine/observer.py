@@ -27,6 +27,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Container, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from math import inf
 from typing import Final, Protocol, TypeVar
 
@@ -37,6 +38,7 @@ from conclave.cluster.observe.errors import NeedsUser, Refused
 from conclave.cluster.observe.login import Session
 from conclave.cluster.observe.metrics import Metrics
 from conclave.cluster.observe.observation import MemberList, Observation
+from conclave.cluster.observe.prometheus import load_parser
 from conclave.cluster.observe.rates import added, middle_ns, percentile_ns
 from conclave.cluster.observe.reader import Reader
 from conclave.cluster.observe.tls import Tls
@@ -122,8 +124,6 @@ class Observer:
         """`tell` takes the reports that etcd does not write."""
         self.pid = observed.pid
         self._observed = observed
-        session = observed.outsider.session if observed.outsider else None
-        self._reader = Reader(observed.endpoint, tls, session, alarms_s=ALARMS_S)
         self._tls = tls
         self._tell = tell
         self._page = StatusPage(observed.page_path)
@@ -153,9 +153,18 @@ class Observer:
         self._listed_at = 0
         """The applied index when they were last listed."""
 
+    @cached_property
+    def _reader(self) -> Reader:
+        """For the status and the metrics. The reads have connections of their own."""
+        observed = self._observed
+        session = observed.outsider.session if observed.outsider else None
+        return Reader(observed.endpoint, self._tls, session, alarms_s=ALARMS_S)
+
     async def run(self) -> None:
         """Send requests until cancelled, or until another process answers."""
         try:
+            if not load_parser.cache_info().currsize:  # while the first etcds start
+                await asyncio.to_thread(load_parser)
             await self._observed.clients_served.wait()
             relay = self._observed.relay
             while relay is not None and is_listening(relay.host, relay.port) is False:

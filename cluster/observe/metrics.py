@@ -9,11 +9,12 @@ from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
-
-from prometheus_client.samples import Sample
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from conclave.cluster.observe.prometheus import read_samples
+
+if TYPE_CHECKING:
+    from prometheus_client.samples import Sample
 
 PREFIXES: Final = (
     "conclave_writer_batches",
@@ -43,7 +44,7 @@ PREFIXES: Final = (
     "process_start_time_seconds",
 )
 """The series from which `parse_metrics` takes its fields."""
-Series: TypeAlias = Mapping[str, list[Sample]]
+Series: TypeAlias = Mapping[str, "list[Sample]"]
 """Samples by their name."""
 
 

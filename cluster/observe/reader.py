@@ -42,6 +42,7 @@ from conclave.cluster.observe.observation import (
     from_variables,
 )
 from conclave.cluster.observe.pages import Pages
+from conclave.cluster.observe.prometheus import load_parser
 from conclave.cluster.observe.tls import Tls, grpc_endpoint
 from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
 from conclave.node.client.connection import Address
@@ -96,6 +97,7 @@ class Reader:
         *,
         alarms_s: float = ALARMS_S,
     ) -> None:
+        load_parser()  # now, because later it would delay the requests that are being timed
         self.endpoint = endpoint
         self._address = Address.parse(endpoint)
         self._tls = tls
