@@ -37,6 +37,12 @@ if TYPE_CHECKING:
 CALL_S = 5.0
 UNANSWERED = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE, Status.CANCELLED)
 """Errors that do not say whether the request had an effect, such as "request timed out"."""
+REFUSALS = {
+    USER_NAME_EMPTY: AS_ROOT,
+    "permission denied": AS_ROOT,
+    "invalid user ID or password": "check the user's name and password",
+}
+"""The end of etcd's error → the hint."""
 
 
 def open_client(
@@ -72,10 +78,12 @@ def failing_to(what: str) -> Iterator[None]:
     try:
         yield
     except ClientError as error:
-        needs_root = str(error).endswith((USER_NAME_EMPTY, "permission denied"))
-        hint = AS_ROOT if needs_root else "conclave status"
-        kind = Degraded if is_unanswered(error) else ClusterError
-        raise kind(f"failed to {what}: {error}", hint=hint) from error
+        text = f"failed to {what}: {error}"
+        if is_unanswered(error):
+            cause = "the cluster has no leader or no quorum, or a member is paused or busy"
+            raise Degraded(text, hint="conclave health", data={"cause": cause}) from error
+        hints = (hint for end, hint in REFUSALS.items() if str(error).endswith(end))
+        raise ClusterError(text, hint=next(hints, "conclave status")) from error
 
 
 def serving_endpoints(status: StatusDocument) -> list[str]:

@@ -238,7 +238,7 @@ class Daemon:
         self._revisions = RevisionRecorder(
             self.supervisor, paths, lambda: self._registry.identity.cluster_id
         )
-        KeyCommands(self._commands, worker, self._revisions)
+        self._keys = KeyCommands(self._commands, worker, self._revisions)
         self._backups = BackupSchedule(self.supervisor, paths.data, worker, engine.await_login)
         self._register_maintenance(processes)
         self._seeding = Seeding(config, replacement, worker)
@@ -492,6 +492,7 @@ class Daemon:
         self.supervisor.closing = True
         self.supervisor.faults.clear_all()
         nodes = self._own_nodes()
+        await self._keys.close()
         await self._services.close(timeout_ms)
         try:
             if self._engine.leader_leaves_last:

@@ -23,9 +23,16 @@ from msgspec.structs import replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.backup import LATEST, RestoredSnapshot
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import Held, NoCluster, NotRunning, Outdated, Unreachable
+from conclave.cluster.model.errors import (
+    Held,
+    NoCluster,
+    NotRunning,
+    OutcomeUnknown,
+    Outdated,
+    Unreachable,
+)
 from conclave.cluster.model.params import Params
-from conclave.cluster.model.recovery import Recovery
+from conclave.cluster.model.recovery import Recovery, command_for
 from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.operations.params import RestoreKeys, RestoreSnapshot
 
@@ -88,7 +95,15 @@ class Operations:
             params = replace(params, copy=copy, snapshot=_printable(params.snapshot))
         if (tmpdir := os.environ.get("TMPDIR")) and self._can_read(os.path.abspath(tmpdir)):
             params = replace(params, tmpdir=os.path.abspath(tmpdir))
-        return cast("RestoredKeys", self._call("kv.restore", params, status))
+        try:
+            return cast("RestoredKeys", self._call("kv.restore", params, status))
+        except NotRunning as error:
+            if params.dry_run:
+                raise
+            raise OutcomeUnknown(
+                "the supervisor has exited during the restore, and may have written some keys",
+                hint=f"{command_for(self._client.name, 'up')}, then run the command again",
+            ) from error
 
     def directory(self) -> Path:
         """A temporary directory in which the worker can write for this process."""

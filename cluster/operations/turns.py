@@ -28,6 +28,11 @@ class Turns:
         self._waiting: list[Callable[[Step], object]] = []
         """The listeners of the operations that wait."""
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no operation runs."""
+        return not self._lock.locked()
+
     async def next_end(self) -> None:
         """Wait until an operation ends."""
         self._has_ended.clear()

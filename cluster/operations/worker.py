@@ -62,6 +62,12 @@ class Worker:
         self._access = access
         self._is_interrupted = is_interrupted
 
+    def also_interrupted(self, condition: Callable[[], bool]) -> Worker:
+        """A worker whose jobs also stop when a condition holds."""
+        return Worker(
+            self._fork, self._log, self._access, lambda: self._is_interrupted() or condition()
+        )
+
     async def run(
         self, job: Callable[Concatenate[Access, P], R], *args: P.args, **kwargs: P.kwargs
     ) -> R:
@@ -74,7 +80,7 @@ class Worker:
         self.check_not_interrupted()
         what = job.__name__.replace("_", " ")
         order = pickle.dumps((what, partial(job, self._access(), *args, **kwargs), self._log))
-        child = ChildProcess(await self._fork("recovery", order, enter), RESULT_BYTES_MAX)
+        child = ChildProcess(await self._fork("worker", order, enter), RESULT_BYTES_MAX)
         deadline = Deadline(IDLE_MS)
         hint = f"see {self._log}, then run the command again"
         try:
@@ -127,7 +133,7 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
 
     try:
         what, work, log = pickle.loads(payload)  # noqa: S301  from the supervisor
-        leave_parents("conclave-recover", str(log), lifeline, report)
+        leave_parents("conclave-worker", str(log), lifeline, report)
         syscalls.die_with_parent()
         os.set_blocking(report.fileno(), True)
         with progress.listening(on_step):

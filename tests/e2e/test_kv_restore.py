@@ -114,24 +114,45 @@ def test_key_that_changes_during_the_prompt_stays(fresh):
     assert conclave(cluster, "kv", "get", "app/b", "--print-value-only").stdout == "newer\n"
 
 
-def test_interruption_stops_the_worker_and_reports_its_writes(fresh):
-    cluster = fresh(1)
+def restore_until(cluster, end):
+    """Call `end` with the command while it writes 10,000 keys, and return its error."""
     revision = put_many(cluster, 10_000)
     delete_app(cluster)
     cluster.client.slow(["n1"], fsync_ms=300)
     first = rpc.WatchCreateRequest(key=b"app/0", start_revision=revision + 2)
-
     restore = ("kv", "restore", *APP, "--rev", str(revision), "--yes", "--json")
-    with cluster.home.start(*restore) as command, client_of(cluster) as client:
-        with closing(client.watch(first)) as responses:
+    with cluster.home.start(*restore) as command:
+        with client_of(cluster) as client, closing(client.watch(first)) as responses:
             next(each for each in responses if each.events)
-        command.send_signal(signal.SIGINT)
-        error = json.loads(command.communicate(timeout=60)[1])
+        end(command)
+        return json.loads(command.communicate(timeout=60)[1])
 
+
+def test_restore_says_that_it_may_have_written_if_the_supervisor_is_killed(fresh):
+    cluster = fresh(1)
+    supervisor = cluster.client.ping()["pid"]
+
+    error = restore_until(cluster, lambda _: os.kill(supervisor, signal.SIGKILL))
+
+    assert "may have written some keys" in error["message"]
+
+
+@pytest.mark.parametrize("end", ["interrupt", "down"])
+def test_restore_that_is_stopped_reports_its_writes(fresh, end):
+    cluster = fresh(1)
+    ends = {
+        "interrupt": lambda command: command.send_signal(signal.SIGINT),
+        "down": lambda _: cluster.down(),
+    }
+
+    error = restore_until(cluster, ends[end])
+
+    cluster.up()
     cluster.client.heal()
     written = error["data"]["created"]
     assert 0 < written == len(keys(cluster)) == 10_000 - error["data"]["remaining"] < 10_000
-    assert cluster.events(0, "keys.restored")[-1]["undo"] == error["data"]["undo"]
+    recorded = conclave(cluster, "events", "--type", "keys.restored", "--json").stdout
+    assert json.loads(recorded)["undo"] == error["data"]["undo"]
     follow(cluster, error["hint"].removeprefix("to complete it: ") + " --yes")
     assert len(keys(cluster)) == 10_000
 
@@ -173,6 +194,19 @@ def test_error_after_a_compaction_names_the_backup(fresh, engine, tmp_path):
         cluster.client, "app/a", snapshot="latest", delete_extras=True, dry_run=True
     )
     assert plan["snapshot"]
+
+
+@pytest.mark.long
+def test_error_after_a_compaction_names_no_empty_backup(fresh, tmp_path):
+    cluster = fresh(1, "--backup-every", "1h", "--backup-to", str(tmp_path / "backups"))
+    until(lambda: cluster.client.snapshots()["snapshots"], "the first backup")
+    put(cluster, "app/a")
+    delete_app(cluster)
+    cluster.client.compact()
+
+    error = cluster.home.document("-c", cluster.name, "kv", "restore", *APP, "--rev", "2")
+
+    assert "--from FILE" in error["hint"]
 
 
 @each_engine

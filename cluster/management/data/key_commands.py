@@ -2,24 +2,28 @@
 
 Restores and compactions run one at a time, in a queue of their own, because a restore reads the
 history. A restore that has begun goes on without its client, so the event `keys.restored` has the
-command that undoes it.
+command that undoes it. A cluster that stops first interrupts the restore, and waits for its report.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.data.revision_recorder import RevisionRecorder
-from conclave.cluster.model.errors import ClusterError, OutcomeUnknown
+from conclave.cluster.model.errors import ClusterError, OutcomeUnknown, WaitTimeout
 from conclave.cluster.model.restored_keys import WRITTEN, RevisionAt
 from conclave.cluster.operations import jobs
 from conclave.cluster.operations.params import Compact, FindRevision, RestoreKeys
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker, WorkerExited
+
+STOP_MS: Final = 3_000
+"""Time for the transactions that are under way. It is part of a client's grace after `down`."""
 
 
 class KeyCommands:
@@ -27,13 +31,18 @@ class KeyCommands:
 
     def __init__(self, commands: Commands, worker: Worker, revisions: RevisionRecorder) -> None:
         """Register the commands."""
-        self._events = commands.supervisor.events
-        self._worker = worker
+        self._supervisor = supervisor = commands.supervisor
+        self._worker = worker.also_interrupted(lambda: supervisor.closing)
         self._revisions = revisions
         self._turns = Turns()
         commands.register(
             kv_restore=self._restore, kv_revision=self._revision, compact=self._compact
         )
+
+    async def close(self) -> None:
+        """Wait for the end of the running operation. Call it before the nodes stop."""
+        with suppress(WaitTimeout):
+            await self._supervisor.until(lambda: self._turns.is_idle, STOP_MS, "kv restore")
 
     async def _revision(self, params: FindRevision) -> Result:
         return self._revisions.revision_at(params.at)
@@ -58,6 +67,8 @@ class KeyCommands:
             raise OutcomeUnknown(text, hint=error.hint) from error
         except ClusterError as error:
             self._record(error.data)
+            if self._supervisor.closing:
+                error.data["cause"] = "the cluster is stopping"
             raise
         self._record(report)
         return report
@@ -65,4 +76,4 @@ class KeyCommands:
     def _record(self, report: Mapping[str, Any]) -> None:
         if report.get("undo"):
             facts = {name: report[name] for name in (*WRITTEN, "undo")}
-            self._events.append("keys.restored", **facts)
+            self._supervisor.events.append("keys.restored", **facts)

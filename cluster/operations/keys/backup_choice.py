@@ -41,7 +41,8 @@ def explain(error: Compacted, request: Request, status: StatusDocument | None) -
     with suppress(ClusterError):
         backups = catalogue.listing(name, data=data)["snapshots"]
         error.message += ", and no scheduled backup has it"
-        if earlier := [b for b in backups if not b["kept"] and b["revision"] < revision]:
+        usable = (each for each in backups if each["keys"] and not each["kept"])
+        if earlier := [each for each in usable if each["revision"] < revision]:
             found = earlier[-1]
             error.message += f"; the backup of {found['time']} has revision {found['revision']}"
             error.hint = request.command(snapshot=found["path"], revision=0, until=0)
