@@ -54,7 +54,7 @@ def peer_problem(files: PeerFiles) -> Problem | None:
         BadCertificate: a file cannot be used.
     """
     contexts, server = PeerContexts(files), files.server
-    if (accepting := contexts.accepting) is None:
+    if (accepting := contexts.accepting) is None or files.self_signed:
         return None
     paths = dict.fromkeys(filter(None, (server.cert_file, files.client_cert_file)))
 

@@ -242,3 +242,7 @@ def test_client_authority_is_refused_if_it_is_the_only_one_and_unusable(flaw: st
         check_authorities("ca.crt")
     Path("both.crt").write_bytes(Path("ca.crt").read_bytes() + Issued("other", None, CA).pem)
     check_authorities("both.crt")
+
+
+def test_generated_certificate_is_not_verified() -> None:
+    assert peer_problem(PeerFiles(server=Issued("member", None).server(), self_signed=True)) is None
