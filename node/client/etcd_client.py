@@ -17,6 +17,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
+from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Final, Self
 
@@ -121,6 +122,12 @@ class EtcdClient:
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.close()
+
+    def only_at(self, endpoint: str) -> Self:
+        """Return another client with the same login, for one member."""
+        other = copy(self)
+        other._addresses, other._preferred, other._connection = [Address.parse(endpoint)], 0, None
+        return other
 
     @property
     def timeout_s(self) -> float:

@@ -4,6 +4,7 @@ import asyncio
 import json
 import shutil
 import threading
+from mmap import mmap
 
 import pytest
 
@@ -86,6 +87,29 @@ def test_member_with_altered_data_is_named_until_it_is_repaired(home, etcd, tmp_
     await_health(home, "healthy")
     events = [(e["type"], e["node"]) for e in Cluster("prod").events() if "member." in e["type"]]
     assert events == [("member.differs", "m0"), ("member.agrees", "m0")]
+
+
+def test_read_avoids_a_value_that_was_altered_after_the_last_comparison(home, etcd, tmp_path):
+    connect(home, etcd)
+    with EtcdClient(etcd.endpoints[:1]) as client:
+        list(client.snapshot())  # it commits the member's pending transaction
+    put(etcd, 0, b"other", b"value")  # it replaces the member's cache of the last write
+    with (tmp_path / "m0/member/snap/db").open("r+b") as file, mmap(file.fileno(), 0) as content:
+        while (at := content.find(RIGHT)) >= 0:
+            content[at : at + len(WRONG)] = WRONG
+    assert value_at(etcd, 0) == WRONG
+
+    read = home("kv", "get", "secret", "--print-value-only", "-c", "prod")
+
+    assert (read.stdout.strip(), read.stderr) == (RIGHT.decode(), "")
+    assert Cluster("prod").kv.get("secret") == RIGHT
+
+    etcd.kill(1)
+    assert until(lambda: value_at(etcd, 0), "a leader") == WRONG
+
+    read = home("kv", "get", "secret", "-c", "prod")
+
+    assert "no majority of the voters has confirmed them" in read.stderr, read.stdout
 
 
 def test_lone_forced_member_is_named_and_not_followed(home, etcd, tmp_path):

@@ -13,11 +13,13 @@ lost, it raises `OutcomeUnknown`.
 from __future__ import annotations
 
 import time
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final, TypeAlias, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.client.confirmation import read_confirmed
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect_through
 from conclave.cluster.model.errors import BadRequest
 from conclave.node.client.etcd_client import EtcdClient
@@ -171,8 +173,15 @@ class KeyValues:
     # Requests.
 
     def _range(self, request: rpc.RangeRequest, timeout: Duration) -> rpc.RangeResponse:
-        with cluster_errors("get"), self._connect(timeout) as client:
-            return client.range(request)
+        status = self._cluster.status()
+        with (
+            cluster_errors("get"),
+            connect_through(self._cluster, status, seconds(timeout)) as client,
+        ):
+            response, doubts = read_confirmed(status, client, EtcdClient.range, request)
+        for doubt in doubts:
+            warnings.warn(doubt, RuntimeWarning, stacklevel=3)
+        return response
 
     @contextmanager
     def _writing(self, what: str, timeout: Duration) -> Iterator[EtcdClient]:

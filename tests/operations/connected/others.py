@@ -172,6 +172,7 @@ def start_other_cluster(etcd: Etcd, place: int) -> Iterator[None]:
 def alter_value(etcd: Etcd, place: int, is_stopped: bool) -> Iterator[None]:
     member = etcd.voter(place)
     alter = f"edit_database alter m{member}/member/snap/db {RIGHT} {WRONG}"
+    etcd.write_any()  # a member serves its last write from a cache
     etcd.mark_different(member)
     if is_stopped:
         etcd.stop([member], "TERM")

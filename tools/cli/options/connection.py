@@ -51,6 +51,15 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     Raises:
         Failure: a call of the client failed.
     """
+    with connected_with_status(session, options) as (client, _):
+        yield client
+
+
+@contextmanager
+def connected_with_status(
+    session: Session, options: Mapping[str, Any]
+) -> Iterator[tuple[EtcdClient, StatusDocument | None]]:
+    """As `connected`, with the chosen cluster's status; None with `--endpoints`."""
     from conclave.cluster.client.permission import client_for
 
     endpoints, tls, status = destination(session, options)
@@ -67,7 +76,7 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     ):
         if login is not None:
             client.log_in(*login)
-        yield client
+        yield client, status
 
 
 @contextmanager
