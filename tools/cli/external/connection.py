@@ -117,11 +117,7 @@ class Connection:
         """End the running supervisor, and return whether it has started its successor."""
         wanted = {"settings": config.document(), "secrets": to_builtins(secrets, str_keys=True)}
         with self.client.supervisor_process() as old:
-            try:
-                relaunches = bool(self.client.call("down", reconnect=wanted).get("relaunches"))
-            except BadRequest:  # it was started before an upgrade of conclave
-                self.client.down()
-                return False
+            relaunches = bool(self.client.call("down", reconnect=wanted).get("relaunches"))
             if not old.wait(time.monotonic() + HAND_OVER_S):
                 text = f"timed out waiting for supervisor {old.pid} to exit"
                 raise WaitTimeout(text, hint=f"conclave status -c {self._name}")
