@@ -93,7 +93,8 @@ def test_read_avoids_a_value_that_was_altered_after_the_last_comparison(home, et
     connect(home, etcd)
     with EtcdClient(etcd.endpoints[:1]) as client:
         list(client.snapshot())  # it commits the member's pending transaction
-    put(etcd, 0, b"other", b"value")  # it replaces the member's cache of the last write
+        put(etcd, 0, b"other", b"value")  # it replaces the member's cache of the last write
+        list(client.snapshot())  # a commit under way would write the right value again
     with (tmp_path / "m0/member/snap/db").open("r+b") as file, mmap(file.fileno(), 0) as content:
         while (at := content.find(RIGHT)) >= 0:
             content[at : at + len(WRONG)] = WRONG
