@@ -22,7 +22,6 @@ from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.health import of_members
 
 if TYPE_CHECKING:
-    from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.measurement.records.recorder import Recorder
 
@@ -40,9 +39,7 @@ class DiagnosisCommands:
         paths: ClusterPaths,
         status: Callable[[], StatusDocument],
         access: Callable[[], Access],
-        comparer: Comparer | None,
     ) -> None:
-        self._comparer = comparer
         self._supervisor = commands.supervisor
         self._paths = paths
         self._status = status
@@ -116,11 +113,8 @@ class DiagnosisCommands:
     async def _live(self, seconds: float) -> Result:
         from conclave.cluster.measurement.live import diagnose_live
 
-        await self._supervisor.health.measure_disks()
         settings = self._status()["settings"]
-        return await diagnose_live(
-            self._supervisor, self._access(), seconds, settings, self._comparer
-        )
+        return await diagnose_live(self._supervisor, self._access(), seconds, settings)
 
     async def _recorded(self, since_s: float) -> Result:
         from conclave.cluster.measurement.observed import ObservedMembers

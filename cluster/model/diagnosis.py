@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, Literal, NotRequired, TypedDict
+from typing import Any, Final, Literal, TypedDict
 
 DIAGNOSIS_SCHEMA: Final = "conclave/diagnosis.v1"
-CauseKind = Literal["disk", "cpu", "network", "load", "space", "down", "health", "undecided"]
+CauseKind = Literal["disk", "cpu", "network", "load", "space", "down", "undecided"]
 
 
 class Cause(TypedDict):
     """One reason why a cluster is unwell."""
 
     cause: CauseKind
-    """`health`: a reason of the health that needs no measurement, such as an overdue backup.
-    `undecided`: something is wrong, but the evidence does not show why."""
+    """`undecided`: something is wrong, but the evidence does not show why."""
     node: str | None
     """The member at which the cause lies; null = all members, or unknown."""
     summary: str
@@ -24,7 +23,7 @@ class Cause(TypedDict):
     """The evidence in numbers. Each name ends with its unit."""
     details: dict[str, Any]
     """What is known of `link`, `kind`, `request`, `client`, `prefix`, `prefixes`, `processes`,
-    `exit`, `code` and `candidates`."""
+    `exit` and `candidates`."""
     next: str
     """The next step. For `undecided`, it says what would decide."""
 
@@ -67,8 +66,6 @@ class DiagnosisDocument(TypedDict):
     """The most likely first, each once. With `since`, those of all incidents."""
     not_seen: list[str]
     """What could not be judged, such as the disks of an idle cluster."""
-    warnings: NotRequired[list[str]]
-    """Those of the health, each with its next step. They are not causes. Absent with `since`."""
     incidents: list[Incident] | None
     """Oldest first; null without `since`."""
     members: list[DiagnosedMember]

@@ -253,10 +253,11 @@ def test_maintenance_takes_the_leader_last(home, staging):
 
     home.done("kv", "put", "key", "value")
     assert home.document("compact")["revision"] == position_of(staging)[0]
-    order = [*followers_of(staging), leader]
-    assert home.document("defrag", "leader", "followers")["done"] == order
-    assert (successor := staging.leader()) != leader
-    assert home.document("transfer")["to"] == staging.leader() != successor
+    assert home.document("defrag", "leader", "followers")["done"] == [
+        *followers_of(staging),
+        leader,
+    ]
+    assert home.document("transfer")["to"] == staging.leader() != leader
 
 
 @pytest.mark.long

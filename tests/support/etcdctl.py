@@ -8,9 +8,10 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from tests.support.etcd_choice import chosen
+from tests.support.etcd_choice import packaged
 
-BINARY = chosen("etcdctl")
+BINARY = packaged("etcdctl")
+"""The program itself: the one on PATH is a script, which costs a start of Python."""
 DEADLINE_S = 60.0
 PATIENT = ("--dial-timeout=20s", "--command-timeout=30s")
 """The defaults, 2 s (including the login) and 5 s, are too short for a busy machine."""

@@ -8,9 +8,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from tests.support.etcd_choice import chosen
+from tests.support.etcd_choice import packaged
 
-BINARY = chosen("etcdutl")
+# The wheel's own entry point for it is broken.
+BINARY = packaged("etcdutl")
 DEADLINE_S = 60.0
 
 

@@ -55,7 +55,6 @@ def watch_bytes(answer: WatchResponse, form: str, in_hex: bool = False) -> bytes
                 "CompactRevision": answer.compact_revision,
                 "Canceled": answer.canceled,
                 "Created": answer.created,
-                "CancelReason": answer.cancel_reason,
             }
         )
     if form == "protobuf":

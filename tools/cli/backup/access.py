@@ -34,8 +34,7 @@ def accessing(session: Session, options: Mapping[str, Any]) -> Iterator[Access]:
     if status is None:
         access = replace(access, endpoints=endpoints)
     elif access.login is None:
-        token, login = connect(session).credentials()
-        access = replace(access, token=token, cluster_login=login)
+        access = replace(access, token=connect(session).token())
     with explaining_calls(options, endpoints, status):
         yield access
 
