@@ -165,10 +165,14 @@ class Maintenance:
 
     def hash_kv(self, call: Call, message: bytes) -> None:
         """Answer a checksum of the keys at a revision. Members that answer with the same compact
-        revision have the same; etcd computes another one."""
+        revision have the same; etcd computes another one.
+
+        As in etcd, the header has the revision at the start, although writes go on meanwhile.
+        """
         request = rpc.HashKVRequest.FromString(message)
         machine = self._member.machine
-        revision = request.revision or machine.revision
+        current = machine.revision
+        revision = request.revision or current
         begun = machine.compaction_hashes.at(request.revision) or machine.keyspace_hash(revision)
         if isinstance(begun, Refusal):
             call.refuse(begun)
@@ -178,7 +182,7 @@ class Maintenance:
             response = rpc.HashKVResponse(
                 hash=begun.value, compact_revision=begun.compact_revision, hash_revision=revision
             )
-            call.respond(response)
+            call.respond(response, current)
 
         self._run_in_steps(call, begun.step, done)
 
@@ -192,7 +196,10 @@ class Maintenance:
             )
             return
 
-        self._run_in_steps(call, begun.step, lambda: call.respond(rpc.HashResponse(hash=begun.crc)))
+        current = self._member.machine.revision
+        self._run_in_steps(
+            call, begun.step, lambda: call.respond(rpc.HashResponse(hash=begun.crc), current)
+        )
 
     def _run_in_steps(self, call: Call, step: Callable[[], bool], done: Callable[[], None]) -> None:
         run_in_steps(

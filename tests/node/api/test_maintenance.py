@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from conclave.node.api import steps
@@ -156,6 +158,21 @@ def test_hash_of_a_long_history_is_taken_in_steps(
     monkeypatch.setattr(steps, "REST_SECONDS", 0.0)
 
     assert hash_kv(client) == whole
+
+
+def test_header_of_a_hash_has_its_revision_despite_later_writes(
+    client: ApiClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Clients of etcd 3.5 have no other field for the revision that a hash covers."""
+    monkeypatch.setattr(steps, "STEP_SECONDS", 0.0)
+    with ThreadPoolExecutor(4) as pool:
+        writes = [pool.submit(client.put, b"k", bytes(100_000)) for _ in range(200)]
+        hashes = []
+        while not writes[-1].done():
+            hashes.append(hash_kv(client))
+
+    assert hashes
+    assert [each.header.revision for each in hashes] == [each.hash_revision for each in hashes]
 
 
 def test_hash_changes_with_what_is_stored(client: ApiClient) -> None:
