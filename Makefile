@@ -41,8 +41,12 @@ PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder \
 	$(SKIPS:%=--allowed-skips=%) $(TIMES:%=--times=%)
 # Each test is in `test`, in one of these groups, in `test-long` or in `test-languages`.
 TEST_GROUPS := clusters drills searches pages kubernetes kubernetes-searches containers simulations
+# Each release of etcd that is built has a Go module in tests/etcd. The slow tests use the newest.
+ETCDS := $(patsubst tests/%/go.mod,.cache/%/etcd,$(sort $(wildcard tests/etcd/*/go.mod)))
+SLOW_ETCD := $(or $(ETCD),$(lastword $(ETCDS)))
 # The quiet tests run last. Exit code 5 means that a group has none.
-SLOW_TESTS = $(PYTEST) -n $(JOBS) $(SPREAD) $(1:%=--group=%) -m "not quiet"; parallel=$$?; \
+SLOW_TESTS = export CONCLAVE_ETCD=$(abspath $(SLOW_ETCD)); \
+	$(PYTEST) -n $(JOBS) $(SPREAD) $(1:%=--group=%) -m "not quiet"; parallel=$$?; \
 	$(PYTEST) -n 2 --dist worksteal $(1:%=--group=%) -m quiet || [ $$? = 5 ] && exit $$parallel
 
 ## format: Format the code, and fix lint errors where possible
@@ -66,12 +70,12 @@ test: check compile
 	$(PYTEST) -n 3 --group=quick
 
 # One run for all groups keeps the CPUs busier than one run for each.
-## test-rest: Run the groups of slow tests that CI has [JOBS TIMES]
-test-rest: compile
+## test-rest: Run the groups of slow tests that CI has [ETCD JOBS TIMES]
+test-rest: compile etcd
 	$(call SLOW_TESTS,$(TEST_GROUPS))
 
 ## test-long: Find known bugs, and run further variants (not in CI) [KUBE_BIN]
-test-long: compile
+test-long: compile etcd
 	$(call SLOW_TESTS,long)
 
 ## test-all: Run test, test-rest and test-long
@@ -92,16 +96,17 @@ install-check: .venv/installed
 ## test-kubernetes-searches: Searches of Kubernetes controllers, and stand-ins [KUBE_BIN]
 ## test-containers: All tests that run a container
 ## test-simulations: The simulator, property tests, and other long runs without a cluster
-$(TEST_GROUPS:%=test-%): test-%: compile
+$(TEST_GROUPS:%=test-%): test-%: compile etcd
 	$(call SLOW_TESTS,$*)
 
 # Most pages are in one file, and they share no cluster.
 test-pages: SPREAD = --dist worksteal
 
-## test-connect: The tests of connected clusters, on any etcd [ETCD KUBE_BIN]
-test-connect: compile
-	PATH="$(if $(ETCD),$(abspath $(dir $(ETCD))):)$$PATH" \
-		$(PYTEST) -n 2 tests/e2e/test_connect*.py
+## test-connect: Connected clusters, on etcd 3.5, 3.6 and 3.7 [ETCD KUBE_BIN]
+test-connect: compile $(or $(ETCD),$(ETCDS))
+	failed=0; for etcd in $(abspath $(or $(ETCD),$(ETCDS))); do echo "== $$etcd"; \
+		CONCLAVE_ETCD=$$etcd $(PYTEST) -n 2 tests/e2e/test_connect*.py || failed=$$?; \
+	done; exit $$failed
 
 ## test-languages: Searches of programs in Go, Java and Rust (not in CI)
 test-languages: compile
@@ -110,7 +115,8 @@ test-languages: compile
 
 ##@ Search for bugs in conclave
 .PHONY: sim sim-coverage sim-determinism sim-mutants
-.PHONY: differential drills busy-kills operations recoveries stalls blind-test fuzz
+.PHONY: differential drills busy-kills operations operations-connected
+.PHONY: recoveries stalls blind-test fuzz
 
 # The argument is the default number of seeds.
 SEED_RANGE = --seeds $(or $(SEEDS),$1) --first $(or $(FIRST),0)
@@ -155,6 +161,12 @@ operations: compile
 	$(MODULE) tests.operations --jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) $(SEEDS:%=--seeds %) $(FIRST:%=--first %) \
 		$(CONCLAVE:%=--conclave %) $(ETCD:%=--etcd %) $(TIMEOUT:%=--timeout %)
+
+## operations-connected: Run 100 sequences on a connected etcd [SEED SEEDS FIRST JOBS ETCD]
+operations-connected: compile $(or $(ETCD),$(ETCDS))
+	$(MODULE) tests.operations --connect $(dir $(or $(ETCD),$(ETCDS))) --jobs $(JOBS) \
+		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %) \
+		$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
 
 ## recoveries: Interrupt 100 recoveries of a lost quorum, on both engines [SEEDS]
 recoveries: compile
@@ -228,7 +240,7 @@ soak: compile
 		--seconds $$((60 * $(or $(MINUTES),60)))
 
 ##@ Generate
-.PHONY: reference proto screenshots differential-record base-image compile
+.PHONY: reference proto screenshots differential-record base-image etcd compile
 
 ## reference: Write most of docs/reference/ from the code and tests/generators/
 reference: .venv/installed
@@ -249,6 +261,15 @@ differential-record: .venv/installed
 ## base-image: Build the image that test-containers needs (as root)
 base-image:
 	tests/support/base_image.sh
+
+## etcd: Build the newest etcd, etcdctl and etcdutl into .cache/etcd (needs Go)
+etcd: $(SLOW_ETCD)
+
+# Go names a program after its module. Debug information would only lengthen the build.
+.cache/etcd/%/etcd: tests/etcd/%/go.mod tests/etcd/%/go.sum
+	CGO_ENABLED=0 go build -C $(<D) -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-w \
+		-o $(abspath $(@D))/ tool
+	mv $(@D)/server $@
 
 # Where the environment forbids Python to save bytecode, each start would compile again.
 ## compile: Compile the package to bytecode

@@ -219,7 +219,9 @@ def run(content: int, progress: int, launched_at: float) -> int:
             skip_syncs()  # after the fork of the zygote, because services may need privileges
         program = external_program(config) if outside else etcd_program() if real else NODE
         program = replace(program, conclave=tuple(request["conclave"]))
-        return daemon.run(config, zygote, progress, launched_at, program, owner=owner)
+        return daemon.run(
+            config, zygote, progress, launched_at, program, owner=owner, owner_pid=request["owner"]
+        )
     finally:
         # A launcher that times out may end this process before `run` owns the zygote.
         zygote.stop(at_once=True)

@@ -190,8 +190,13 @@ class ClusterClient:
 
     def login(self) -> tuple[str, str] | None:
         """The etcd user and password for the load of a drill; None = the token is enough."""
-        found = self.call("token").get("login")
-        return (str(found[0]), str(found[1])) if found else None
+        return self.credentials()[1]
+
+    def credentials(self) -> tuple[str, tuple[str, str] | None]:
+        """The results of `token` and `login`, with one call."""
+        found = self.call("token")
+        login = found.get("login")
+        return str(found["token"]), (str(login[0]), str(login[1])) if login else None
 
     def trend(self, *, since_ms: int = 0) -> list[Sample]:
         """One sample per second of the last 15 minutes, or those after `since_ms`."""

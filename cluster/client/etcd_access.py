@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from conclave.cluster.client.permission import client_for
 from conclave.cluster.model.document import StatusDocument
@@ -20,7 +21,7 @@ from conclave.cluster.model.errors import (
     OutcomeUnknown,
 )
 from conclave.cluster.model.hints import AS_ROOT
-from conclave.cluster.model.node_choice import endpoints_of, serving_first
+from conclave.cluster.model.node_choice import endpoints_of, serving_first, without_objected
 from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import (
     AnswerLost,
@@ -29,6 +30,9 @@ from conclave.node.client.etcd_client import (
     EtcdClient,
 )
 from conclave.transport.grpc import Status
+
+if TYPE_CHECKING:
+    from conclave.cluster.client.client import ClusterClient
 
 CALL_S = 5.0
 UNANSWERED = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE, Status.CANCELLED)
@@ -61,6 +65,13 @@ def connect(status: StatusDocument, token: str, timeout_s: float) -> EtcdClient:
     return open_client(status, serving_endpoints(status), token=token, timeout_s=timeout_s)
 
 
+def connect_through(cluster: ClusterClient, status: StatusDocument, timeout_s: float) -> EtcdClient:
+    """As `connect`, with the supervisor's rights. The token of an external etcd is renewed."""
+    token, login = cluster.credentials()
+    endpoints, tls = serving_endpoints(status), files_of(status)
+    return client_for(status, endpoints, timeout_s=timeout_s, tls=tls, token=token, login=login)
+
+
 @contextmanager
 def failing_to(what: str) -> Iterator[None]:
     """Turn the errors of the requests of some maintenance into a `ClusterError`."""
@@ -90,7 +101,7 @@ def serving_endpoints(status: StatusDocument) -> list[str]:
     if not voters:
         raise Degraded("no node is serving clients", hint="conclave start all")
     voters.sort(key=lambda node: node["name"] != status["leader"])
-    return serving_first(status, [node["client"] for node in voters])
+    return serving_first(status, without_objected(status, [node["client"] for node in voters]))
 
 
 @contextmanager

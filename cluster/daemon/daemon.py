@@ -21,6 +21,7 @@ import traceback
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from random import SystemRandom
@@ -32,6 +33,7 @@ from conclave.cluster.daemon.linked_socket import LinkedSocket
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.daemon.trial import Trial, may_begin_again, roll_back
 from conclave.cluster.dashboard.command import DashboardCommand
+from conclave.cluster.dashboard.metrics_port import MetricsPort
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
@@ -122,6 +124,7 @@ from conclave.progress import Step, listening, throttled
 from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
+    from conclave.cluster.daemon.successor import Successor
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
@@ -187,6 +190,7 @@ class Daemon:
         )
         self.supervisor = Supervisor(config, self._registry.rows(), self.events, hooks, engine.view)
         self._tracker = engine.tracker(self.supervisor)
+        self._comparer = engine.comparer(self.supervisor)
         self._taps = Taps(
             self.supervisor,
             engine,
@@ -209,12 +213,14 @@ class Daemon:
         )
         ServiceRelay(self._services, self.supervisor.faults, config.host)
         self._commands = Commands(self.supervisor, self._services, SystemRandom(), engine)
-        ClusterCommands(self._commands, self, self._tracker)
+        ClusterCommands(self._commands, self, self._tracker, self._comparer)
         processes = ProcessCommands(self._commands, self)
         FaultCommands(self._commands)
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
-        self._diagnosis = DiagnosisCommands(self._commands, paths, self.status, self._access)
+        self._diagnosis = DiagnosisCommands(
+            self._commands, paths, self.status, self._access, self._comparer
+        )
         turns = Turns()
         self._requests = requests = Requests(self.supervisor, self._load_members)
         controller = Controller(self.supervisor, self._registry, paths, requests)
@@ -253,13 +259,16 @@ class Daemon:
         self.wipe = config.ephemeral
         self.failure = ""
         """Why the cluster ends, if no command stopped it."""
+        self.successor: Successor | None = None
+        """The supervisor that `conclave connect` has asked for."""
+        self._is_owned = False
 
     def _register_maintenance(self, processes: ProcessCommands) -> None:
         """`restart`, `defrag` and `transfer` have stricter handlers on a connected cluster."""
         commands, engine, tracker = self._commands, self._engine, self._tracker
         transfers = Transfers(commands, self._requests.move_leader, self._diagnosis.note_transfer)
         if tracker is None:
-            defrag = self._member_commands.defrag
+            defrag = partial(self._member_commands.defrag, transfers)
             commands.register(restart=processes.restart, defrag=defrag, transfer=transfers.transfer)
             return
         from conclave.cluster.engine.external.engine import ConnectedEngine  # few clusters need it
@@ -283,6 +292,7 @@ class Daemon:
             loop.add_signal_handler(number, self._stop_soon, KILL_TIMEOUT_MS)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})  # see `cluster.__main__`
         if owner is not None:
+            self._is_owned = True
             loop.add_reader(owner, self._owner_ended, owner)
         self._services.recall()
         management = ManagementSocket(self)
@@ -313,17 +323,21 @@ class Daemon:
             asyncio.create_task(self._sample_forever()),
             asyncio.create_task(self._backups.run()),
             asyncio.create_task(dashboard.reopen()),
+            asyncio.create_task(MetricsPort(self.supervisor, management.handle).run()),
             asyncio.create_task(linked.keep_linked()),
         ]
         if self._tracker is not None:
             helpers.append(asyncio.create_task(self._tracker.run()))
+        if self._comparer is not None:
+            helpers.append(asyncio.create_task(self._comparer.run()))
         for helper in helpers:
             helper.add_done_callback(_report_task_error)
         await self._stopped.wait()
         for helper in helpers:
             helper.cancel()
         await asyncio.gather(*helpers, return_exceptions=True)
-        self.events.append("cluster.stopped", **({"reason": self.failure} if self.failure else {}))
+        facts: dict[str, Any] = {"reason": self.failure, "reconnects": self.successor is not None}
+        self.events.append("cluster.stopped", **{key: each for key, each in facts.items() if each})
         dashboard.close()
         linked.close()
         await management.close()
@@ -334,6 +348,8 @@ class Daemon:
     async def _start_and_reconcile(self, progress: ProgressPipe, launched_at: float) -> None:
         if self._tracker is not None:  # there is nothing to start
             await self._tracker.refresh()
+            if self._comparer is not None:
+                await self._comparer.refresh()
             self.supervisor.health.record(not self.supervisor.closing)
             progress.report("ready", (time.monotonic() - launched_at) * 1e3, status=self.status())
             progress.close()
@@ -456,6 +472,13 @@ class Daemon:
         killed."""
         self.wipe = self.wipe or wipe
         await asyncio.shield(self._stop_soon(timeout_ms))
+
+    def expect_successor(self, wanted: Mapping[str, Any]) -> bool:
+        """Return whether this process will launch it. Raises as `Successor`."""
+        from conclave.cluster.daemon.successor import Successor  # few clusters need it
+
+        self.successor = Successor(wanted, self._config)
+        return self._is_owned
 
     def _stop_soon(self, timeout_ms: int) -> asyncio.Task[None]:
         if self._stopping is None:
@@ -745,6 +768,7 @@ def run(
     program: Program = NODE,
     *,
     owner: int | None = None,
+    owner_pid: int | None = None,
 ) -> int:
     """Run the supervisor of one cluster; returns the exit code of the process.
 
@@ -753,13 +777,14 @@ def run(
         progress_fd: the launcher's pipe, if there is a launcher.
         launched_at: when this process was started, on the monotonic clock.
         owner: pidfd of a process whose end stops the cluster.
+        owner_pid: its pid, for a successor.
     """
     progress = ProgressPipe(progress_fd)
     become_subreaper()
     paths = configuration.paths_of(wanted)
     try:
         try:
-            _run_locked(wanted, paths, zygote, progress, launched_at, program, owner)
+            successor = _run_locked(wanted, paths, zygote, progress, launched_at, program, owner)
         finally:
             zygote.stop(at_once=True)  # a start that is refused ends while the zygote still loads
     except ClusterError as error:
@@ -772,6 +797,8 @@ def run(
         raise
     finally:
         progress.close()
+    if successor is not None and owner_pid is not None:
+        successor.launch(owner_pid, program.conclave)
     return 0
 
 
@@ -783,7 +810,7 @@ def _run_locked(
     launched_at: float,
     program: Program,
     owner: int | None,
-) -> None:
+) -> Successor | None:
     """Run with both directories locked, and release them in any case."""
     directories = ClaimedDirectories(wanted, paths)
     paths = directories.paths
@@ -824,6 +851,7 @@ def _run_locked(
         engine.close()
         reservation.close()
         wipe, failure = daemon.wipe, daemon.failure
+        return daemon.successor
     finally:
         trial.end()
         directories.leave(wipe=wipe)

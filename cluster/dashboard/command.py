@@ -186,6 +186,8 @@ def chooses_files(body: bytes) -> bool:
         call = decode(body, Envelope, "the request")
     except BadRequest:
         return False  # the management API refuses it
+    if call.method == "down" and "reconnect" in call.params:  # it has the members' commands
+        return True
     if call.method == "service.add" or call.method.startswith("snapshot."):
         return True
     return call.method == "dashboard" and not call.params.keys().isdisjoint({"directory", "drills"})

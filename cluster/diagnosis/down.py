@@ -107,7 +107,9 @@ def _starting(seen: Signals, member: Member) -> Finding:
         text=f"It is a member, but did not serve for {format_measured(1e3 * member.seconds)}.",
         evidence={"down_s": member.seconds},
         details={"kind": "starting"},
-        next=f"start {name}, or read its log" if measured.is_external else own_step,
+        next=f"start {name}, or read its log. If it was added by mistake: etcdctl member remove"
+        if measured.is_external
+        else own_step,
         weight_ms=OUTAGE_MS / 2,
     )
 

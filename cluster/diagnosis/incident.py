@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from math import inf
 from typing import Final, Literal
 
 from conclave.cluster.model.diagnosis import Cause, Incident
@@ -20,11 +21,14 @@ JOIN_S: Final = 2.0
 """Incidents are joined across a shorter pause. An event explains one that begins so soon after."""
 START_S: Final = 5.0
 """Members may take this long to make their first contact with the leader."""
+RETURN_S: Final = 15.0
+"""A stop explains nothing that begins later than this after the member's start."""
 NOTES_MAX: Final = 6
 TERMS_MAX: Final = 100
 REASONS_LENGTH_MAX: Final = 400
 INTENTIONS: Final = {
     "node.stopping": "was stopped by a command",
+    "node.defragmented": "was defragmented",
     "member.added": "was added",
     "member.promoted": "was promoted",
     "member.removed": "was removed",
@@ -112,6 +116,9 @@ class Timeline:
         self._is_slow = self._is_leaderless = self._is_stopping = False
         self._leaving: set[str] = set()
         """Members that a command stops or removes."""
+        self._stops: dict[str, tuple[Event, float]] = {}
+        """The event of each stop by a command whose member does not serve again, and until when it
+        counts. A restart between two polls has no event for the return."""
         self._changed_at = 0.0
         """When the health or the leader has changed last."""
         self._transfer_at = 0.0
@@ -121,9 +128,10 @@ class Timeline:
 
     def take(self, event: Event) -> None:
         """Events with missing fields are ignored or count in part."""
-        kind, at, node = event["type"], moment_of(event["ts"]), str(event.get("node"))
+        kind, at, node = event["type"], moment_of(event["ts"]), _subject(event)
         if at is None or self._is_stopping:
             return
+        self._stops = {name: each for name, each in self._stops.items() if at <= each[1]}
         if kind == "cluster.stopping":
             self.is_watching, self._is_stopping = False, True
         elif (state := kind.removeprefix("health.")) in STATES:
@@ -140,7 +148,9 @@ class Timeline:
         elif kind == "raft.campaign" and event.get("detail") == "transfer":
             self.take_transfer(at)
         elif kind in ("node.starting", "node.serving"):
-            self._leaving.discard(node)
+            self._take_return(kind, node, at)
+        elif kind == "node.defragmented":
+            self._take_defragmentation(event, at)
         elif kind in INTENTIONS or kind in ("node.exited", "node.paused", "cluster.restored"):
             self._take_happening(event, node, at)
 
@@ -198,11 +208,27 @@ class Timeline:
         self._is_leaderless, self._changed_at = False, at
         self._end_if_well(at)
 
+    def _take_return(self, kind: str, node: str, at: float) -> None:
+        self._leaving.discard(node)
+        if (stop := self._stops.pop(node, None)) and kind == "node.starting":
+            self._stops[node] = stop[0], at + RETURN_S
+
+    def _take_defragmentation(self, event: Event, at: float) -> None:
+        """The event follows the time in which a real etcd was silent."""
+        if self.periods and at - (self.periods[-1].ended or at) <= JOIN_S:
+            _explain(self.periods[-1], event)
+
     def _take_happening(self, event: Event, node: str, at: float) -> None:
+        # Polls notice the exit of a connected member late, often after its start command.
+        is_late = node in self._stops and "expected" not in event
+        if event["type"] == "node.exited" and (node in self._leaving or is_late):
+            return
         if event["type"] in ("node.stopping", "member.removed"):
             self._leaving.add(node)
-        elif event["type"] == "node.exited" and node in self._leaving:
-            return
+        if event["type"] == "node.stopping":
+            self._stops[node] = event, inf
+        elif event["type"] in ("node.exited", "member.removed"):
+            self._stops.pop(node, None)
         if self.periods and self.periods[-1].ended is None:
             _explain(self.periods[-1], event)
         else:
@@ -218,6 +244,9 @@ class Timeline:
         for when, event in self._early:
             if at - when <= JOIN_S or event.get("node") in self._leaving - period.changed_members:
                 _explain(period, event)
+        for event, until in self._stops.values():  # a real etcd with open watches stops slowly
+            if at <= until:
+                _explain(period, event)
         self._early = []
         return period
 
@@ -231,7 +260,7 @@ class Timeline:
 
 
 def _explain(period: Period, event: Event) -> None:
-    kind, node = event["type"], str(event.get("node"))
+    kind, node = event["type"], _subject(event)
     if kind == "cluster.restored":
         period.has_intention = True
         period.note("the data was replaced")
@@ -243,6 +272,11 @@ def _explain(period: Period, event: Event) -> None:
     else:
         period.has_accident = True
         period.note(f"{node} was paused" if kind == "node.paused" else _exit_text(node, event))
+
+
+def _subject(event: Event) -> str:
+    """A member that etcdctl has added has no node, so only its ID is known."""
+    return str(event.get("node") or f"member {event.get('member')}")
 
 
 def _exit_text(node: str, event: Event) -> str:

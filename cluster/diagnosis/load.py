@@ -1,6 +1,7 @@
 """`load`: clients keep a member busy, and other requests wait.
 
-A cluster that serves much, and quickly, is well. So there must be both work and a delay.
+A cluster that serves much, and quickly, is well. So there must be both work and a delay. Logins are
+an exception: they wait for each other, even if other requests do not wait for them.
 """
 
 from __future__ import annotations
@@ -9,8 +10,9 @@ from collections.abc import Iterator, Sequence
 from statistics import median_low
 from typing import Any, Final
 
-from conclave.cluster.diagnosis.finding import Finding, percent
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, percent
 from conclave.cluster.diagnosis.signals import Member, Signals, total
+from conclave.cluster.model.hints import for_cluster, free_connections_hint
 from conclave.wording import format_measured, format_size
 
 HEAVY_REQUESTS: Final = 600.0
@@ -23,6 +25,8 @@ EXPENSIVE_CPU: Final = 0.5
 """Without it, for example for ranges that only count."""
 LOGIN_CPU_S: Final = 0.05
 """About the time that a member needs to check a password, with bcrypt's default cost."""
+STORM_LOGINS: Final = 3.0
+"""The least number of logins in a second that counts by itself, with `EXPENSIVE_CPU`."""
 DELAY_MS: Final = 5.0
 """The least wait of other requests. Without it, the cluster serves its load well."""
 STALLS_MAX: Final = 25.0
@@ -32,12 +36,12 @@ UNEVEN: Final = 2.0
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
+    yield from _full_ports(seen)
+    # A real etcd may not count as running meanwhile, because its status waits for the end.
+    rewriting = [m for m in seen.members.values() if any(e.is_defragmenting for e in m.samples)]
+    yield from map(_defragmentation, rewriting)
     members = seen.running
-    for member in members:
-        if any(each.is_defragmenting for each in member.samples):
-            yield _defragmentation(member)
-            return
-    if not members:
+    if rewriting or not members:
         return
     # A transaction counts by its puts. Each member applies all of them, so they are not added up.
     puts = max(each.rate(lambda sample: sample.puts) for each in members)
@@ -51,6 +55,32 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     delay_ms = max(median_low(map(_delay_ms, members)), _delay_ms(busiest) * is_alone)
     if delay_ms >= DELAY_MS and (is_heavy or (cpu >= EXPENSIVE_CPU and busiest.requests)):
         yield _overload(seen, [busiest] if is_alone else members, busiest, delay_ms)
+    elif not is_heavy:
+        yield from (_logins(seen, each) for each in members if _has_login_storm(each))
+
+
+def _has_login_storm(member: Member) -> bool:
+    is_frequent = member.requests["Authenticate"] / member.seconds >= STORM_LOGINS
+    is_busy = _wanted_cpu(member) >= EXPENSIVE_CPU
+    return is_frequent and is_busy and _main_request(member) == "Authenticate"
+
+
+def _logins(seen: Signals, member: Member) -> Finding:
+    rate = member.requests["Authenticate"] / member.seconds
+    callers = seen.measured.callers.get(member.name, [])
+    client = next((each.client for each in callers if each.request == "Authenticate"), "")
+    who = client or f"the clients of {member.name}, which ss -tp shows,"
+    return Finding(
+        cause="load",
+        node=member.name,
+        summary="it is overloaded by Authenticate requests",
+        text=f"Clients log in {rate:.0f} times a second, and each login checks a password. "
+        f"{member.name} uses {percent(member.cpu)} of a core, so logins wait for each other.",
+        evidence={"logins_per_s": rate, "cpu_percent": 100 * member.cpu},
+        details={"request": "Authenticate", **({"client": client} if client else {})},
+        next=f"let {who} log in once, and keep the token",
+        weight_ms=DELAY_MS,
+    )
 
 
 def _wanted_cpu(member: Member) -> float:
@@ -142,9 +172,34 @@ def _defragmentation(member: Member) -> Finding:
         cause="load",
         node=member.name,
         summary="it is being defragmented",
-        text=f"It rewrites its database. Other requests wait {format_measured(wait_ms)}.",
+        text="It rewrites its database."
+        + f" Other requests wait {format_measured(wait_ms)}." * (wait_ms >= DELAY_MS),
         evidence={"wait_ms": wait_ms, "database_bytes": member.last.database_bytes},
         details={"request": "Defragment"},
-        next="wait until that ends. Defragment one member at a time, and the leader last",
+        next="wait until that ends. Defragment one member at a time, and never the leader",
         weight_ms=wait_ms,
     )
+
+
+def _full_ports(seen: Signals) -> Iterator[Finding]:
+    """A node refuses new clients, because it has too many."""
+    measured = seen.measured
+    for name, member in seen.members.items():
+        ports = [each.full_port for each in member.samples if each.full_port]
+        if not ports:
+            continue
+        port, lasts = ports[-1], member.last.full_port is not None and not measured.is_past
+        hint = for_cluster(
+            measured.cluster, free_connections_hint(name, port.number), others_run=True
+        )
+        yield Finding(
+            cause="load",
+            node=name,
+            summary=f"it {'refuses' if lasts else 'refused'} new clients",
+            text=f"It reached its limit of {port.connections} client connections. "
+            "A client may open connections, and never close them.",
+            evidence={"connections_count": port.connections},
+            details={"kind": "connections"},
+            next=hint if lasts else f"{command(measured, 'health')} shows whether it still does",
+            weight_ms=OUTAGE_MS,
+        )

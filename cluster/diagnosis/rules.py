@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from conclave.cluster.diagnosis import connections, cpu, disk, down, load, network, space, undecided
+from conclave.cluster.diagnosis import cpu, disk, down, load, network, reasons, space, undecided
 from conclave.cluster.diagnosis.finding import Finding
 from conclave.cluster.diagnosis.sample import Measurements
 from conclave.cluster.diagnosis.signals import Signals
@@ -18,12 +18,12 @@ from conclave.cluster.model.diagnosis import Cause
 RULES: Final = (
     down.find,
     space.find,
-    connections.find,
     load.find,
     disk.find,
     cpu.find,
     network.find,
     undecided.find,
+    reasons.find,
 )
 
 

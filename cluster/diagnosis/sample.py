@@ -10,6 +10,8 @@ from typing import Literal
 
 from msgspec import Struct
 
+from conclave.cluster.model.document import HealthReason
+
 Presence = Literal["running", "starting", "paused", "down", "silent", "hidden", "unseen"]
 """The observer cannot reach a member in the last three cases. Its peers do not hear a `silent` one
 either, they hear a `hidden` one, and they do not tell about an `unseen` one."""
@@ -170,6 +172,8 @@ class Measurements(Struct, kw_only=True):
     samples: list[Sample]
     is_past: bool = False
     """The last sample does not show the present, so a member that it lacks may be back."""
+    reasons: list[HealthReason] = []
+    """Those of the health that have lasted. The supervisor's records have none."""
     busy_processes: list[BusyProcess] = []
     """The busiest first."""
     callers: dict[str, list[Caller]] = {}

@@ -28,9 +28,6 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         yield _unreachable(seen)
         return
     yield from map(_silent, silent)
-    if any("CORRUPT" in each.last.alarms for each in members):
-        step = f"{command(seen.measured, 'health')} names the member"
-        yield _finding(None, "the CORRUPT alarm is active", "The members' data differs.", step, [])
     if silent or any(each.cause in EXPLANATIONS for each in earlier):
         return
     # Only one symptom is reported. Those of a single member come first.
@@ -49,7 +46,9 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
-    if hidden := [each.name for each in seen.members.values() if each.last.presence == "hidden"]:
+    reporting = {each.node for each in findings if each.details.get("request") == "Defragment"}
+    members = (each for each in seen.members.values() if each.name not in reporting)
+    if hidden := [each.name for each in members if each.last.presence == "hidden"]:
         yield f"{listed(hidden)}: the peers hear it, but the observer needs an endpoint of its own"
     probed = [each for each in seen.running if each.has_responded]
     if blind := [e.name for e in probed if not any(sample.quota_bytes for sample in e.samples)]:

@@ -24,6 +24,7 @@ import msgspec
 from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
+from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.observer import Observed, Observer
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.stores.etcd_log import join_refusal, start_refusal
@@ -32,6 +33,7 @@ from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
+from conclave.cluster.observe.login import Login
 from conclave.cluster.observe.tls import Tls
 from conclave.cluster.process.child import REPORT_BYTES_MAX, readable, wait_exit
 from conclave.cluster.process.zygote import ForkedChild
@@ -42,6 +44,7 @@ from conclave.cluster.settings.audience import client_audience, owner_audience
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.cluster.settings.reach import host_and_port, present_addresses
+from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.traffic.relay import Route, encode_routes
 from conclave.node.client.connection import Address
@@ -113,6 +116,9 @@ class EtcdEngine(Engine):
         self._refusals: dict[str, str] = {}
         """Why the next process of a node must not run etcd, by name."""
         self._observing: set[asyncio.Task[None]] = set()
+
+    def comparer(self, supervisor: Supervisor) -> Comparer:
+        return Comparer(supervisor, self._tls, Login())
 
     def draw(self, names: tuple[str, ...]) -> Identity:
         """The IDs that the members will compute themselves."""
@@ -244,6 +250,7 @@ class EtcdEngine(Engine):
         """Start an observer, whose reports replace those that etcd does not write."""
         reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         os.close(child.report)
+        node.version = self._etcd.release.text
         if refusal := self._refusals.pop(node.name, ""):
             _write_report(writer, "quarantined", reason=refusal)
         if self._client_links:

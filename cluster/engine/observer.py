@@ -331,8 +331,8 @@ class Observer:
                     self._page.link(page.leader).log_request(began_ns)
                 # A stopping etcd waits for open requests, so none may stay open for long.
                 async with asyncio.timeout(READ_S_MAX):
-                    if page.is_learner:
-                        confirmed = bool(await reader.learner_reads())
+                    if page.is_learner:  # without that page, only its lag shows a lost contact
+                        confirmed = await reader.learner_reads() is not False
                     else:
                         await reader.read_key()
                         confirmed = True

@@ -23,10 +23,12 @@ from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
 from conclave.cluster.supervisor.table import Node, Table
+from conclave.node.release import ETCD_VERSION
 from conclave.transport.tls import ServerFiles
 
 if TYPE_CHECKING:
     from conclave.cluster.client.permission import Permission
+    from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.engine.external.tracker import Tracker
     from conclave.cluster.supervisor.health_monitor import RemoteView
     from conclave.cluster.supervisor.supervisor import Supervisor
@@ -63,6 +65,10 @@ class Engine(Protocol):
 
     def tracker(self, supervisor: Supervisor) -> Tracker | None:
         """Create the part that fills a supervisor's table from `view`; None = there is no view."""
+        return None
+
+    def comparer(self, supervisor: Supervisor) -> Comparer | None:
+        """Create the part that compares the members; None = the supervisor does not do that."""
         return None
 
     def draw(self, names: tuple[str, ...]) -> Identity:
@@ -221,7 +227,8 @@ class OwnEngine(Engine):
         return node.endpoint
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
-        """Nothing to add."""
+        """The node reports everything else itself."""
+        node.version = ETCD_VERSION
         return child
 
     async def work(self, fork: Fork, faults_path: str) -> None:

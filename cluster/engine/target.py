@@ -214,6 +214,9 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         """Add the members' releases, and the limits of the drill."""
         if versions := {each.version for each in self._observed.values()} - {""}:
             status["etcd_version"] = ", ".join(sorted(versions))
+        for node in status["nodes"]:
+            if observed := self._observed.get(node["name"]):
+                node["version"] = observed.version or None
         status["target"] = {
             "permission": msgspec.structs.asdict(self._cluster.permission),
             "objection": self._objection(),

@@ -27,6 +27,7 @@ from conclave.cluster.supervisor.status import leader_document
 from conclave.cluster.supervisor.table import Node
 
 if TYPE_CHECKING:
+    from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.engine.external.tracker import Tracker
 
 RETRY_S = 0.05
@@ -49,15 +50,23 @@ class DaemonPort(Protocol):
     async def shut_down(self, *, wipe: bool, timeout_ms: int) -> None:
         """Stop all nodes. The supervisor ends after the answer was sent."""
 
+    def expect_successor(self, wanted: dict[str, Any]) -> bool:
+        """Note the next supervisor, and return whether this one will launch it."""
+
 
 class ClusterCommands:
     """Registers the commands."""
 
     def __init__(
-        self, commands: Commands, daemon: DaemonPort, tracker: Tracker | None = None
+        self,
+        commands: Commands,
+        daemon: DaemonPort,
+        tracker: Tracker | None = None,
+        comparer: Comparer | None = None,
     ) -> None:
-        """`tracker` is that of a connected cluster."""
+        """`tracker` is that of a connected cluster, and `comparer` that of a real etcd."""
         self._tracker = tracker
+        self._comparer = comparer
         self._commands = commands
         self._supervisor = commands.supervisor
         self._daemon = daemon
@@ -86,6 +95,8 @@ class ClusterCommands:
         since_ns = time.monotonic_ns()
         if self._tracker is not None:
             await self._tracker.refresh()
+        if self._comparer is not None:
+            await self._comparer.refresh()
         await self._supervisor.health.measure_disks()
         health = await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
         health = self._daemon.explained(health)
@@ -142,8 +153,11 @@ class ClusterCommands:
 
     async def _down(self, params: Down) -> Result:
         names = [node.name for node in self._supervisor.nodes if node.live and node.starts]
+        relaunches = params.reconnect and self._daemon.expect_successor(params.reconnect)
         await self._daemon.shut_down(wipe=params.wipe, timeout_ms=params.timeout_ms)
-        return {"stopped": names, "wiped": params.wipe}
+        return {"stopped": names, "wiped": params.wipe} | (
+            {"relaunches": True} if relaunches else {}
+        )
 
     async def _until(self, params: Wait) -> None:
         condition = parse(params.condition)

@@ -21,7 +21,7 @@ from typing import Any
 
 from conclave.cluster.engine.own import Engine, OwnEngine
 from conclave.cluster.management.caller import caller_has_left
-from conclave.cluster.management.methods import METHODS
+from conclave.cluster.management.methods import METHODS, permitted_hint
 from conclave.cluster.management.params import OnNodes
 from conclave.cluster.management.parts import Part, Parts
 from conclave.cluster.model.document import Affected
@@ -107,6 +107,16 @@ class Commands:
             BadRequest: unknown command, or a parameter is unknown or has the wrong type.
             ClusterError: as the command says.
         """
+        try:
+            return await self._call(method, params)
+        except ClusterError as error:
+            if error.hint:
+                error.hint = permitted_hint(
+                    error.hint, self.supervisor.config.name, self.engine.kind
+                )
+            raise
+
+    async def _call(self, method: str, params: Mapping[str, Any]) -> Result:
         if method not in self._handlers:
             raise BadRequest(f"unknown command {method!r}", data={"verbs": sorted(self._handlers)})
         kind, permitted = self.engine.kind, METHODS[method].engines

@@ -22,6 +22,7 @@ from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.health import of_members
 
 if TYPE_CHECKING:
+    from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.measurement.records.recorder import Recorder
 
@@ -39,7 +40,9 @@ class DiagnosisCommands:
         paths: ClusterPaths,
         status: Callable[[], StatusDocument],
         access: Callable[[], Access],
+        comparer: Comparer | None,
     ) -> None:
+        self._comparer = comparer
         self._supervisor = commands.supervisor
         self._paths = paths
         self._status = status
@@ -113,8 +116,11 @@ class DiagnosisCommands:
     async def _live(self, seconds: float) -> Result:
         from conclave.cluster.measurement.live import diagnose_live
 
+        await self._supervisor.health.measure_disks()
         settings = self._status()["settings"]
-        return await diagnose_live(self._supervisor, self._access(), seconds, settings)
+        return await diagnose_live(
+            self._supervisor, self._access(), seconds, settings, self._comparer
+        )
 
     async def _recorded(self, since_s: float) -> Result:
         from conclave.cluster.measurement.observed import ObservedMembers

@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
 from conclave.cluster.model.hints import AS_ROOT
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
+from conclave.node.client.token import NOT_ENABLED, REJECTED
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 from conclave.transport.tls import ClientFiles
@@ -22,8 +23,6 @@ from conclave.transport.tls import ClientFiles
 NO_LEASE = 0
 """The one ID that no lease can have."""
 PROBE_TIMEOUT_S = 1.0
-NO_AUTH = "authentication is not enabled"
-BAD_LOGIN = "invalid user ID or password"
 TAKEN = "Peer URLs already exists"
 """etcd's error for a second member at the same address."""
 
@@ -64,7 +63,7 @@ class Members:
             with self._client(endpoints, timeout_s) as client:
                 client.log_in(*login)
         except ClientError as error:
-            if not str(error).endswith(NO_AUTH):
+            if not str(error).endswith(NOT_ENABLED):
                 raise _refusal(f"log in as {login[0]}", error, repeatable=True) from error
 
     def commit_write(self, endpoint: str, timeout_s: float = PROBE_TIMEOUT_S) -> None:
@@ -255,7 +254,7 @@ class Members:
                 if self._user is not None:
                     client.log_in(*self._user)
             except CallFailed as error:
-                if not error.text.endswith((NO_AUTH, BAD_LOGIN)):
+                if not error.text.endswith((NOT_ENABLED, REJECTED)):
                     raise
             yield client
 
@@ -302,7 +301,7 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
             return Degraded(text, hint="conclave status")
         if _needs_root(error):
             return ClusterError(text, hint=AS_ROOT)  # a real etcd knows no supervisor
-        if error.text.endswith(BAD_LOGIN):
+        if error.text.endswith(REJECTED):
             return ClusterError(text, hint="check the user and the password")
         if "no space left on device" in error.text:
             return ClusterError(text, hint="free space on its disk, then run the command again")

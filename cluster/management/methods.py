@@ -7,12 +7,13 @@ of `tools.cli.commands`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from conclave.cluster.management import params
 from conclave.cluster.model import backup, diagnosis, document, recovery
-from conclave.cluster.model.external import Kind
+from conclave.cluster.model.external import PROCEDURES, Kind
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
@@ -132,3 +133,28 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
 METHODS: Mapping[str, Method] = {
     name: method for methods in SECTIONS.values() for name, method in methods.items()
 }
+NAMED = re.compile(r"\bconclave (up --rolling|[a-z]+)(?: ([a-z]+))?")
+"""A command in a hint, and the word that may be its subcommand."""
+
+
+def refused_in(hint: str, kind: Kind) -> list[str]:
+    """The methods of the commands in a hint that a kind of cluster refuses."""
+    if kind is Kind.OBSERVED and "--allow-maintenance" in hint:
+        kind = Kind.MAINTAINED
+    names = (
+        "reconfigure" if first == "up --rolling" else name
+        for first, second in NAMED.findall(hint)
+        for name in (first, f"{first}.{second}")
+    )
+    return [*dict.fromkeys(n for n in names if n in METHODS and kind not in METHODS[n].engines)]
+
+
+def permitted_hint(hint: str, cluster: str, kind: Kind) -> str:
+    """A hint that works on a kind of cluster. Most handlers are written for conclave's nodes."""
+    if not (refused := refused_in(hint, kind)):
+        return hint
+    if kind is Kind.OBSERVED and not refused_in(hint, Kind.MAINTAINED):
+        return f"conclave connect {cluster} --allow-maintenance, then {hint}"
+    if refused[0] in PROCEDURES:
+        return permitted_hint(PROCEDURES[refused[0]][1], cluster, kind)
+    return "conclave diagnose"

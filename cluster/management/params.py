@@ -113,8 +113,9 @@ class Transfer(Params, frozen=True):
 
 
 class Defrag(OnNodes, frozen=True):
-    """Defragment the nodes' databases, one node at a time and the leader last, until one fails. A
-    real etcd does not serve requests during defragmentation."""
+    """Defragment the nodes' databases, one node at a time and the leader last, until one fails.
+    Learners are skipped. A real etcd does not serve requests during defragmentation, so its leader
+    first hands over the leadership."""
 
     timeout_ms: Milliseconds | None = None
     """Time out after this duration. Default: after 2 minutes without progress."""
@@ -237,6 +238,9 @@ class Down(Params, frozen=True):
     """Delete the data."""
     timeout_ms: Milliseconds = 10_000
     """Kill the nodes after this time."""
+    reconnect: dict[str, Any] | None = None
+    """For `conclave connect`: the `settings` and `secrets` of the next supervisor. If `up --attach`
+    owns this one, it starts the next, and the result has `relaunches`."""
 
 
 class OpenDashboard(Params, frozen=True):

@@ -12,6 +12,7 @@ import signal
 import time
 from collections.abc import Sequence
 from functools import partial
+from pathlib import Path
 from typing import Protocol
 
 from conclave.cluster.management.caller import caller_has_left
@@ -38,6 +39,7 @@ from conclave.cluster.process.process import (
 )
 from conclave.cluster.services.service import Service
 from conclave.cluster.supervisor.table import Node
+from conclave.wording import listed
 
 STOPS = frozenset({signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU})
 SIGNALS = {name: number for number in signal.Signals for name in (number.name, number.name[3:])}
@@ -303,7 +305,19 @@ class ProcessCommands:
             else self._disks.log_path(each.name)
             for each in found
         }
+        if self._supervisor.config.is_connected and not any(map(_has_lines, paths.values())):
+            raise BadRequest(
+                f"conclave has no log of {listed(list(paths)) or 'any member'}, because it does "
+                "not run the members of an external etcd",
+                hint="on the member's machine, journalctl -u etcd or crictl logs; "
+                "conclave events shows what the supervisor has seen",
+            )
         return {"paths": {name: str(path) for name, path in (paths | logs).items()}}
+
+
+def _has_lines(log: str | Path) -> bool:
+    """The log of a connected member has only the output of its commands in a target file."""
+    return Path(log).is_file() and Path(log).stat().st_size > 0
 
 
 async def signal_part(part: Part, number: signal.Signals, restart_after_ms: int | None) -> bool:

@@ -43,7 +43,6 @@ def fill(member: MemberSample, before: Metrics, now: Metrics, names: Mapping[int
     member.sent_bytes = int(growth(before.client_sent_bytes, now.client_sent_bytes))
     member.received_bytes = int(growth(before.client_received_bytes, now.client_received_bytes))
     member.cpu_ms = round(growth(before.cpu_s, now.cpu_s) * 1e3)
-    member.is_defragmenting = now.is_defragmenting
     member.database_bytes = now.database_bytes
     member.in_use_bytes = now.in_use_bytes
     member.quota_bytes = now.quota_bytes

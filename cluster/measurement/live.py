@@ -15,8 +15,10 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.diagnosis.reasons import lasting
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Durations, Measurements, Sample
+from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.look import Look, look
 from conclave.cluster.host.event import rfc3339
@@ -25,6 +27,8 @@ from conclave.cluster.measurement.machine import Machine, Neighbours
 from conclave.cluster.measurement.members import basic_sample
 from conclave.cluster.measurement.observed import METRICS_S, OUTER_METRICS_S, ObservedMembers
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument
+from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.observe.agreement import NO_MAJORITY, Comparison
 from conclave.cluster.observe.errors import NeedsUser
 from conclave.cluster.supervisor.supervisor import Supervisor
 
@@ -33,20 +37,27 @@ TICK_S: Final = 0.02
 
 
 async def diagnose_live(
-    supervisor: Supervisor, access: Access, seconds: float, settings: Mapping[str, Any]
+    supervisor: Supervisor,
+    access: Access,
+    seconds: float,
+    settings: Mapping[str, Any],
+    comparer: Comparer | None = None,
 ) -> DiagnosisDocument:
-    """Diagnose the cluster of a supervisor."""
+    """Diagnose the cluster of a supervisor. A difference between members is a reason of the health.
+    They are compared first, because their scans would look like a slow disk."""
+    compared = await comparer.compare() if comparer else Comparison()
     members = ObservedMembers(supervisor, access)
     neighbours = await asyncio.to_thread(Neighbours)
     with closing(members):
         await members.begin()
-        samples, callers = await asyncio.gather(
+        (samples, looks), callers = await asyncio.gather(
             _take_samples(supervisor, members, seconds), members.callers(seconds)
         )
     measured = Measurements(
         cluster=access.name,
         is_external=access.is_external,
         samples=samples,
+        reasons=lasting([each["reasons"] for each in looks]),
         callers=callers,
         endpoint_errors=list(access.endpoint_errors),
         lacks_login=access.lacks_login,
@@ -57,6 +68,8 @@ async def diagnose_live(
     if any(each["cause"] == "space" and "kind" not in each["details"] for each in causes):
         measured.keyspace = await members.keyspace()
         causes, not_seen = diagnose(measured)
+    if compared.obstacle not in ("", NO_MAJORITY) and not compared.dispute:
+        not_seen.append(f"whether the members have the same keys: {compared.obstacle}")
     return {
         "schema": DIAGNOSIS_SCHEMA,
         "cluster": supervisor.config.name,
@@ -64,6 +77,10 @@ async def diagnose_live(
         "ended": rfc3339(datetime.fromtimestamp(samples[-1].at, UTC)),
         "causes": causes,
         "not_seen": not_seen,
+        "warnings": [
+            each["text"] + (f"; try: {each['hint']}" if "hint" in each else "")
+            for each in looks[-1].get("warnings", ())
+        ],
         "incidents": None,
         "members": members.documents(),
         "settings": members.settings(settings),
@@ -84,27 +101,29 @@ def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -
             endpoint_errors=tuple(route.problem for route in failed),
             lacks_login=any(isinstance(route.error, NeedsUser) for route in failed),
         )
-        return await diagnose_live(found.supervisor, access, seconds, {})
+        return await diagnose_live(found.supervisor, access, seconds, {}, found.comparer)
 
     return look(cluster, password, ask)
 
 
 async def _take_samples(
     supervisor: Supervisor, members: ObservedMembers, seconds: float
-) -> list[Sample]:
+) -> tuple[list[Sample], list[HealthDocument]]:
+    """The samples, and the health before the first and at the end of each."""
     machine, samples, count = Machine(), [], max(1, round(seconds))
-    basic_sample(supervisor, supervisor.health.look(), machine, 0.0, members.places)
+    looks = [supervisor.health.look()]
+    basic_sample(supervisor, looks[0], machine, 0.0, members.places)
     began_s = ended_s = time.monotonic()
     for number in range(1, count + 1):
         lateness = await _tick_until(began_s + seconds * number / count, machine)
         await members.read_metrics(OUTER_METRICS_S if number == count else METRICS_S)
         previous_s, ended_s = ended_s, time.monotonic()
-        health = supervisor.health.look()
+        looks.append(health := supervisor.health.look())
         sample = basic_sample(supervisor, health, machine, ended_s - previous_s, members.places)
         sample.own_lateness = lateness
         await members.fill(sample, is_last=number == count)
         samples.append(sample)
-    return samples
+    return samples, looks
 
 
 async def _tick_until(end_s: float, machine: Machine) -> Durations:

@@ -23,8 +23,8 @@ CGROUPS: Final = "/sys/fs/cgroup"
 THROTTLED: Final = re.compile(r"^throttled_(time|usec) (\d+)$", re.M)
 """Nanoseconds in cgroup v1, and microseconds in v2."""
 TICK_MS: Final = 1e3 / os.sysconf("SC_CLK_TCK")
-STORE_FILE: Final = re.compile(r"/member/wal/[\w-]+\.wal$|/\d+\.log$")
-"""The log of an etcd, or of a LevelDB."""
+STORE_FILE: Final = re.compile(r"/[0-9a-f]{16}-[0-9a-f]{16}\.wal$|/\d+\.log$")
+"""The log of an etcd, which --wal-dir can put anywhere, or of a LevelDB."""
 ANY_ADDRESS: Final = frozenset({"0.0.0.0", "::"})  # noqa: S104 (only compared)
 BUSY_PERCENT: Final = 20.0
 BUSY_MAX: Final = 5

@@ -76,11 +76,14 @@ class ObservedMembers:
     async def read_metrics(self, timeout_s: float = OUTER_METRICS_S) -> None:
         """A page that takes longer counts when it arrives."""
         seen = filter(None, map(self._verified_endpoint, self._nodes))
-        for endpoint in {*seen, *self._access.metrics_endpoints}:
+        awaited = {*seen, *self._access.metrics_endpoints}
+        # During a defragmentation, etcd may serve its metrics but not its status.
+        silent = (node.endpoint for node in self._nodes if self._access.is_external)
+        for endpoint in {*awaited, *filter(None, silent)}:
             if endpoint not in self._reading or self._reading[endpoint].done():
                 self._reading[endpoint] = asyncio.create_task(self._read(endpoint))
-        if self._reading:
-            await asyncio.wait(self._reading.values(), timeout=timeout_s)
+        if awaited:
+            await asyncio.wait([self._reading[each] for each in awaited], timeout=timeout_s)
 
     async def fill(self, sample: Sample, *, is_last: bool) -> None:
         """Add the probes and the metrics since the previous sample."""
@@ -94,6 +97,9 @@ class ObservedMembers:
                     fill(member, before, now, names)
                     self._follow_disk(name, member, now)
                 self._sampled[name] = now
+            member.is_defragmenting = bool(
+                now and now.is_defragmenting and member.presence != "down"
+            )
         for name, member in sample.members.items() if is_last else ():
             if member.pings_failed and (reader := self._reader(name)) is not None:
                 member.accepts_connections = await accepts_connections(reader.place)

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, Literal, TypedDict
+from typing import Any, Final, Literal, NotRequired, TypedDict
 
 DIAGNOSIS_SCHEMA: Final = "conclave/diagnosis.v1"
-CauseKind = Literal["disk", "cpu", "network", "load", "space", "down", "undecided"]
+CauseKind = Literal["disk", "cpu", "network", "load", "space", "down", "health", "undecided"]
 
 
 class Cause(TypedDict):
     """One reason why a cluster is unwell."""
 
     cause: CauseKind
-    """`undecided`: something is wrong, but the evidence does not show why."""
+    """`health`: a reason of the health that needs no measurement, such as an overdue backup.
+    `undecided`: something is wrong, but the evidence does not show why."""
     node: str | None
     """The member at which the cause lies; null = all members, or unknown."""
     summary: str
@@ -23,7 +24,7 @@ class Cause(TypedDict):
     """The evidence in numbers. Each name ends with its unit."""
     details: dict[str, Any]
     """What is known of `link`, `kind`, `request`, `client`, `prefix`, `prefixes`, `processes`,
-    `exit` and `candidates`."""
+    `exit`, `code` and `candidates`."""
     next: str
     """The next step. For `undecided`, it says what would decide."""
 
@@ -66,6 +67,8 @@ class DiagnosisDocument(TypedDict):
     """The most likely first, each once. With `since`, those of all incidents."""
     not_seen: list[str]
     """What could not be judged, such as the disks of an idle cluster."""
+    warnings: NotRequired[list[str]]
+    """Those of the health, each with its next step. They are not causes. Absent with `since`."""
     incidents: list[Incident] | None
     """Oldest first; null without `since`."""
     members: list[DiagnosedMember]

@@ -40,6 +40,8 @@ ReasonCode: TypeAlias = Literal[
     "paused",
     "silent",
     "corrupt",
+    "differs",
+    "foreign",
     "out-of-touch",
     "late",
     "behind",
@@ -54,10 +56,11 @@ ReasonCode: TypeAlias = Literal[
     "unseen",
     "unfinished",
     "certificate",
+    "certificate-expired",
     "unreachable",
     "warning",
 ]
-WarningCode: TypeAlias = Literal["disk-low", "quota-near", "certificate-expiring"]
+WarningCode: TypeAlias = Literal["disk-low", "quota-near", "certificate-expiring", "mixed-versions"]
 Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore", "reconfigure"]
 EVENT_SNAPSHOT = "snapshot"
 """Type of the first line of a followed event stream, which has `seq` and `status`."""
@@ -230,6 +233,13 @@ class NodeDocument(TypedDict):
     """Delay of the leader's heartbeats, or of another node's ticks, in the last ten seconds."""
     cpu_percent: float | None
     rss_bytes: int | None
+    database_bytes: int | None
+    in_use_bytes: int | None
+    """The size of its database, and what a defragmentation would leave of it."""
+    quota_bytes: int | None
+    """null = unknown, or it has none."""
+    version: str | None
+    """The version of etcd that it reports to clients."""
     client: str
     """Its client endpoint: host:port, with TLS https://host:port."""
     faults: list[str]
@@ -374,8 +384,8 @@ class TlsDocument(TypedDict):
     """The client certificate and its key; null = not required."""
     client_cert_auth: bool
     """The common name of the client certificate is the etcd user."""
-    not_after: str
-    """When the first certificate in use expires, CAs included, RFC 3339 UTC."""
+    not_after: str | None
+    """When the first certificate in use expires, CAs included, RFC 3339 UTC; null = unknown."""
 
 
 OpenTo = Literal["containers", "users", "certificates", "anyone"]
@@ -456,6 +466,8 @@ class ConnectionDocument(TypedDict):
     """In lower-case hex; "0" = unknown."""
     maintenance: bool
     """Whether it was connected with `--allow-maintenance`."""
+    not_after: str | None
+    """As in `tls`, also if only the peers use TLS. It includes the members' certificates."""
 
 
 class BackupsDocument(TypedDict):
@@ -632,7 +644,7 @@ class Affected(TypedDict):
     lost_disks: NotRequired[LostDisks]
     """Only after `kill` with `lose_disk`."""
     skipped: NotRequired[dict[str, str]]
-    """Only after `defrag` with `if_free`: node → reason. These nodes are also `unchanged`."""
+    """Only after `defrag`: node → reason. These nodes are also `unchanged`."""
 
 
 class ConditionMet(TypedDict):

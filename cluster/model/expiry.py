@@ -19,6 +19,10 @@ class Expiry(NamedTuple):
     subject: str
     not_before: datetime
 
+    def has_passed(self, now_s: float) -> bool:
+        """`now_s` is in seconds since 1970."""
+        return self.not_after.timestamp() <= now_s
+
     def is_near(self, now_s: float) -> bool:
         """Whether it expires soon, or has expired. `now_s` is in seconds since 1970."""
         notice = min(NOTICE_MAX, NOTICE_FRACTION * (self.not_after - self.not_before))

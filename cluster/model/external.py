@@ -11,6 +11,7 @@ from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.model.errors import BadRequest, Degraded
+from conclave.cluster.model.node_choice import without_objected
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
@@ -37,12 +38,13 @@ PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
         verb: (MEMBERS, f"{RECONFIGURATION} (etcdctl member {verb})")
         for verb in ("add", "promote", "remove")
     },
+    "start": (MEMBERS, "start it on its machine, for example with systemctl start etcd"),
     "replace": (MEMBERS, f"{RECONFIGURATION} (etcdctl member remove, then member add)"),
     "reconfigure": (MEMBERS, "change their flags, then conclave restart all --rolling"),
     "save": (DATA, "conclave snapshot save FILE"),
     **dict.fromkeys(("restore", "recover", "install", "snapshot.restore"), (DATA, RECOVERY)),
 }
-"""Commands that no external etcd permits, each with the reason and a hint."""
+"""Commands that a connected cluster never permits, each with the reason and a hint."""
 NOT_ON_TARGETS: Final[Mapping[str, str]] = {
     "authenticate": "the target file names the user",
     "slow": "the target has no command for this fault",
@@ -89,7 +91,7 @@ def known_endpoints(status: StatusDocument) -> list[str]:
             f"no member responds, so cluster {status['cluster']!r} has no known endpoint",
             hint=f"conclave health -c {status['cluster']}",
         )
-    return status["endpoints"]
+    return without_objected(status, status["endpoints"])
 
 
 def check_not_connected(status: StatusDocument | None, what: str) -> None:
@@ -105,4 +107,4 @@ def refusal(what: str, cluster: str) -> BadRequest:
 
 def replaced_hint(cluster: str) -> str:
     """The hint if another cluster responds at the endpoints of a connected one."""
-    return f"if the cluster was replaced: conclave rm {cluster} --yes, then connect again"
+    return f"if the cluster was restored or replaced: conclave connect {cluster}"

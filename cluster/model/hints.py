@@ -11,8 +11,8 @@ import re
 AS_ROOT = "run the command again with --user root"
 """The hint if a real etcd refuses a request of the supervisor."""
 NOSPACE = "the NOSPACE alarm is active: puts fail because a database has reached its quota"
-DEFRAG = "conclave defrag followers leader"
-"""Not `defrag all`, which fails for a learner and for a node that is down."""
+DEFRAG = "conclave defrag running"
+"""`defrag all` fails for a node that is down."""
 FREE_SPACE = f"conclave compact && {DEFRAG} && conclave alarm disarm"
 FREE_SPACE_HINT = f"{FREE_SPACE}  # discards old revisions, keeps current values"
 LARGER_QUOTA = "conclave up --rolling --quota-backend-bytes SIZE"
@@ -22,7 +22,7 @@ VERBS = (
     "|kill|logs|health|diagnose|kube up|kube down"
 )
 ARGUMENT = (
-    r"n\d+|all|down|paused|healthy|leader|followers|learners|supervisor"
+    r"n\d+|all|down|paused|running|healthy|leader|followers|learners|supervisor"
     r"|\d\w*|-[nf]|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
 )
 COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or | && |  # | · |\x1b)"

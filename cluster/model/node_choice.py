@@ -17,7 +17,32 @@ if TYPE_CHECKING:
 def endpoints_of(status: StatusDocument) -> list[str]:
     """Endpoints for clients: members with a vote, because learners refuse most requests."""
     learners = [node["client"] for node in status["nodes"] if node["role"] == "learner"]
-    return [endpoint for endpoint in status["endpoints"] if endpoint not in learners]
+    return without_objected(status, [each for each in status["endpoints"] if each not in learners])
+
+
+def objections(status: StatusDocument) -> dict[str, str]:
+    """Why members of a real etcd must give no data, by their names. It goes on serving wrong data,
+    whereas a node of conclave refuses its clients."""
+    reasons = status["health"]["reasons"] if status["engine"] == "etcd" else ()
+    codes = ("corrupt", "differs", "foreign")
+    return {e["member"]: e["text"] for e in reasons if e["member"] and e["code"] in codes}
+
+
+def without_objected(status: StatusDocument, endpoints: list[str]) -> list[str]:
+    """Leave out the members with an objection, unless no other is left to disarm an alarm."""
+    names = objections(status)
+    objected = {node["client"] for node in status["nodes"] if node["name"] in names}
+    return [each for each in endpoints if each not in objected] or endpoints
+
+
+def data_warnings(status: StatusDocument, endpoints: Sequence[str]) -> list[str]:
+    """Why the data at these endpoints may be wrong."""
+    names = objections(status)
+    used = (node["name"] for node in status["nodes"] if node["client"] in endpoints)
+    disputes = (
+        e for e in status["health"]["reasons"] if e["code"] == "differs" and not e["member"]
+    )
+    return [*(names[name] for name in used if name in names), *(each["text"] for each in disputes)]
 
 
 def serving_first(status: StatusDocument, endpoints: Sequence[str]) -> list[str]:

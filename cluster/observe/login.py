@@ -2,7 +2,7 @@
 
 A login costs the cluster a password hash and an entry in its log, so all endpoints share one
 `Login`. Tokens expire, and a member that restarts may forget them. Each endpoint has a `Session`,
-which replaces its token when the member refuses it.
+which replaces its token when the member refuses it. `node.client.token` has the rule.
 """
 
 from __future__ import annotations
@@ -14,25 +14,24 @@ from contextlib import suppress
 from math import inf
 from typing import Final
 
-from google.protobuf.message import DecodeError
+from google.protobuf.message import DecodeError, Message
 
-from conclave.cluster.model.errors import USER_NAME_EMPTY
 from conclave.cluster.observe.errors import NotEtcd, describe
 from conclave.cluster.observe.tls import Tls, grpc_endpoint
 from conclave.node.client.async_connection import AsyncConnection, CallResult
 from conclave.node.client.connection import Address
+from conclave.node.client.token import NEEDS_LOGIN, NOT_ENABLED, REJECTED_S
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
 AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
-NOT_ENABLED: Final = "authentication is not enabled"
-NEEDS_LOGIN: Final = (USER_NAME_EMPTY, "invalid auth token", "revision of auth store is old")
-"""The ends of the errors that a new token can resolve."""
+RANGE: Final = "/etcdserverpb.KV/Range"
+ONE_KEY: Final = rpc.RangeRequest(key=b"health", count_only=True, serializable=True)
 TIMEOUT_S: Final = 5.0
 SHARING_S: Final = 0.5
 """How long a login waits for the token of another. A member that is cut off must not delay it."""
-REJECTED_S: Final = 30.0
-"""The pause after a wrong password."""
+CHECK_S: Final = 2.0
+"""The time limit for a check of the token, and the pause after it."""
 PAUSES_S: Final = (2.0, 60.0)
 """The first and the longest pause between two logins of a session that do not help."""
 
@@ -56,6 +55,8 @@ class Login:
         """Why the last attempt has given no token, whatever the cause; "" = it has given one."""
         self._due_s = 0.0
         """No attempt begins before this time."""
+        self._checking = asyncio.Lock()
+        self._check_due_s = -inf
         self._is_idle = asyncio.Event()
         self._is_idle.set()
 
@@ -63,6 +64,34 @@ class Login:
     def is_settled(self) -> bool:
         """Whether etcd has accepted or rejected the user, or needs none."""
         return bool(self.token or self.is_needless or self.rejection)
+
+    async def check(self, voters: Sequence[str]) -> None:
+        """Replace the token unless these members accept it for keys. The polls do not show that:
+        etcd 3.5 serves them without a token, and every release with a stale JWT."""
+        async with self._checking:
+            if self.user and voters and time.monotonic() >= self._check_due_s:
+                if not (self.token and await self._is_accepted(voters)):
+                    await self.renew(voters[:1])
+                self._check_due_s = time.monotonic() + CHECK_S
+
+    async def _is_accepted(self, endpoints: Sequence[str]) -> bool:
+        """Whether a member responds, and none refuses the token. A silent one is not awaited."""
+
+        async def error_at(endpoint: str) -> str:
+            try:
+                return (await self._request(endpoint, RANGE, ONE_KEY, self.token)).error
+            except OSError as error:
+                return describe(error)
+
+        asking = [asyncio.create_task(error_at(each)) for each in endpoints]
+        try:
+            done, _ = await asyncio.wait(asking, timeout=CHECK_S, return_when="FIRST_COMPLETED")
+            if done:
+                done, _ = await asyncio.wait(asking, timeout=SHARING_S)
+            return bool(done) and not any(each.result().endswith(NEEDS_LOGIN) for each in done)
+        finally:
+            for each in asking:
+                each.cancel()
 
     async def renew(self, endpoints: Sequence[str]) -> None:
         """Log in at the first endpoint that decides. Without a quorum, the old token stays."""
@@ -82,22 +111,24 @@ class Login:
                 await self._is_idle.wait()
         if self.token != old_token or time.monotonic() < self._due_s:
             return True
+        request = rpc.AuthenticateRequest(name=self.user, password=self._password)
         self._is_idle.clear()
         try:
-            return self._take(await self._authenticate(endpoint))
+            return self._take(await self._request(endpoint, AUTHENTICATE, request))
         except OSError as error:
             self.failure = describe(error)
             return False
         finally:
             self._is_idle.set()
 
-    async def _authenticate(self, endpoint: str) -> CallResult:
-        request = rpc.AuthenticateRequest(name=self.user, password=self._password)
-        connection = AsyncConnection(grpc_endpoint(Address.parse(endpoint), self._tls))
+    async def _request(
+        self, endpoint: str, path: str, request: Message, token: str = ""
+    ) -> CallResult:
+        connection = AsyncConnection(grpc_endpoint(Address.parse(endpoint), self._tls, token))
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 await connection.connect()
-                return await connection.request(AUTHENTICATE, request.SerializeToString())
+                return await connection.request(path, request.SerializeToString())
         finally:
             connection.drop()
 

@@ -68,6 +68,7 @@ class ListedMember(NamedTuple):
     """"" = it has never started."""
     is_learner: bool = False
     client_urls: tuple[str, ...] = ()
+    peer_urls: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,7 +145,9 @@ def from_member_list(response: rpc.MemberListResponse, ended_s: float) -> Member
         cluster_id=response.header.cluster_id,
         term=response.header.raft_term,
         members=tuple(
-            ListedMember(each.ID, each.name, each.isLearner, tuple(each.clientURLs))
+            ListedMember(
+                each.ID, each.name, each.isLearner, tuple(each.clientURLs), tuple(each.peerURLs)
+            )
             for each in response.members
         ),
         ended_s=ended_s,

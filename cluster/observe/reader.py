@@ -6,9 +6,10 @@
     members         Cluster.MemberList          a voter; a user, if etcd checks for one
     read_members    the same, linearizable      a voter of etcd 3.5 or later, and a quorum
     read_key        KV.Range, linearizable      a voter, and a quorum
-    learner_reads   /health                     a quorum
+    learner_reads   /health                     a quorum, and an etcd without the v2 API
     metrics         /metrics                    nothing, but etcd may serve it only at another port
     range           KV.Range                    a voter, and the permission for the keys
+    hash            Maintenance.HashKV          a voter, and the role root
     ping            gRPC's health check         nothing
 
 The pages have a time limit. The other requests have none, because it depends on the link, and a
@@ -22,13 +23,14 @@ import struct
 import time
 from contextlib import suppress
 from dataclasses import replace
+from http import HTTPStatus
 from math import inf
 from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
 from conclave.cluster.observe.errors import NeedsUser, NotEtcd, Refused
-from conclave.cluster.observe.login import NEEDS_LOGIN, Login, Session
+from conclave.cluster.observe.login import Login, Session
 from conclave.cluster.observe.metrics import Metrics, parse_metrics
 from conclave.cluster.observe.observation import (
     Alarm,
@@ -44,9 +46,12 @@ from conclave.cluster.observe.prometheus import load_parser
 from conclave.cluster.observe.tls import Tls, grpc_endpoint
 from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
 from conclave.node.client.connection import Address
+from conclave.node.client.token import NEEDS_LOGIN
 from conclave.node.proto import rpc
+from conclave.transport.http1_client import Answer
 
 STATUS: Final = "/etcdserverpb.Maintenance/Status"
+HASH_KV: Final = "/etcdserverpb.Maintenance/HashKV"
 MEMBER_LIST: Final = "/etcdserverpb.Cluster/MemberList"
 RANGE: Final = "/etcdserverpb.KV/Range"
 PING: Final = "/grpc.health.v1.Health/Check"
@@ -109,6 +114,8 @@ class Reader:
         self._alarms: tuple[Alarm, ...] | None = None
         self._alarms_due_s = -inf
         """The last alarms from /health, and when they are read again."""
+        self._has_v2: bool | None = None
+        """Whether the process behind this connection serves the v2 API; None = not asked yet."""
         self._is_voter = False
         """The metrics have shown a voter, which never becomes a learner."""
 
@@ -129,11 +136,6 @@ class Reader:
         return self._token != self._session.token
 
     @property
-    def certificate(self) -> bytes:
-        """The one that the member has presented at `connect`, as DER; empty = none."""
-        return self._connection.peer_certificate if self._connection else b""
-
-    @property
     def retransmissions(self) -> int:
         """The TCP segments that this end has sent again since `connect`."""
         return self._connection.retransmissions() if self._connection else 0
@@ -143,6 +145,7 @@ class Reader:
         self.disconnect()
         place = self.place
         self._connection, self._token, self._refusal = _Connection(place), place.token, None
+        self._has_v2 = None
         await self._connection.connect()
 
     def disconnect(self) -> None:
@@ -185,8 +188,8 @@ class Reader:
 
     async def _observe_by_pages(self, is_learner: bool | None) -> Observation | None:
         if time.monotonic() > self._alarms_due_s:
-            health = await self._pages.get("/health?serializable=true")
-            self._alarms = alarms_in_health(health.body)
+            health = await self._health("serializable=true")
+            self._alarms = alarms_in_health(health.body) if health else None
             self._alarms_due_s = time.monotonic() + self._alarms_s
         if is_learner is None:
             self._is_voter = self._is_voter or not (await self.metrics()).is_learner
@@ -210,6 +213,12 @@ class Reader:
         the quota, and may raise an alarm for it."""
         return _decode(rpc.RangeResponse, await self._call(RANGE, request.SerializeToString()))
 
+    async def hash(self, revision: int) -> rpc.HashKVResponse:
+        """The checksum of the keys up to a revision; 0 = the present one. The member scans its
+        whole database, and applies no write meanwhile."""
+        request = rpc.HashKVRequest(revision=revision).SerializeToString()
+        return _decode(rpc.HashKVResponse, await self._call(HASH_KV, request))
+
     async def ping(self) -> float:
         """Return when any response has arrived, also an error, on the monotonic clock."""
         return _ended_s(await self._request(PING, b""))
@@ -232,12 +241,19 @@ class Reader:
 
     async def learner_reads(self) -> bool | None:
         """Whether a learner can make a linearizable read. It refuses those of clients, but its
-        /health makes one. None = its port does not serve that page."""
+        /health makes one. None = its port does not serve that page, or not without a log entry."""
         try:
-            page = await self._pages.get("/health?exclude=NOSPACE")
+            page = await self._health("exclude=NOSPACE")
         except OSError as error:
             return False if isinstance(error, TimeoutError) else None
-        return {200: True, 503: False}.get(page.status)
+        return {200: True, 503: False}.get(page.status) if page else None
+
+    async def _health(self, query: str) -> Answer | None:
+        """None = the member serves the v2 API, whose /health proposes an entry for each request.
+        Source: etcd 3.5 server/etcdserver/api/etcdhttp/health.go (checkV2API)."""
+        if self._has_v2 is None:
+            self._has_v2 = (await self._pages.get("/v2/members")).status == HTTPStatus.OK
+        return None if self._has_v2 else await self._pages.get(f"/health?{query}")
 
     async def _list(self, request: bytes) -> MemberList:
         result = await self._call(MEMBER_LIST, request)

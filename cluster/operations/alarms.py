@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 
 from conclave.cluster.client.etcd_access import serving_endpoints
@@ -11,33 +10,35 @@ from conclave.cluster.model.document import Alarm, StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import check_quorum
 from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA
+from conclave.cluster.observe.observation import from_status
 from conclave.cluster.operations.access import Access
-from conclave.node.client.etcd_client import CallFailed, EtcdClient
+from conclave.node.client.etcd_client import CallFailed
 from conclave.node.config import QUOTA_BYTES
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
-IN_STATUS = re.compile(r"\s*(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)\s*")
-"""An alarm among the errors of a status. Source: etcd's v3rpc/maintenance.go (Status)."""
-
 
 def active(access: Access) -> list[Alarm]:
-    """The active alarms."""
+    """The active alarms, from a member's status. The request for them would add a log entry."""
     status = access.running
     with access.as_owner(serving_endpoints(status)) as client:
-        return _documents(status, _observed(client) if "connection" in status else client.alarms())
+        try:
+            seen = from_status(client.status(), 0.0, 0.0)
+        except CallFailed as error:
+            is_unknown = any(each["code"] == "unseen" for each in status["health"]["reasons"])
+            if error.status != Status.PERMISSION_DENIED or is_unknown:
+                raise
+            return _observed(status)
+    alarms = (rpc.AlarmMember(memberID=e.member_id, alarm=e.name) for e in seen.alarms or ())
+    return _documents(status, alarms)
 
 
-def _observed(client: EtcdClient) -> Iterable[rpc.AlarmMember]:
-    """The alarms in a member's status. etcd's request for them would add an entry to its log."""
-    try:
-        errors = client.status().errors
-    except CallFailed as error:
-        if error.status != Status.PERMISSION_DENIED:
-            raise
-        return client.alarms()  # early releases of 3.6 report the status only to root
-    found = filter(None, map(IN_STATUS.fullmatch, errors))
-    return [rpc.AlarmMember(memberID=int(each[1] or 0), alarm=each[2]) for each in found]
+def _observed(status: StatusDocument) -> list[Alarm]:
+    """Early releases of 3.6 report the status only to root. The supervisor then reads /health,
+    which has the first alarm, without its member."""
+    alarmed = (node["faults"] for node in status["nodes"] if "alarm" in node["faults"])
+    names = {"NOSPACE" if "nospace" in faults else "CORRUPT" for faults in alarmed}
+    return [{"member": "unknown", "alarm": name} for name in sorted(names)]
 
 
 def disarm(access: Access, *, force: bool) -> list[Alarm]:

@@ -50,6 +50,8 @@ class Held(NamedTuple):
     """Why it may lack acknowledged writes; "" = a quorum has confirmed that it has all."""
     file: SnapshotFile
     summary: Summary
+    warnings: tuple[str, ...] = ()
+    """As in `Newest`."""
 
     def pieces(self, *, compress: bool) -> Iterable[bytes]:
         """The bytes of the file."""
@@ -120,7 +122,7 @@ def hold_snapshot(access: Access) -> Held:
     from conclave.cluster.operations.backups.newest import newest
 
     with newest(access) as member:
-        return Held(member.node, member.doubt, *hold(member.pieces))
+        return Held(member.node, member.doubt, *hold(member.pieces), member.warnings)
 
 
 def check_snapshot(_: Access, file: Path | IO[bytes]) -> SnapshotStatus:

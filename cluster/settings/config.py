@@ -65,6 +65,7 @@ from conclave.cluster.model.names import NAME, NODE_NAME, node_number
 from conclave.cluster.model.state import RestartPolicy
 from conclave.cluster.settings.limits import ClusterLimits, check_types, require_text
 from conclave.cluster.settings.limits import require as _require
+from conclave.cluster.settings.metrics_listen import check_new_metrics_port, read_metrics_listen
 from conclave.cluster.settings.reach import (
     CONTAINERS,
     Reach,
@@ -160,6 +161,8 @@ class ClusterConfig(ClusterLimits):
     """Number of scheduled backups to keep. Those from before a restore or a wipe do not count."""
     backup_to: str = ""
     """Directory of the scheduled backups, outside of the data directory."""
+    metrics_listen: str = ""
+    """PORT on loopback, or HOST:PORT, at which the supervisor serves /metrics and /health."""
 
     def __post_init__(self) -> None:
         """Check all values."""
@@ -212,6 +215,7 @@ class ClusterConfig(ClusterLimits):
         )
         self._check_reach()
         self._check_backups()
+        read_metrics_listen(self.metrics_listen)
         require_text("snapshot", self.seed_path)
         require_text("etcd", self.etcd_path)
         self.check_limits()
@@ -664,6 +668,7 @@ def settle(wanted: ClusterConfig, stored: ClusterConfig | None) -> ClusterConfig
         Conflict: the directory holds a cluster of another size, engine or origin.
     """
     check_new_backup_directory(wanted, stored)
+    check_new_metrics_port(wanted.metrics_listen, stored.metrics_listen if stored else "")
     if stored is None:
         return wanted
     check_beginning(wanted, stored)

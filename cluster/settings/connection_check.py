@@ -100,5 +100,4 @@ class ConnectionCheck:
             encoded = b"".join(each.public_bytes(Encoding.DER) for each, _ in trusted)
             context.load_verify_locations(cadata=encoded)
             context.verify_mode = ssl.CERT_REQUIRED
-            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Go needs no root
         return context

@@ -12,6 +12,7 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 from shlex import quote
+from typing import Final
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -23,10 +24,13 @@ from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.tls import Credentials
 from conclave.transport.tls import ClientFiles
 from conclave.transport.tls.context import BadCertificate, client_context, server_context
+from conclave.transport.tls.inspect import any_serial_number
 from conclave.transport.tls.stamp import file_stamp
 
 Stored = tuple[x509.Certificate, str]
 """A certificate and the path of its file."""
+UNREADABLE: Final = (OSError, ValueError, x509.InvalidVersion)
+CHAIN_MAX: Final = 6
 
 
 class Expiries:
@@ -46,7 +50,7 @@ class Expiries:
         """Note that a node has read --trusted-ca-file."""
         path = self._credentials.server.trusted_ca_file
         if path and not self._reloads_authorities:
-            with suppress(OSError, ValueError, x509.InvalidVersion):
+            with suppress(*UNREADABLE):
                 self._trusted_by_node[name] = _load(path)
                 lists = self._trusted_by_node.values()
                 self._trusted = list(dict.fromkeys(each for found in lists for each in found))
@@ -84,12 +88,12 @@ class Expiries:
 
     def expiring(self, config: ClusterConfig, now_s: float) -> list[tuple[Expiry, str]]:
         """The certificates that are still valid but expire soon, each with the hint to renew it."""
-        near = [e for e in self.current() if e.is_near(now_s) and e.not_after.timestamp() > now_s]
+        near = [e for e in self.current() if e.is_near(now_s) and not e.has_passed(now_s)]
         return [(each, renewal(config, sorted({each.path for each in near}))) for each in near]
 
     def reasons(self, config: ClusterConfig, now_s: float) -> list[HealthReason]:
         """A reason for each expired certificate. `now_s` is in seconds since 1970."""
-        expired = [each for each in self.current() if each.not_after.timestamp() <= now_s]
+        expired = [each for each in self.current() if each.has_passed(now_s)]
         return [
             {
                 "member": None,
@@ -102,26 +106,41 @@ class Expiries:
         ]
 
 
-def of_connection(files: ClientFiles, presented: bytes) -> list[Expiry]:
-    """The certificates on which a connection to an external etcd relies: the client's, and the one
-    that the server has presented (DER; empty = none), each with the authorities in the files."""
-    return _of_connection(files, presented, file_stamp(files.cacert), file_stamp(files.cert))
+def of_client(files: ClientFiles) -> list[Expiry]:
+    """The client's certificate for an external etcd, with its authorities in the files."""
+    return _of_client(files, file_stamp(files.cacert), file_stamp(files.cert))
 
 
-@lru_cache(maxsize=64)
-def _of_connection(files: ClientFiles, presented: bytes, *_stamps: object) -> list[Expiry]:
-    found: list[Expiry] = []
-    authorities: list[Stored] = []
-    with suppress(OSError, ValueError, x509.InvalidVersion):
-        authorities = _load(files.cacert) if files.cacert else []
-    with suppress(OSError, ValueError, x509.InvalidVersion):
-        if files.cert:
-            leaf, *others = _load(files.cert)
-            found += _chain(leaf, [*others, *authorities])
-    with suppress(ValueError, x509.InvalidVersion):
-        if presented:
-            found += _chain((x509.load_der_x509_certificate(presented), ""), authorities)
-    return sorted(set(found))
+def of_server(presented: tuple[bytes, ...], cacert: str) -> list[Expiry]:
+    """The first of the certificates that a server has presented as DER, with its authorities among
+    the others and in a file."""
+    return _of_server(presented, cacert, file_stamp(cacert))
+
+
+@lru_cache(maxsize=8)
+def _of_client(files: ClientFiles, *_stamps: object) -> list[Expiry]:
+    with suppress(*UNREADABLE):
+        leaf, *others = _load(files.cert)
+        return _chain(leaf, [*others, *_authorities(files.cacert)])
+    return []
+
+
+@lru_cache(maxsize=256)
+def _of_server(presented: tuple[bytes, ...], cacert: str, _stamp: object) -> list[Expiry]:
+    with suppress(*UNREADABLE), any_serial_number():
+        leaf, *others = map(x509.load_der_x509_certificate, presented[:CHAIN_MAX])
+        pool = _authorities(cacert)
+        own = {each for each, _ in pool}
+        # A client trusts its own copy of a root, whichever copy the server sends.
+        pool += [(e, "") for e in others if e not in own and not _has_signed(e, e)]
+        return _chain((leaf, ""), pool)
+    return []
+
+
+def _authorities(path: str) -> list[Stored]:
+    with suppress(*UNREADABLE):
+        return _load(path) if path else []
+    return []
 
 
 def renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
@@ -142,7 +161,8 @@ def renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
 
 def _load(path: str) -> list[Stored]:
     text = Path(path).read_bytes()
-    return [(each, path) for each in x509.load_pem_x509_certificates(text)]
+    with any_serial_number():
+        return [(each, path) for each in x509.load_pem_x509_certificates(text)]
 
 
 def _chain(first: Stored, pool: Sequence[Stored]) -> list[Expiry]:

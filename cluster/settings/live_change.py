@@ -61,6 +61,7 @@ WAYS: Final[Mapping[str, Way | Refused]] = {
     "backup_every_ms": Way.AT_ONCE,
     "backup_keep": Way.AT_ONCE,
     "backup_to": Way.AT_ONCE,
+    "metrics_listen": Way.AT_ONCE,
     "quota_backend_bytes": Way.RESTART,
     "auto_compaction_mode": Way.RESTART,
     "auto_compaction_retention": Way.RESTART,

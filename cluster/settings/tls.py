@@ -129,8 +129,8 @@ class Credentials:
 
     server: ServerFiles
     client: ClientFiles
-    not_after: float
-    """When the first certificate expires, in seconds since 1970."""
+    not_after: float | None
+    """When the first certificate expires, in seconds since 1970; None = the files do not tell."""
 
     @property
     def paths(self) -> list[str]:
@@ -146,7 +146,9 @@ class Credentials:
             "cert": self.client.cert or None,
             "key": self.client.key or None,
             "client_cert_auth": self.server.client_cert_auth,
-            "not_after": datetime.fromtimestamp(self.not_after, UTC).isoformat(),
+            "not_after": None
+            if self.not_after is None
+            else datetime.fromtimestamp(self.not_after, UTC).isoformat(),
         }
 
 

@@ -32,7 +32,18 @@ from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
 from conclave.wording import format_measured, listed
 
 STILL_SERVING: frozenset[ReasonCode] = frozenset(
-    {"late", "behind", "cut", "connection-limit", "alarm", "unseen", "unfinished", "backup-overdue"}
+    {
+        "late",
+        "behind",
+        "cut",
+        "connection-limit",
+        "alarm",
+        "unseen",
+        "unfinished",
+        "backup-overdue",
+        "certificate-expired",
+        "differs",
+    }
 )
 """Reasons that degrade. All others make a member or the cluster unavailable."""
 
@@ -130,6 +141,8 @@ class ClusterFacts:
     """A sentence for each operation that has begun and not ended."""
     access: Sequence[HealthReason] = ()
     """The problems that keep clients or the supervisor from connecting, such as a certificate."""
+    differences: Sequence[HealthReason] = ()
+    """The result of comparing the members of a real etcd."""
     not_seen: Sequence[str] = ()
     """What the result assumes, besides links."""
     free_space_hint: str = FREE_SPACE_HINT
@@ -141,6 +154,12 @@ class ClusterFacts:
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
     """The health of the cluster and its members, with the reasons."""
     own = {member.name: _own_reason(member, limits) for member in cluster.members}
+    differing = {each["member"]: each for each in cluster.differences}
+    for name, reason in own.items():
+        # The rest of what a member of another cluster reports is about that cluster.
+        is_foreign = name in differing and differing[name]["code"] == "foreign"
+        if is_foreign and (reason is None or reason["code"] != "down"):
+            own[name] = differing.pop(name)
     serving = [name for name, why in own.items() if not why or why["code"] in STILL_SERVING]
     leader = cluster.leader if cluster.leader in serving else None
     members: list[MemberHealth] = []
@@ -152,7 +171,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
         reason = reason or _slow_disk_reason(member, limits)
         if reason is None and leader is not None:
             reason = _delay_reason(member, cluster.stalled_ms, limits)
-        found = [reason] if reason else []
+        found = [each for each in (differing.get(member.name), reason) if each]
         reasons += found
         members.append(
             {
@@ -172,6 +191,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
     cut, unchecked = _doubtful_links(cluster, members, limits)
     general += [_cluster_reason("cut", f"{a} and {b} are not connected") for a, b in cut]
     general += [_cluster_reason("unfinished", text) for text in cluster.unfinished]
+    general += [each for each in cluster.differences if each["member"] is None]
     general += _backup_reasons(cluster)
     general += _connection_reasons(cluster)
     state = _state(general)

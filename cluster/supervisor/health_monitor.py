@@ -121,6 +121,7 @@ class HealthMonitor:
         self._recording = False
         self._recorded: object = None
         self._disks = Disks()
+        self._differences: Sequence[HealthReason] = ()
         self._sizes: dict[str, tuple[float, int, int]] = {}
         """By node, the monotonic time and the arguments of the last `note_sizes`."""
 
@@ -160,9 +161,21 @@ class HealthMonitor:
             )
         return health
 
+    def note_comparison(self, differences: Sequence[HealthReason]) -> None:
+        """Use this result of comparing the members, until the next one."""
+        self._differences = differences
+        self.look()
+
     def note_sizes(self, name: str, total_bytes: int, in_use_bytes: int) -> None:
         """Use these sizes of a node's database while its reported ones may be older."""
         self._sizes[name] = time.monotonic(), total_bytes, in_use_bytes
+
+    def database_of(self, node: Node) -> Database:
+        """The sizes that a node has reported last."""
+        if (totals := node.page.totals()) is None:
+            return Database(node.name, 0, 0, 0)
+        sizes = totals.database_bytes, totals.in_use_bytes, totals.quota_bytes
+        return self._with_noted_sizes(Database(node.name, *sizes))
 
     def _with_noted_sizes(self, database: Database) -> Database:
         noted_s, total, in_use = self._sizes.get(database.member, (-inf, 0, 0))
@@ -251,11 +264,8 @@ class HealthMonitor:
             name=self._config.name,
             now_s=time.time(),
             disks=self._disks.latest(),
-            databases=[
-                Database(node.name, totals.database_bytes, totals.in_use_bytes, totals.quota_bytes)
-                for node in self._nodes.serving
-                if (totals := node.page.totals())
-            ],
+            databases=[self.database_of(node) for node in self._nodes.serving],
+            versions={node.name: node.version for node in self._nodes.serving if node.version},
             certificates=concerns.certificates,
             is_external=bool(self._config.target),
             allows_maintenance=not self._config.target,
@@ -295,6 +305,7 @@ class HealthMonitor:
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
             unfinished=concerns.unfinished,
             access=concerns.access,
+            differences=self._differences,
             backups=concerns.backups,
             runs_etcd=self._config.engine == "etcd",
         )

@@ -3,14 +3,15 @@
     disk-low               a file system with a node's store is short of space or of inodes
     quota-near             a database is close to its quota
     certificate-expiring   a certificate in use expires soon
+    mixed-versions         the members run different versions of etcd
 
 A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from math import ceil
 from shlex import quote
 from typing import Final, NamedTuple
@@ -87,6 +88,8 @@ class Outlook:
     disks: Sequence[Disk] = ()
     databases: Sequence[Database] = ()
     certificates: Sequence[Certificate] = ()
+    versions: Mapping[str, str] = field(default_factory=dict)
+    """Of the members that serve, where known."""
     is_external: bool = False
     allows_maintenance: bool = True
 
@@ -96,6 +99,7 @@ def warnings_of(outlook: Outlook) -> list[HealthWarning]:
         *(warning for disk in outlook.disks for warning in _of_disk(disk)),
         *_of_quota(outlook),
         *_of_certificates(outlook),
+        *_of_versions(outlook.versions),
     ]
 
 
@@ -157,20 +161,52 @@ def _quota_hint(outlook: Outlook, quota_bytes: int, *, is_fragmented: bool) -> s
     return f"conclave up --rolling --quota-backend-bytes {doubled}, or {compact}"
 
 
+def _of_versions(versions: Mapping[str, str]) -> Iterator[HealthWarning]:
+    """etcd supports mixed versions only during an upgrade."""
+    members: dict[str, list[str]] = {}
+    for name, version in versions.items():
+        members.setdefault(version, []).append(name)
+    if len(members) > 1:
+        groups = "; ".join(f"{version} on {listed(names)}" for version, names in members.items())
+        text = f"the members run different versions: {groups}"
+        yield _warning("mixed-versions", None, text, "finish the upgrade, one member at a time")
+
+
 def _of_certificates(outlook: Outlook) -> Iterator[HealthWarning]:
-    """A certificate that several members present is named once."""
-    near: dict[Expiry, list[Certificate]] = {}
-    for each in outlook.certificates:
-        if each.expiry.is_near(outlook.now_s):
-            near.setdefault(each.expiry, []).append(each)
-    for expiry, found in sorted(near.items()):
+    now_s = outlook.now_s
+    valid = (each for each in outlook.certificates if not each.expiry.has_passed(now_s))
+    for found in _described((each for each in valid if each.expiry.is_near(now_s)), "expires"):
+        yield _warning("certificate-expiring", *found)
+
+
+def expired(
+    certificates: Iterable[Certificate], now_s: float, verb: str = "expired"
+) -> list[HealthReason]:
+    """A reason for each certificate that has expired by a time, in seconds since 1970."""
+    found = (each for each in certificates if each.expiry.has_passed(now_s))
+    return [
+        {"member": member, "code": "certificate-expired", "text": text, "hint": hint}
+        for member, text, hint in _described(found, verb)
+    ]
+
+
+def _described(
+    certificates: Iterable[Certificate], verb: str
+) -> Iterator[tuple[str | None, str, str]]:
+    """The member, the text and the hint of each. One that several ports present is named once."""
+    by_expiry: dict[Expiry, list[Certificate]] = {}
+    for each in certificates:
+        by_expiry.setdefault(each.expiry, []).append(each)
+    for expiry, found in sorted(by_expiry.items()):
         endpoints = listed([each.endpoint for each in found])
         place = f"in {expiry.path}" if expiry.path else f"of {endpoints}"
-        verb = "expires" if expiry.not_after.timestamp() > outlook.now_s else "expired"
         when = f"{expiry.not_after:%Y-%m-%d %H:%M:%S} UTC"
-        text = f"the certificate {expiry.subject!r} {place} {verb} at {when}"
-        member = found[0].member if len(found) == 1 else None
-        yield _warning("certificate-expiring", member, text, found[0].hint)
+        members = {each.member for each in found}
+        yield (
+            members.pop() if len(members) == 1 else None,
+            f"the certificate {expiry.subject!r} {place} {verb} at {when}",
+            found[0].hint,
+        )
 
 
 def _warning(code: WarningCode, member: str | None, text: str, hint: str) -> HealthWarning:

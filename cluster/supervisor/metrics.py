@@ -54,6 +54,13 @@ NODE_GAUGES: Mapping[str, tuple[str, str, float]] = {
         1e-3,
     ),
     "rss_bytes": ("conclave_node_resident_memory_bytes", "Resident memory.", 1),
+    "database_bytes": ("conclave_node_database_size_bytes", "Size of the database.", 1),
+    "in_use_bytes": (
+        "conclave_node_database_in_use_bytes",
+        "Size of the database after a defragmentation.",
+        1,
+    ),
+    "quota_bytes": ("conclave_node_database_quota_bytes", "Quota of the database.", 1),
     "age_ms": ("conclave_node_figures_age_seconds", "Age of the node's metrics.", 1e-3),
 }
 """Key of a node's document → metric name, help text, and the factor to the metric's unit."""
@@ -158,7 +165,12 @@ def _health(health: HealthDocument) -> Iterable[Metric]:
     )
     for labels in sorted({(each["member"] or "", each["code"]) for each in health["reasons"]}):
         reasons.add_metric(labels, 1)
-    yield from (cluster, members, reasons)
+    warnings = GaugeMetricFamily(
+        "conclave_health_warning", "1 for each current warning.", labels=["member", "code"]
+    )
+    for each in sorted({(e["member"] or "", e["code"]) for e in health.get("warnings", ())}):
+        warnings.add_metric(each, 1)
+    yield from (cluster, members, reasons, warnings)
     yield GaugeMetricFamily(
         "conclave_health_may_fail",
         "Number of member failures that the cluster can tolerate.",
@@ -184,13 +196,16 @@ def _nodes(nodes: list[NodeDocument], health: HealthDocument) -> Iterable[Metric
         "1 for a node that exited unexpectedly.",
         labels=["node", "reason"],
     )
+    versions = InfoMetricFamily("conclave_node", "The node's version of etcd.", labels=["node"])
     for node in nodes:
+        if node["version"]:
+            versions.add_metric([node["name"]], {"version": node["version"]})
         if node["exit"] is not None and not node["exit"]["expected"]:
             ended.add_metric([node["name"], node["exit"]["reason"]], 1)
         up.add_metric([node["name"]], float(node["name"] not in away))
         leads.add_metric([node["name"]], float(node["role"] == "leader"))
         restarts.add_metric([node["name"]], node["restarts"])
-    yield from (up, leads, restarts, ended)
+    yield from (up, leads, restarts, ended, versions)
     for field, (name, text, factor) in NODE_GAUGES.items():
         gauge = GaugeMetricFamily(name, text, labels=["node"])
         for node in nodes:
@@ -255,8 +270,9 @@ def _certificates(status: StatusDocument) -> Metric:
         "conclave_certificate_expiry_timestamp_seconds",
         "When the first certificate in use expires, CAs included.",
     )
-    if status["tls"] is not None and "target" not in status:
-        expiry.add_metric([], datetime.fromisoformat(status["tls"]["not_after"]).timestamp())
+    source = status.get("connection") or status["tls"]
+    if source and source["not_after"] and "target" not in status:
+        expiry.add_metric([], datetime.fromisoformat(source["not_after"]).timestamp())
     return expiry
 
 

@@ -194,6 +194,7 @@ def _node(
     role = role_word(node, page)
     now_ms = supervisor.events.now_ms()
     disk_wait_ms = page.disk_wait_ns / 1e6 if page and node.state is State.RUNNING else 0.0
+    database = supervisor.health.database_of(node)
     return {
         "name": node.name,
         "id": f"{node.member_id:x}",
@@ -217,6 +218,10 @@ def _node(
         "late_p99_ms": round(page.loop_lateness_p99_ns / 1e6, 3) if page else None,
         "cpu_percent": reading.usage.cpu_percent,
         "rss_bytes": reading.usage.rss_bytes,
+        "database_bytes": database.total_bytes or None,
+        "in_use_bytes": database.in_use_bytes or None,
+        "quota_bytes": database.quota_bytes or None,
+        "version": node.version or None,
         "client": node.endpoint,
         "faults": _faults(node, page),
         "age_ms": _rounded((now_ns - page.updated_at_ns) / 1e6) if page else None,

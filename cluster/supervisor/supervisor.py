@@ -118,6 +118,8 @@ class Supervisor(Processes[Node]):
         self.loop_lag_ms = 0.0
         self.changed_at = 0
         """The log index of the last known membership change."""
+        self.joining: str | None = None
+        """The node whose member is being added. Members report that before its ID is known here."""
         self.stores_in_use = False
         """A recovery or a restore reads or moves the stores, so no node may start."""
         self._memory = MemoryKills()
@@ -162,7 +164,9 @@ class Supervisor(Processes[Node]):
         self.changed_at = index
         member_id = int(str(report.get("member", "0")), 16)
         name = self.nodes.name_of(member_id)
-        self.events.append(kind, name, **report)
+        self.events.append(
+            kind, name or (self.joining if report.get("learner") else None), **report
+        )
         node = self.nodes.get(name)
         if node is None:
             self.nodes.external_members.pop(member_id, None)

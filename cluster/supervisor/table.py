@@ -72,6 +72,8 @@ class Node(Process):
     """When it last reported whether it leads, or was resumed; monotonic clock, as in pages."""
     refusal: str = ""
     """The error with which a real etcd answers requests for its status; "" = none."""
+    version: str = ""
+    """The version of etcd that it reports to clients; "" = unknown."""
     exit_cause: ExitCause = NOTHING
     """Likely cause and next command of the last unexpected exit."""
 

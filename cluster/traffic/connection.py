@@ -32,8 +32,8 @@ from conclave.transport.sniff import protocol_of
 from conclave.transport.tls.connection import TlsConnection
 from conclave.transport.tls.context import (
     BadCertificate,
-    common_name_of,
 )
+from conclave.transport.tls.names import common_name_of
 
 IP_BIND_ADDRESS_NO_PORT: Final = 24
 """ip(7). The kernel then chooses the port at the connect, and can use those of closed sockets."""

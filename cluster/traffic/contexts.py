@@ -71,7 +71,7 @@ class Contexts:
         context, user = client_context(files), ""
         context.set_alpn_protocols([ALPN[origin.protocol]])  # etcd expects the protocol it names
         if self._files and self._of_members and not origin.member.plane:
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            context.verify_mode = ssl.CERT_NONE
             if self._files.client_cert_auth:
                 host = Address.parse(origin.member.endpoint).host
                 user = check_handshake(self._files, files, host).common_name

@@ -8,8 +8,8 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: The supervisor is not responding. The cluster has stopped, or the dashboard port is closed.
-          next: conclave ls; conclave up; conclave dashboard --port 2378 --no-open
+          summary: The supervisor is not responding. The cluster has stopped, or it has no --metrics-listen.
+          next: conclave ls; conclave up
       - alert: ConclaveUnavailable
         expr: conclave_health{state="unavailable"} == 1
         for: 10s
@@ -38,27 +38,27 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The cluster has no leader and cannot accept writes.
-          next: conclave status; conclave faults; conclave start all
+          next: conclave status; conclave diagnose
       - alert: ConclaveQuorumLost
         expr: conclave_quorum_up < conclave_quorum_needed
         for: 10s
         labels: { severity: critical }
         annotations:
           summary: The cluster has lost quorum. Fewer than a majority of voting members are up.
-          next: conclave status; conclave start all
+          next: conclave status; conclave diagnose
       - alert: ConclaveNodeDown
         expr: conclave_node_up == 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.node }} is not serving requests."
-          next: conclave health; conclave logs {{ $labels.node }}; conclave start {{ $labels.node }}
+          next: conclave diagnose; conclave logs {{ $labels.node }}
       - alert: ConclaveManyElections
         expr: increase(conclave_leader_elections_total[5m]) > 3
         labels: { severity: warning }
         annotations:
           summary: The cluster had more than 3 leader elections in the last 5 minutes.
-          next: conclave history; conclave top
+          next: conclave history; conclave diagnose --since 1h
       - alert: ConclaveNodeBehind
         expr: conclave_node_lag_entries > 10000
         for: 1m
@@ -72,20 +72,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Heartbeats from {{ $labels.from }} to {{ $labels.to }} take {{ $value }} s."
-          next: conclave faults; conclave doctor
+          next: conclave diagnose; conclave faults
       - alert: ConclaveUnansweredHeartbeats
         expr: avg_over_time(conclave_heartbeat_unanswered_ratio[1m]) > 0.05
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the heartbeats from {{ $labels.from }} to {{ $labels.to }} are unanswered."
-          next: conclave faults; conclave status -o wide
+          next: conclave diagnose; conclave status -o wide
       - alert: ConclaveCertificateExpiring
         expr: conclave_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels: { severity: warning }
         annotations:
           summary: A certificate expires within 30 days, or has expired.
-          next: conclave doctor
+          next: conclave health
       - alert: ConclaveBackupFailing
         expr: conclave_backup_failing == 1
         for: 5m
@@ -106,20 +106,35 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The 99th percentile fsync duration on {{ $labels.instance }} is {{ $value }} s."
-          next: conclave doctor
+          next: conclave diagnose
       - alert: ConclaveStoreFull
         expr: etcd_mvcc_db_total_size_in_bytes > 0.9 * (etcd_server_quota_backend_bytes > 0)
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has used more than 90% of its storage quota."
-          next: conclave compact; conclave defrag followers leader; conclave alarm disarm
+          next: conclave diagnose
+      - alert: ConclaveQuotaNear
+        # It needs only the supervisor, unlike the rule above.
+        expr: conclave_node_database_size_bytes > 0.8 * conclave_node_database_quota_bytes
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} has used more than 80% of its storage quota."
+          next: conclave health
+      - alert: ConclaveMixedVersions
+        expr: conclave_health_warning{code="mixed-versions"} == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: The members have run different versions for 30 minutes.
+          next: conclave status
       - alert: ConclaveStateDiffers
         expr: increase(conclave_state_mismatches_total[10m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "A corruption check on {{ $labels.instance }} found inconsistent data between members."
           limitation: Cannot fire with --engine etcd, which lacks this metric. Its CORRUPT alarm fires ConclaveWritesRefused.
-          next: conclave status; conclave replace CORRUPT_NODE
+          next: conclave status
       - alert: ConclaveFaultForgotten
         expr: conclave_fault_active > 0
         for: 30m

@@ -1,4 +1,4 @@
-# Scrapes a three-node cluster. Ports: `conclave dashboard --port 2378` and `conclave status`.
+# Scrapes a three-node cluster. Ports: `conclave up --metrics-listen 2378` and `conclave status`.
 global: { scrape_interval: 5s, evaluation_interval: 5s }
 rule_files: [alerts.yml]
 scrape_configs:

@@ -150,8 +150,8 @@ class Method:
 
     @property
     def messages_sent(self) -> int:
-        """Messages to clients, for all kinds of methods."""
-        return self.handled[0] if self.kind is Kind.UNARY else self.sent
+        """Messages to clients, for all kinds of methods. As in etcd, a unary error counts."""
+        return sum(self.handled) if self.kind is Kind.UNARY else self.sent
 
     @property
     def path(self) -> str:

@@ -53,7 +53,7 @@ from conclave.transport.exit_order import ExitOrder
 from conclave.transport.grpc import Status
 from conclave.transport.sniff import protocol_of
 from conclave.transport.tls.connection import TlsConnection
-from conclave.transport.tls.context import common_name_of
+from conclave.transport.tls.names import common_name_of
 
 if TYPE_CHECKING:
     from conclave.node.api.http import HttpConnection, HttpEndpoints

@@ -102,12 +102,6 @@ class AsyncConnection(asyncio.Protocol):
         """Whether a call would be sent now."""
         return self._transport is not None
 
-    @property
-    def peer_certificate(self) -> bytes:
-        """The certificate that the server has presented, as DER; empty = none."""
-        tls = self._transport.get_extra_info("ssl_object") if self._transport else None
-        return (tls and tls.getpeercert(binary_form=True)) or b""
-
     async def connect(self) -> None:
         """Connect, for the first time or after a loss.
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
+from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Final, Self
 
@@ -33,6 +34,7 @@ from conclave.node.client.connection import (
     describe_error,
     tls_context,
 )
+from conclave.node.client.token import NEEDS_LOGIN, NOT_ENABLED, REJECTED, REJECTED_S
 from conclave.node.client.watch import CHECK_S, Health, follow, health_of
 from conclave.node.proto import rpc
 from conclave.transport.errors import ConnectionLost
@@ -48,7 +50,6 @@ __all__ = ["Address", "AnswerLost", "CallFailed", "ClientError", "EtcdClient", "
 _PAUSE_S: Final = 0.02
 """Pause between two attempts."""
 _REPORT_BYTES: Final = 1 << 20
-_STALE_TOKEN: Final = ("invalid auth token", "revision of auth store is old")
 _MEMBER_IS_STUCK: Final = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE)
 
 
@@ -99,6 +100,10 @@ class EtcdClient:
         """Replaces the timeout for the response to a unary call; see `Connection.call`."""
         self._login = login
         self._renews_token = login is not None
+        self._has_logged_in = False
+        """If so, an empty token means that authentication is not enabled."""
+        self._rejection: CallFailed | None = None
+        self._rejected_s = 0.0
         self._preferred = 0
         self._connection: Connection | None = None
         self._loss = ""
@@ -117,6 +122,12 @@ class EtcdClient:
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.close()
+
+    def only_at(self, endpoint: str) -> Self:
+        """Return another client with the same login, for one member."""
+        other = copy(self)
+        other._addresses, other._preferred, other._connection = [Address.parse(endpoint)], 0, None
+        return other
 
     @property
     def timeout_s(self) -> float:
@@ -259,9 +270,16 @@ class EtcdClient:
         return rpc.StatusResponse.FromString(answer)
 
     def has_auth(self) -> bool:
-        """Whether authentication is enabled. A real etcd may tell that only to `root`."""
-        answer = self._read("Auth/AuthStatus", rpc.AuthStatusRequest().SerializeToString())
-        return rpc.AuthStatusResponse.FromString(answer).enabled
+        """Whether authentication is enabled, by a login without a name, which always fails. etcd
+        would add an entry to its log for AuthStatus, and tells that only to `root`."""
+        try:
+            self._read("Auth/Authenticate", rpc.AuthenticateRequest().SerializeToString())
+        except CallFailed as error:
+            if error.text.endswith("authentication is not enabled"):
+                return False
+            if "authentication failed" not in error.text:
+                raise
+        return True
 
     def alarms(self) -> list[rpc.AlarmMember]:
         """List the raised alarms."""
@@ -342,7 +360,7 @@ class EtcdClient:
         position = position or Position(request)
         resume = rpc.WatchCreateRequest()
         resume.CopyFrom(request)
-        started = False
+        started, may_renew = False, self._renews_token and not self._log_in_first()
         deadline = time.monotonic() + self._timeout
         while True:
             if started:
@@ -356,6 +374,11 @@ class EtcdClient:
                     position,
                     partial(self._range_at, self._preferred),
                 ):
+                    # Early releases of 3.5 say "permission denied" also for an unknown token.
+                    if may_renew and response.created and response.canceled:
+                        may_renew = False
+                        self._renew()
+                        break
                     if response.canceled or not (response.created and started):
                         yield response
                     if response.canceled:
@@ -457,7 +480,23 @@ class EtcdClient:
     def _stream(
         self, method: str, request: bytes, metadata: Headers = (), bytes_max: int = 0
     ) -> Iterator[bytes]:
-        """Yield the responses of a call. The timeout applies to each of them."""
+        """As `_call`, for several responses. The timeout applies to each of them."""
+        self._log_in_first()
+        has_begun = False
+        try:
+            with closing(self._send_stream(method, request, metadata, bytes_max)) as responses:
+                for response in responses:
+                    has_begun = True
+                    yield response
+        except CallFailed as error:
+            if has_begun or not self._can_renew(error.text):
+                raise
+            self._renew()
+            yield from self._send_stream(method, request, metadata, bytes_max)
+
+    def _send_stream(
+        self, method: str, request: bytes, metadata: Headers, bytes_max: int
+    ) -> Generator[bytes, None, None]:
         connection = self._connect(time.monotonic() + self._timeout)
         try:
             connection.open_stream(method, request, metadata, bytes_max)
@@ -480,7 +519,7 @@ class EtcdClient:
         If that fails, continue with the old token and let the server decide."""
         while self._login is not None:
             try:
-                self.log_in(*self._login)
+                self._renew()
             except ClientError as error:
                 refused = isinstance(error, CallFailed) and error.status != Status.UNAVAILABLE
                 if not refused and time.monotonic() < deadline:
@@ -516,18 +555,46 @@ class EtcdClient:
             raise AnswerLost(f"{text}: {lost}" if str(lost) else text) from lost
 
     def _call(self, method: str, request: bytes, deadline: float, bytes_max: int = 0) -> bytes:
-        """Make a call. With `login`, log in again if the token is refused: a member forgets simple
-        tokens when it restarts."""
-        if self._renews_token and self._login is not None and method != "Auth/Authenticate":
-            try:
-                if self.token:
-                    return self._send(method, request, deadline, bytes_max)
-            except CallFailed as error:
-                if not error.text.endswith(_STALE_TOKEN):
-                    raise
-            self.log_in(*self._login)
+        """Make a call. With `login`, repeat it once with a new token if the token is refused."""
+        if method == "Auth/Authenticate":
+            return self._send(method, request, deadline, bytes_max)
+        if self._log_in_first():
             deadline = time.monotonic() + self._timeout
-        return self._send(method, request, deadline, bytes_max)
+        try:
+            return self._send(method, request, deadline, bytes_max)
+        except CallFailed as error:
+            if not self._can_renew(error.text):
+                raise
+        self._renew()
+        return self._send(method, request, time.monotonic() + self._timeout, bytes_max)
+
+    def _log_in_first(self) -> bool:
+        """Get the first token, and return whether that was needed. etcd takes a request without a
+        token for one of the certificate's user."""
+        is_needed = self._renews_token and not (self.token or self._has_logged_in)
+        if is_needed:
+            self._renew()
+        return is_needed
+
+    def _can_renew(self, error: str) -> bool:
+        return self._renews_token and error.endswith(NEEDS_LOGIN)
+
+    def _renew(self) -> None:
+        """Repeat the login. A rejected password is not sent again for a while."""
+        if self._login is None:
+            return
+        if self._rejection is not None and time.monotonic() < self._rejected_s + REJECTED_S:
+            raise self._rejection
+        try:
+            self.log_in(*self._login)
+        except CallFailed as error:
+            if error.text.endswith(REJECTED):
+                self._rejection, self._rejected_s = error, time.monotonic()
+            if not error.text.endswith(NOT_ENABLED):
+                raise
+            self.token = ""
+            self.close()
+        self._has_logged_in = True
 
     def _send(self, method: str, request: bytes, deadline: float, bytes_max: int = 0) -> bytes:
         """Make a call. Raises ConnectionLost if the connection was closed."""

@@ -69,8 +69,8 @@ class Plan(Struct):
     refusal: Refusal | None = None
     """That of the first operation which the store refuses."""
     initial_reads: int = 0
-    """For the metric of ranges: one for each compare, and one for each put with `ignore_value` or
-    `ignore_lease`."""
+    """For the metric of ranges: one for each compare, and one for each put with `prev_kv`,
+    `ignore_value` or `ignore_lease`."""
     ranges: int = 0
     puts: int = 0
     deletes: int = 0
@@ -104,10 +104,10 @@ def plan(change: Change, request: rpc.TxnRequest, chosen: Plan, pace: Pace) -> S
 
 def _add_to_plan(change: Change, operation: Operation, chosen: Plan) -> None:
     if isinstance(operation, rpc.PutRequest):
-        keeps = kv.keeps(operation)
+        reads = operation.prev_kv or kv.keeps(operation)
         chosen.puts += 1
-        chosen.initial_reads += keeps
-        chosen.ranges += operation.prev_kv or keeps
+        chosen.initial_reads += reads
+        chosen.ranges += reads
         chosen.refusal = chosen.refusal or kv.check_put(change, operation)
     elif isinstance(operation, rpc.RangeRequest):
         chosen.ranges += 1

@@ -14,6 +14,7 @@ from pathlib import Path
 from threading import Thread
 
 from conclave.transport.guest_network import is_own_address
+from conclave.transport.resolver import addresses_of
 
 VALID_S = 2.0
 """Age limit of a result: Docker or Podman may give a stopped container's address to another one."""
@@ -48,11 +49,7 @@ def look_up(name: str, *, on_network: bool = True) -> str:
 
     Unless `on_network`, only addresses of this machine count.
     """
-    try:
-        found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    except (OSError, ValueError):
-        return ""
-    for family, address in sorted((each[0], str(each[4][0])) for each in found):
+    for family, address in addresses_of(name):
         if on_network or is_own_address(address):
             return f"[{address}]" if family == socket.AF_INET6 else address
     return ""

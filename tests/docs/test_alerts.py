@@ -35,6 +35,8 @@ WELL = {
     f'{SYNCS}{{le="+Inf"}}': "0+10x240",
     "etcd_mvcc_db_total_size_in_bytes": "80x240",
     "etcd_server_quota_backend_bytes": "100x240",
+    'conclave_node_database_size_bytes{node="n3"}': "70x240",
+    'conclave_node_database_quota_bytes{node="n3"}': "100x240",
     "conclave_state_mismatches_total": "0x240",
     'conclave_fault_active{kind="link"}': "0x230 1x10",
 }
@@ -65,6 +67,8 @@ CASES: dict[str, tuple[dict[str, str], list[str]]] = {
     "old backup": ({"conclave_backup_overdue": "1x240"}, ["BackupOverdue"]),
     "slow disk": ({f'{SYNCS}{{le="0.008"}}': "0x240"}, ["SlowDisk"]),
     "full": ({"etcd_mvcc_db_total_size_in_bytes": "95x240"}, ["StoreFull"]),
+    "near the quota": ({'conclave_node_database_size_bytes{node="n3"}': "85x240"}, ["QuotaNear"]),
+    "mixed": ({'conclave_health_warning{code="mixed-versions"}': "1x240"}, ["MixedVersions"]),
     "corrupt": ({"conclave_state_mismatches_total": "0x230 1x10"}, ["StateDiffers"]),
     "old fault": ({'conclave_fault_active{kind="link"}': "1x240"}, ["FaultForgotten"]),
 }

@@ -253,11 +253,10 @@ def test_maintenance_takes_the_leader_last(home, staging):
 
     home.done("kv", "put", "key", "value")
     assert home.document("compact")["revision"] == position_of(staging)[0]
-    assert home.document("defrag", "leader", "followers")["done"] == [
-        *followers_of(staging),
-        leader,
-    ]
-    assert home.document("transfer")["to"] == staging.leader() != leader
+    order = [*followers_of(staging), leader]
+    assert home.document("defrag", "leader", "followers")["done"] == order
+    assert (successor := staging.leader()) != leader
+    assert home.document("transfer")["to"] == staging.leader() != successor
 
 
 @pytest.mark.long

@@ -293,9 +293,7 @@ def test_hint_leads_to_a_cluster_that_has_replaced_the_connected_one(tmp_path):
             for ask in (Cluster("prod").env, lambda: Cluster("prod").endpoints):
                 with pytest.raises(Degraded, match="no member responds"):
                     ask()
-            assert home.document(*connect)["hint"] == hint
-            home.done(*hint.partition("conclave ")[2].partition(",")[0].split())
-            assert "healthy" in home.done(*connect)
+            assert "healthy" in home.done(*hint.partition("conclave ")[2].split())
 
 
 def test_single_member_is_restarted_only_by_force(tmp_path):

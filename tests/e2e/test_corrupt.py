@@ -73,7 +73,7 @@ def test_changed_record_is_found_at_start_and_replace_heals(fresh: Fresh) -> Non
     # All members report the alarm.
     for name in cluster.names:
         alarms = Etcdctl([cluster.endpoint(name)]).done("alarm", "list")
-        assert alarms == f"memberID:{member_id} alarm:CORRUPT \n"
+        assert alarms.split() == [f"memberID:{member_id}", "alarm:CORRUPT"]
     cluster.await_true(lambda: "corrupt" in cluster.node(victim)["faults"], "its page says so")
     shown = cluster.home("status", "-c", cluster.name).stdout
     assert f"conclave replace {victim}" in shown

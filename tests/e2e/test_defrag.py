@@ -61,10 +61,31 @@ def test_if_free_sees_the_last_compaction_and_the_leader_is_last(
 
         leader = cluster.leader.name
         done = home.document(*command, "30%")
-        is_same_leader = cluster.leader.name == leader
+        has_moved = cluster.leader.name != leader
         skipped, printed = home.document(*command, "50%"), home.done(*command, "50%")
 
     assert (sorted(done["done"]), done["skipped"]) == (["n1", "n2"], {})
-    assert done["done"][-1] == leader or not is_same_leader
+    assert done["done"][-1] == leader
+    assert has_moved == (engine == "etcd")
     assert (skipped["done"], skipped["unchanged"]) == ([], [*skipped["skipped"]])
     assert len(re.findall(r"  skipped n\d: \d+% of .* is unused, less than 50%\n", printed)) == 2
+
+
+@pytest.mark.parametrize("kind", ["etcd", pytest.param("connected", marks=pytest.mark.long)])
+def test_leader_of_etcd_hands_over_first_and_a_learner_is_skipped(
+    tmp_path: Path, kind: str
+) -> None:
+    with at_home(tmp_path) as home, Cluster.up(3, ephemeral=True, engine="etcd") as cluster:
+        cluster.add(learner=True)
+        name, leader = cluster.wait("healthy").client.name, cluster.leader.name
+        if kind == "connected":
+            name = "prod"
+            home.done("connect", name, "--endpoints", cluster.endpoints[0], "--allow-maintenance")
+            home.done("wait", "healthy", "-c", name)
+
+        done = home.document("defrag", "all", "-c", name)
+
+        lines = home.done("events", "-c", name, "--json").splitlines()
+        events = [(each["type"], each.get("node")) for each in map(json.loads, lines)]
+    assert (done["done"][-1], done["failed"], [*done["skipped"]]) == (leader, {}, ["n4"])
+    assert events.index(("leader.lost", leader)) < events.index(("node.defragmented", leader))

@@ -280,6 +280,18 @@ def test_tunnel_outlasts_the_members_signals_but_not_the_member(fixture: Fixture
     assert "the peer TLS process has exited" in errors_of(member, "etcd failed")
 
 
+def test_member_does_not_start_with_a_certificate_that_its_peers_would_refuse(
+    fixture: Fixture, authority: ServerCertificates
+) -> None:
+    seats = Seat("m1", HTTPS), Seat("m2", HTTPS)
+    only_for_servers = f"--peer-cert-file={authority.cert}", f"--peer-key-file={authority.key}"
+
+    result = fixture.run(*seats[0].flags(*seats), *authority.peer_flags("m1"), *only_for_servers)
+
+    assert result.returncode == 1
+    assert f"OpenSSL does not accept {authority.cert}" in result.stderr
+
+
 @pytest.mark.long
 def test_missing_peer_key_is_named_at_the_start(
     fixture: Fixture, authority: ServerCertificates

@@ -5,20 +5,29 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterator
+from contextlib import closing
 from hashlib import sha256
 from pathlib import Path
 
+import grpc
 import pytest
 
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
+from conclave.node.storage.salvage import Salvaged
+from conclave.store.config import OFFLINE
+from conclave.store.leveldb import LevelDBEngine
+from conclave.tools.etcd.data_directory import DataDirectory
+from conclave.tools.etcd.procedures.convert import main
 from conclave.tools.etcd.procedures.etcd_data import EtcdData
 from tests.support.dropin import ETCD, Fixture, Seat, Started, Trio, get, put, written
+from tests.support.etcd_choice import packaged
 from tests.support.etcdutl import etcdutl
 from tests.support.polling import until
 
 pytestmark = pytest.mark.e2e
 FORCE = "--force-new-cluster"
+PAIR = (("data-dir", ""), ("to", ".new"))
 ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0")
 
 
@@ -232,6 +241,59 @@ def test_only_members_of_one_conversion_form_a_cluster(
     assert "ready to serve" not in log.read_text()
     with m3.client() as client:
         assert get(client, "new") == "written"
+
+
+@pytest.mark.parametrize(
+    "flags", [(), ("--snapshot-count=5",)], ids=["in the log", "in a Raft snapshot"]
+)
+def test_conversion_keeps_a_peer_url_that_etcd_3_5_1_has_updated(
+    tmp_path: Path, flags: tuple[str, ...]
+) -> None:
+    seat, moved = Seat("m1"), Seat("moved").peer_url
+    with closing(Fixture(tmp_path, (str(packaged("etcd")),))) as old:
+        started = old.start(*seat.flags(), *flags).ready()
+        member = f"{seat.members()['m1']['ID']:x}"
+        for url in (Seat("between").peer_url, moved):
+            seat.etcdctl.done("member", "update", member, f"--peer-urls={url}")
+        with seat.client() as client:
+            for number in range(20):
+                put(client, "key", str(number))
+        started.terminate()
+
+    assert main([f"--data-dir={tmp_path / 'm1.etcd'}", f"--to={tmp_path / 'new'}"]) == 0
+
+    assert any(tmp_path.glob("m1.etcd/member/snap/*.snap")) is bool(flags)
+    [converted] = DataDirectory(tmp_path / "new").load().identity.members
+    assert converted.peer_urls == (moved,)
+
+
+def test_conversion_passes_over_members_that_differ_or_have_an_alarm(
+    etcd: Fixture, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    trio, directories = Trio(etcd), [tmp_path / f"m{number}.etcd" for number in (1, 2, 3)]
+    with trio.client() as client:
+        written(client, "key", "the right value")
+    named = EtcdData(directories[1]).ids()[1]
+    alarm = rpc.AlarmRequest(action="ACTIVATE", alarm="CORRUPT", memberID=named)
+    with grpc.insecure_channel(trio.seats[1].endpoint) as channel:
+        channel.unary_unary("/etcdserverpb.Maintenance/Alarm")(alarm.SerializeToString(), 60)
+    for seat in trio.seats:
+        seat.etcdctl.done("alarm", "list")  # a write, so the member has applied the others
+    for started in trio.started:
+        started.terminate()
+    database = EtcdData(directories[0]).database
+    database.write_bytes(database.read_bytes().replace(b"the right value", b"the wrong value"))
+
+    assert main([f"--{flag}={each}{end}" for each in directories for flag, end in PAIR]) == 0
+
+    result = capsys.readouterr().out.splitlines()[0]
+    assert "m1.etcd differs from the majority" in result
+    assert "m2.etcd has a CORRUPT alarm" in result
+    with closing(
+        LevelDBEngine(DataDirectory(Path(f"{directories[0]}.new")).database, OFFLINE)
+    ) as new:
+        Salvaged(new).export(tmp_path / "new.db")
+    assert b"the right value" in (tmp_path / "new.db").read_bytes()
 
 
 def kill_all(members: list[Started]) -> None:

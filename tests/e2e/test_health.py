@@ -415,8 +415,9 @@ def test_each_alert_has_its_series_or_says_that_it_cannot_fire(healthy: LiveClus
     blind = {rule["alert"] for rule in rules if set(names.findall(rule["expr"])) - series}
     limited = {rule["alert"] for rule in rules if "limitation" in rule["annotations"]}
     is_etcd = healthy.status()["engine"] == "etcd"
-    # The cluster has no TLS, no schedule of backups and no alarm.
+    # The cluster has no TLS, no schedule of backups, no alarm and no warning.
     absent = ("CertificateExpiring", "BackupFailing", "BackupOverdue", "WritesRefused")
+    absent += ("MixedVersions",)
     off = {f"Conclave{name}" for name in absent}
     assert blind == {*off, *(limited if is_etcd else ())}
 

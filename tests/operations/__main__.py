@@ -13,6 +13,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.operations", description=__doc__)
     parser.add_argument("--conclave", default=PROGRAM, help="program in a virtual environment")
     parser.add_argument("--etcd", type=os.path.abspath, help="program for --engine etcd")
+    parser.add_argument(
+        "--connect",
+        type=os.path.abspath,
+        nargs="+",
+        metavar="DIR",
+        help="connect to an external etcd; each seed takes its release from one of the directories",
+    )
     parser.add_argument("--seeds", type=int, default=300, help="number of sequences")
     parser.add_argument("--first", type=int, default=0, help="first seed")
     parser.add_argument("--seed", type=int, nargs="+", help="run these, and print each script")
@@ -23,7 +30,10 @@ def main() -> int:
 
     def passes(seed: int) -> bool:
         began = time.monotonic()
-        outcome = run_sequence(seed, options.timeout, options.conclave, options.etcd or "")
+        kind, etcd = "own", options.etcd or ""
+        if options.connect:
+            kind, etcd = "connected", f"{options.connect[seed % len(options.connect)]}/etcd"
+        outcome = run_sequence(seed, options.timeout, options.conclave, etcd, kind)
         verdict = "passed" if outcome.has_passed else "failed"
         script = outcome.script if options.seed or not outcome.has_passed else ""
         sys.stdout.write(f"# seed {seed} {verdict} in {time.monotonic() - began:.0f} s\n{script}")
@@ -35,7 +45,8 @@ def main() -> int:
         failed = [str(seed) for seed, has_passed in verdicts if not has_passed]
     sys.stdout.write(f"# {len(seeds) - len(failed)} of {len(seeds)} sequences passed\n")
     if failed:
-        sys.stdout.write(f'# to repeat the others: make operations SEED="{" ".join(failed)}"\n')
+        target = "operations-connected" if options.connect else "operations"
+        sys.stdout.write(f'# to repeat the others: make {target} SEED="{" ".join(failed)}"\n')
     return 1 if failed else 0
 
 

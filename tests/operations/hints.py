@@ -1,6 +1,7 @@
 """Translates printed hints into command lines, as a user who takes them literally. Pure."""
 
 import re
+from itertools import takewhile
 
 from tests.operations.shell import Violation
 
@@ -40,3 +41,13 @@ def commands_of(hint: str, failed: str) -> list[str]:
         elif not MANUAL.match(part):
             raise Violation(f"a hint is not a command: {hint}")
     return commands
+
+
+def leading_commands_of(hint: str, failed: str) -> list[str]:
+    """The commands of conclave with which a hint begins.
+
+    For an external etcd, the rest is work on other machines, or depends on such work.
+    """
+    parts = ALTERNATIVE.split(EXPLANATION.sub("", hint))[0].split(", then ")
+    leading = takewhile(lambda part: part.startswith("conclave "), parts)
+    return [command for part in leading for command in commands_of(part, failed)]

@@ -1,13 +1,22 @@
-"""Runs one sequence inside a sandbox: `python -m tests.operations.machine SEED TIMEOUT_S ETCD`."""
+"""Runs one sequence inside a sandbox.
 
+python -m tests.operations.machine own|connected SEED TIMEOUT_S ETCD
+"""
+
+import signal
 import sys
 
 from tests.operations.cluster import Cluster
-from tests.operations.plan import Plan, plan_of
+from tests.operations.connected import steps
+from tests.operations.plan import plan_of
 from tests.operations.shell import Shell, Violation
 
+TIMEOUTS_MAX = 30
+"""A sequence may take this many times as long as one command or state."""
 
-def follow(plan: Plan, shell: Shell, etcd: str) -> None:
+
+def follow(seed: int, shell: Shell, etcd: str) -> None:
+    plan = plan_of(seed)
     cluster = Cluster(shell, plan.setup, etcd)
     cluster.begin()
     for step in plan.steps:
@@ -19,11 +28,17 @@ def follow(plan: Plan, shell: Shell, etcd: str) -> None:
         cluster.write()
 
 
-def main(seed: str, timeout_s: str, etcd: str) -> int:
+def give_up(*_: object) -> None:
+    raise Violation("the sequence takes too long")
+
+
+def main(kind: str, seed: str, timeout_s: str, etcd: str) -> int:
     """Print the sequence as a script, with each violation at its place."""
     shell = Shell(int(timeout_s))
+    signal.signal(signal.SIGALRM, give_up)
+    signal.alarm(TIMEOUTS_MAX * shell.timeout_s)
     try:
-        follow(plan_of(int(seed)), shell, etcd)
+        {"own": follow, "connected": steps.follow}[kind](int(seed), shell, etcd)
     except Violation as violation:
         shell.report(str(violation))
     finally:

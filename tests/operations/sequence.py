@@ -18,8 +18,12 @@ class Outcome(NamedTuple):
     """Repeats the sequence from the root of the checkout."""
 
 
-def run_sequence(seed: int, timeout_s: int, program: str = PROGRAM, etcd: str = "") -> Outcome:
-    machine = [sys.executable, "-m", "tests.operations.machine", str(seed), str(timeout_s), etcd]
+def run_sequence(
+    seed: int, timeout_s: int, program: str = PROGRAM, etcd: str = "", kind: str = "own"
+) -> Outcome:
+    """`kind` is "own" for a cluster that conclave runs, or "connected" for an external `etcd`."""
+    arguments = [kind, str(seed), str(timeout_s), etcd]
+    machine = [sys.executable, "-m", "tests.operations.machine", *arguments]
     ran = subprocess.run(
         [ROOT / SANDBOX, *machine],
         cwd=ROOT,

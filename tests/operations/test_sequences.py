@@ -6,11 +6,14 @@ import pytest
 
 from tests.operations.plan import plan_of
 from tests.operations.sequence import ROOT, SANDBOX, run_sequence
+from tests.support.etcd_choice import chosen
 
 pytestmark = pytest.mark.e2e
 SEEDS = (105, 1503, 2011, 2952)
 LONG_SEEDS = (5, 26, 47, 110, 7002, 22, 88)
 """The routine care, a quiet restore of a guessed cluster, and commands back to back."""
+CONNECTED_SEED = 15
+"""An altered value, the replacement of that member, restarts and compactions."""
 TIMEOUT_S = 180
 """Only ends a hang."""
 
@@ -28,6 +31,15 @@ def namespaces():
 )
 def test_sequence_keeps_the_invariants(seed):
     outcome = run_sequence(seed, TIMEOUT_S)
+
+    assert outcome.has_passed, outcome.script
+
+
+@pytest.mark.timeout(900)
+def test_connected_sequence_keeps_the_invariants():
+    etcd = str(chosen("etcdutl").with_name("etcd"))
+
+    outcome = run_sequence(CONNECTED_SEED, TIMEOUT_S, etcd=etcd, kind="connected")
 
     assert outcome.has_passed, outcome.script
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import http.client
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
@@ -13,11 +12,12 @@ import grpc  # type: ignore[import-untyped]
 from google.protobuf.message import Message
 
 from conclave.node.proto import rpc
+from tests.support.etcd_choice import chosen_etcd
 from tests.support.etcd_cluster import EtcdCluster
 from tests.support.polling import until
 
 M = TypeVar("M", bound=Message)
-BINARY = Path(sys.executable).with_name("etcd")
+BINARY = Path(chosen_etcd().path)
 START_SECONDS_MAX = 30.0
 FLAGS = ("--unsafe-no-fsync", "--heartbeat-interval=10", "--election-timeout=100")
 

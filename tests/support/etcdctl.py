@@ -8,10 +8,9 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from tests.support.etcd_choice import packaged
+from tests.support.etcd_choice import chosen
 
-BINARY = packaged("etcdctl")
-"""The program itself: the one on PATH is a script, which costs a start of Python."""
+BINARY = chosen("etcdctl")
 DEADLINE_S = 60.0
 PATIENT = ("--dial-timeout=20s", "--command-timeout=30s")
 """The defaults, 2 s (including the login) and 5 s, are too short for a busy machine."""

@@ -8,10 +8,9 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from tests.support.etcd_choice import packaged
+from tests.support.etcd_choice import chosen
 
-# The wheel's own entry point for it is broken.
-BINARY = packaged("etcdutl")
+BINARY = chosen("etcdutl")
 DEADLINE_S = 60.0
 
 

@@ -92,7 +92,7 @@ os.execvp(sys.argv[1], sys.argv[1:])
 """
 """The usual ports are free there, whatever runs on this machine."""
 IN_OWN_NETWORK = ("unshare", "--map-root-user", "--net", sys.executable, "-c", OWN_NETWORK)
-UNIT = r"(?:\s?(?:ms|s|m|h|%|[kKMG]i?B?(?:/s)?)(?![a-zA-Z]))?"
+UNIT = r"(?:\s?(?:ms|s|m|h|%|B|[kKMG]i?B?(?:/s)?)(?![a-zA-Z]))?"
 NUMBER = r"\d(?:[\d.,:]*\d)?(?:\s\d{3}(?![\da-f]))*"
 """Punctuation after a number is not a part of it: a random ID may end with a digit or a letter.
 Neither is the start of a checksum, as in `sha256 228a`."""

@@ -13,12 +13,14 @@ lost, it raises `OutcomeUnknown`.
 from __future__ import annotations
 
 import time
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final, TypeAlias, TypeVar
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
+from conclave.cluster.client.confirmation import read_confirmed
+from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect_through
 from conclave.cluster.model.errors import BadRequest
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_range
@@ -77,7 +79,7 @@ class KeyValues:
         """Write many keys in batched transactions. `timeout` applies to each transaction."""
         status = self._cluster.status()
         keys_max = int(status["settings"].get("max-txn-ops", TXN_OPS_MAX))
-        client = connect(status, self._cluster.token(), seconds(timeout))
+        client = connect_through(self._cluster, status, seconds(timeout))
         with cluster_errors("update", writes=True), client:
             for batch in _batches(_puts(pairs, lease), keys_max):
                 client.txn(rpc.TxnRequest(success=batch))
@@ -171,8 +173,15 @@ class KeyValues:
     # Requests.
 
     def _range(self, request: rpc.RangeRequest, timeout: Duration) -> rpc.RangeResponse:
-        with cluster_errors("get"), self._connect(timeout) as client:
-            return client.range(request)
+        status = self._cluster.status()
+        with (
+            cluster_errors("get"),
+            connect_through(self._cluster, status, seconds(timeout)) as client,
+        ):
+            response, doubts = read_confirmed(status, client, EtcdClient.range, request)
+        for doubt in doubts:
+            warnings.warn(doubt, RuntimeWarning, stacklevel=3)
+        return response
 
     @contextmanager
     def _writing(self, what: str, timeout: Duration) -> Iterator[EtcdClient]:
@@ -180,7 +189,7 @@ class KeyValues:
             yield client
 
     def _connect(self, timeout: Duration) -> EtcdClient:
-        return connect(self._cluster.status(), self._cluster.token(), seconds(timeout))
+        return connect_through(self._cluster, self._cluster.status(), seconds(timeout))
 
 
 def _first_read_timeout_s(timeout: Duration) -> float:

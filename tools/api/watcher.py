@@ -12,7 +12,12 @@ from threading import Lock
 from typing import Final, Self
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect, serving_endpoints
+from conclave.cluster.client.etcd_access import (
+    CALL_S,
+    cluster_errors,
+    connect_through,
+    serving_endpoints,
+)
 from conclave.cluster.model.errors import ClusterError, Conflict, Degraded, WaitTimeout
 from conclave.node.client.position import Fingerprint, HistoryChanged, Position, describe_skip
 from conclave.node.proto import rpc
@@ -146,7 +151,7 @@ class Watcher:
         """Watch from the revision after the last change."""
         status = self._cluster.status()
         self._endpoint, self._look_at = serving_endpoints(status)[0], time.monotonic() + SILENCE_S
-        with connect(status, self._cluster.token(), CALL_S) as client:
+        with connect_through(self._cluster, status, CALL_S) as client:
             return client.watch(self._request, idle_s=POLL_S, position=self._position)
 
     def _disconnect(self) -> None:

@@ -17,13 +17,14 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe, is_connected
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import EVENT_SNAPSHOT
-from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.errors import ClusterError, NotRunning
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.event_view import event_line
 
 LAST_EVENT = "cluster.stopped"
+SUCCESSOR_S = 30.0
 CLEARING_S = 600.0
 """Time for the supervisor to exit after its last event. It may have to delete many gigabytes."""
 
@@ -72,14 +73,28 @@ def show_until_end(session: Session, client: ClusterClient) -> None:
     Raises:
         Failure: the supervisor did not end by `conclave down`.
     """
-    with client.supervisor_process() as ending:
-        last = show_events(session, client)
-        ending.wait(time.monotonic() + CLEARING_S)
-    if last.get("type") != LAST_EVENT or "reason" in last:
+    while True:
+        with client.supervisor_process() as ending:
+            last = show_events(session, client)
+            ending.wait(time.monotonic() + CLEARING_S)
+        if not (last.get("reconnects") and await_successor(client)):
+            break
+    if last.get("type") != LAST_EVENT or "reason" in last or "reconnects" in last:
         cause = str(last.get("reason", "")) or exit_message.read(client.runtime)
         raise Failure(
             "the supervisor exited unexpectedly", cause=cause, hint="conclave up, conclave doctor"
         )
+
+
+def await_successor(client: ClusterClient) -> bool:
+    """Whether the supervisor that `conclave connect` has asked for responds in time."""
+    end_s = time.monotonic() + SUCCESSOR_S
+    while time.monotonic() < end_s and not exit_message.read(client.runtime):
+        with contextlib.suppress(ClusterError):
+            client.call("ping")
+            return True
+        time.sleep(0.1)
+    return False
 
 
 def show_events(session: Session, client: ClusterClient) -> Mapping[str, Any]:

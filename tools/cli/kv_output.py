@@ -55,6 +55,7 @@ def watch_bytes(answer: WatchResponse, form: str, in_hex: bool = False) -> bytes
                 "CompactRevision": answer.compact_revision,
                 "Canceled": answer.canceled,
                 "Created": answer.created,
+                "CancelReason": answer.cancel_reason,
             }
         )
     if form == "protobuf":

@@ -34,6 +34,7 @@ def html_page(document: DiagnosisDocument, versions: Mapping[str, object]) -> st
     found = Verdict(f"Diagnosis of {document['cluster']}", "", _tone(document), "", (), (), ())
     parts = {
         "Causes": _causes(document["causes"], with_evidence=True),
+        "Warnings": _items(document.get("warnings", [])),
         "Not seen": _items(document["not_seen"]),
         "Timeline": _timeline(document["samples"]),
         "Incidents": _incidents(document["incidents"] or []),

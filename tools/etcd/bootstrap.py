@@ -46,6 +46,7 @@ from conclave.transport.mesh.zeromq import ThreadsRefused, ask
 
 ASK_SECONDS = 1.0
 ASK_TLS_SECONDS = 2.0
+SECURE = ("https:", "unixs:")
 JOIN_SECONDS = 10.0
 """Time limit until the members agree that this one was added."""
 PEERS_FROM = "0.10.0"
@@ -77,8 +78,9 @@ def bootstrap(settings: Settings, journal: Journal) -> tuple[DataDirectory, Reco
         settings.generated_certs.parent.mkdir(mode=0o700, exist_ok=True)
         host = next(url.bind_host for url in settings.client_urls if url.secure)
         make_certificates(settings.generated_certs, settings.name, [host or "localhost"])
-    _prepare_peer_certificates(settings)
+    _check_client_authorities(settings)
     record = data_dir.load()
+    _prepare_peer_certificates(settings, record, journal)
     if settings.peers_on_network:
         _check_one_machine(settings, journal)
     facts = {"data-dir": str(settings.directory)}
@@ -151,15 +153,29 @@ def _digest_of(snapshot: Path) -> str:
     return file.digest
 
 
-def _prepare_peer_certificates(settings: Settings) -> None:
+def _check_client_authorities(settings: Settings) -> None:
+    if settings.tls is None or not settings.tls.trusted_ca_file:
+        return
+    from conclave.transport.tls.context import BadCertificate
+    from conclave.transport.tls.usability import check_authorities
+
+    try:
+        check_authorities(settings.tls.trusted_ca_file)
+    except BadCertificate as error:
+        raise Refused(f"cannot use client TLS: {error}", "correct --trusted-ca-file") from error
+
+
+def _prepare_peer_certificates(settings: Settings, record: Record | None, journal: Journal) -> None:
     """Generate the peer certificate if it is due, and check the files if the member uses TLS."""
     files = settings.peer_tls
-    listed = (url for urls in settings.members.values() for url in urls)
-    dials_tls = len(settings.members) > 1 and any(url.secure for url in listed)
+    lists = [texts(urls) for urls in settings.members.values()]
+    if record is not None and len(lists) < 2:  # a restart needs no --initial-cluster
+        lists = [each.peer_urls for each in record.identity.members]
+    dials_tls = len(lists) > 1 and any(url.startswith(SECURE) for urls in lists for url in urls)
     if not dials_tls and not any(url.secure for url in settings.peer_listen_urls):
         return
     from conclave.transport.tls.context import BadCertificate
-    from conclave.transport.tls.peer import PeerContexts, check_key_usage
+    from conclave.transport.tls.usability import peer_problem
 
     generated = Path(files.server.cert_file).parent
     if files.self_signed and files.server.cert_file and not generated.exists():
@@ -169,14 +185,18 @@ def _prepare_peer_certificates(settings: Settings) -> None:
         hosts = [url.bind_host for url in settings.peer_listen_urls if url.host]
         make_certificates(generated, settings.name, hosts)
     try:
-        PeerContexts(files)
-        if dials_tls:
-            check_key_usage(files)
+        problem = peer_problem(files)
     except BadCertificate as error:
         fix = (
             f"delete {generated}" if files.self_signed else "correct the --peer-* flag of the file"
         )
         raise Refused(f"cannot use peer TLS: {error}", fix) from error
+    if problem is None:
+        return
+    if problem.remedy and dials_tls:
+        raise Refused(f"cannot use peer TLS: {problem.text}", problem.remedy)
+    facts = {"error": problem.text} | ({"hint": problem.remedy} if problem.remedy else {})
+    journal.write("warn", "peers may reject this member's certificate", facts)
 
 
 def _check_one_machine(settings: Settings, journal: Journal) -> None:

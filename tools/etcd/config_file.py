@@ -7,15 +7,19 @@
     peer-transport-security:           --peer-cert-file=p.pem
       cert-file: p.pem
 
-As in etcd, keys count in any letter case, and those without a value are ignored. Unlike in etcd, an
-unknown key is refused if it may have been meant to restrict access.
+As in etcd, keys count in any letter case, and those without a value are ignored. So is an empty
+text, which templates write for a variable that is not set. Unlike in etcd, an unknown key is
+refused if it has a value that may have been meant to restrict access.
 
-Source: etcd etcd.conf.yml.sample, server/embed/config.go (configFromFile, securityConfig).
+Source: etcd etcd.conf.yml.sample, server/embed/config.go (configFromFile, securityConfig);
+go-yaml v2 (resolve.go).
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final
 
 import yaml
@@ -44,6 +48,22 @@ _ELSEWHERE: Final = {
 }
 """Keys of sections whose flags have another name."""
 _OF_SECURITY: Final = frozenset(flag.name for flag in SECTIONS["Security"])
+_NOT_SETTINGS: Final = frozenset({"help", "h", *(flag.name for flag in SECTIONS["Program"])})
+_NO_DEFAULT_IF_EMPTY: Final = ("name", "initial-cluster", "initial-cluster-token")
+"""They identify the member. With their defaults, it could found another cluster."""
+_NUMBERS: Final = (Kind.COUNT, Kind.NUMBER, Kind.SPAN)
+_EXPONENT: Final = re.compile(r"\d{1,20}(\.\d*)?[eE]\+?\d{1,2}")
+_LETTERS: Final = {"y": True, "Y": True, "n": False, "N": False}
+"""Numbers such as 8e9, and these booleans, are text for PyYAML."""
+
+
+class _Constructor(yaml.constructor.SafeConstructor):
+    """Keeps dates and `=` as text, as etcd does."""
+
+    yaml_constructors = yaml.constructor.SafeConstructor.yaml_constructors | dict.fromkeys(
+        ("tag:yaml.org,2002:timestamp", "tag:yaml.org,2002:value"),
+        yaml.constructor.SafeConstructor.construct_yaml_str,
+    )
 
 
 def words_of(content: str | bytes, path: str = "the configuration file") -> list[str]:
@@ -59,6 +79,8 @@ def words_of(content: str | bytes, path: str = "the configuration file") -> list
     document = _document(text, path)
     texts: dict[str, str] = {}
     for name, value in _flags(document, path):
+        if name in _NOT_SETTINGS or (value == "" and _has_default_if_empty(name)):
+            continue
         text = _text(name, value)
         if name in RESTRICTIONS:
             _check_restriction(name, value, path, differs=texts.get(name, text) != text)
@@ -68,16 +90,49 @@ def words_of(content: str | bytes, path: str = "the configuration file") -> list
 
 def _document(text: str, path: str) -> dict[Any, Any]:
     try:
-        root = parse_yaml(text)
-        document = yaml.constructor.SafeConstructor().construct_document(root) if root else None
+        root = parse_yaml(_first_document(_without_inner_tabs(text)))
+        document = _Constructor().construct_document(root) if root else None
     except BadYaml as error:
         raise Refused(f"{path}:{error.line}: {error.problem}") from error
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark is not None else 1
         raise Refused(f"{path}:{line}: {error.problem}") from error
-    if not isinstance(document, dict):
+    except (ValueError, KeyError) as error:  # a value contradicts its tag, such as `!!int many`
+        raise Refused(f"{path}: invalid YAML value: {error}") from error
+    if not isinstance(document, dict | None):
         raise Refused("the configuration file must be a YAML mapping", "name: m1")
-    return document
+    return document or {}
+
+
+def _without_inner_tabs(text: str) -> str:
+    """YAML permits a tab wherever a space separates, except in the indentation. PyYAML does not."""
+    return re.sub(r"\S.*", lambda line: line[0].replace("\t", " "), text)
+
+
+def _first_document(text: str) -> str:
+    """etcd reads no further. `parse_yaml` reports the errors, and limits the depth."""
+    with suppress(yaml.YAMLError):
+        for event in yaml.parse(text if "\n---" in text else "", Loader=yaml.SafeLoader):
+            if isinstance(event, yaml.DocumentEndEvent) and event.end_mark is not None:
+                _check_ignored(text[event.end_mark.index :])
+                return text[: event.end_mark.index]
+    return text
+
+
+def _check_ignored(rest: str) -> None:
+    """Raises Refused if a later document names a restriction."""
+    keys = re.findall(r"^[ -]*([\w-]+) *:", rest.lower(), re.MULTILINE)
+    if lost := [key for key in keys if key in (*_SECTIONS, *RESTRICTIONS) or WORDS.search(key)]:
+        raise Refused(
+            f"{lost[0]} would have no effect, because only the first YAML document counts",
+            "remove the line --- before it",
+        )
+
+
+def _has_default_if_empty(name: str) -> bool:
+    """An empty switch is an error, as in etcd, because it may have been meant to be on."""
+    flag = FLAGS.get(current_name(name))
+    return flag is not None and flag.kind is not Kind.SWITCH and name not in _NO_DEFAULT_IF_EMPTY
 
 
 def _flags(document: dict[Any, Any], path: str) -> Iterator[tuple[str, Any]]:
@@ -86,7 +141,10 @@ def _flags(document: dict[Any, Any], path: str) -> Iterator[tuple[str, Any]]:
         if name in _SECTIONS:
             yield from _section_flags(name, value, path)
             continue
-        if current_name(name) not in FLAGS:
+        if name == "discovery-config" and isinstance(value, dict):
+            yield "discovery-token", dict(_entries(value)).get("token", "")
+            continue
+        if current_name(name) not in FLAGS and value not in ("", []):
             _check_unknown(name, value, path)
         yield name, value
 
@@ -101,7 +159,7 @@ def _section_flags(section: str, content: Any, path: str) -> Iterator[tuple[str,
         flag = _ELSEWHERE.get(flag, flag)
         if flag in _OF_SECURITY:
             yield flag, value
-        elif key not in _KEYS:  # the remaining key skips a check that only peers undergo
+        elif value and key not in _KEYS:  # the remaining key skips a check that only peers undergo
             raise unknown(f"{path}: unknown key {section}.{key}", meant(key, _KEYS))
 
 
@@ -127,7 +185,7 @@ def _check_restriction(name: str, value: Any, path: str, *, differs: bool) -> No
     """
     if differs:
         raise Refused(f"{path}: {name} is set twice, with different values", "remove one of them")
-    items = map(str, value) if isinstance(value, list) else ()
+    items = ["" if item is None else str(item) for item in value] if isinstance(value, list) else ()
     if name in _ELSEWHERE.values() and any(not item or "," in item for item in items):
         raise Refused(
             f"{path}: an item of {name} is empty or has a comma",
@@ -137,12 +195,18 @@ def _check_restriction(name: str, value: Any, path: str, *, differs: bool) -> No
 
 def _text(name: str, value: Any) -> str:
     """Return a value as text. Durations are nanoseconds in the file."""
+    flag = FLAGS.get(current_name(name))
+    kind = flag.kind if flag else Kind.TEXT
+    if isinstance(value, str) and kind is Kind.SWITCH:
+        value = _LETTERS.get(value, value)
+    elif isinstance(value, str) and kind in _NUMBERS and _EXPONENT.fullmatch(value):
+        value = float(value)
+    if name == "proxy" and value is False:  # `off` without quotes
+        return "off"
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, list):
-        return ",".join(map(str, value))
+        return ",".join("" if item is None else str(item) for item in value)
     if isinstance(value, float) and value.is_integer():
         value = int(value)
-    flag = FLAGS.get(current_name(name))
-    span = flag is not None and flag.kind is Kind.SPAN
-    return f"{value}ns" if span and isinstance(value, int) else str(value)
+    return f"{value}ns" if kind is Kind.SPAN and isinstance(value, int) else str(value)

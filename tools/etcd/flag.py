@@ -91,6 +91,8 @@ class ParsedFlags:
     warnings: list[tuple[str, dict[str, str]]] = field(default_factory=list)
     """Messages for the log, each with its structured fields."""
     help_wanted: bool = False
+    lenient: bool = False
+    """The flags are those of a configuration file, which etcd checks less strictly."""
 
     def text(self, name: str) -> str:
         """Return the value of a text flag."""
@@ -146,14 +148,16 @@ def read(
 ) -> ParsedFlags:
     """Parse a command line (without the program's name) and an environment.
 
-    With `lenient`, an unknown flag only causes a warning.
+    With `lenient`, an unknown flag only causes a warning. So does an invalid value of a flag that
+    has no effect, because etcd's file has no key for many of them.
 
     Raises:
         UsageError: the command line cannot be parsed.
         Refused: a value is not supported.
     """
     parsed = ParsedFlags({flag.name: _value(flag, flag.default) for flag in flags.values()})
-    _read_words(list(arguments), flags, parsed, lenient=lenient)
+    parsed.lenient = lenient
+    _read_words(list(arguments), flags, parsed)
     if not parsed.help_wanted and not parsed.values.get("version"):
         _read_environment(environment, flags, parsed)
         changed = [
@@ -168,9 +172,7 @@ def read(
     return parsed
 
 
-def _read_words(
-    arguments: list[str], flags: Mapping[str, Flag], parsed: ParsedFlags, *, lenient: bool = False
-) -> None:
+def _read_words(arguments: list[str], flags: Mapping[str, Flag], parsed: ParsedFlags) -> None:
     while arguments and arguments != ["--"]:
         word = arguments.pop(0)
         if word == "--":  # etcd takes no arguments besides flags
@@ -186,7 +188,7 @@ def _read_words(
             if flag is not None:
                 _note_former_name(name, parsed)
                 _read_flag(flag, value if equals else None, arguments, parsed)
-            elif lenient:
+            elif parsed.lenient:
                 parsed.warnings.append(("unknown setting", {"flag": name, "value": value}))
             else:
                 raise UsageError(f"flag provided but not defined: -{name}{_hint(name, flags)}")
@@ -209,6 +211,10 @@ def _read_flag(flag: Flag, value: str | None, arguments: list[str], parsed: Pars
     try:
         parsed.values[flag.name] = _value(flag, value)
     except ValueError as error:
+        if parsed.lenient and flag.use in (Use.IDLE, Use.GONE):
+            facts = {"flag": flag.name, "value": value, "reason": flag.help}
+            parsed.warnings.append(("flag has no effect", facts))
+            return
         what = f'boolean value "{value}" for' if switch else f'value "{value}" for flag'
         raise UsageError(f"invalid {what} -{flag.name}: {error}") from error
     parsed.set_by_user.add(flag.name)

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 from conclave.cluster.host import systemd
 from conclave.node.config import ETCD_VERSION, IN_POD_VARIABLE
+from conclave.node.options.settings import flag_of
 from conclave.tools.etcd.data_directory import former_peer_port
 from conclave.tools.etcd.errors import Refused, UsageError
 from conclave.tools.etcd.flag import ParsedFlags, file_of, read
@@ -38,7 +39,7 @@ from conclave.tools.etcd.restrictions import (
     check_beside_file,
     check_spelling,
 )
-from conclave.tools.etcd.settings import Settings, build_settings
+from conclave.tools.etcd.settings import Settings, adjustments, build_settings
 from conclave.tools.etcd.subcommands import SUBCOMMANDS, run_subcommand
 from conclave.tools.etcd.url import Url, texts
 from conclave.transport.text_file import BadText, read_bytes
@@ -143,6 +144,8 @@ def start(arguments: Sequence[str], parsed: ParsedFlags, journal: Journal, prepa
     """Start the member, and return the exit code, unless a signal ends it."""
     for message, facts in (*parsed.warnings, *peer_warnings(parsed)):
         journal.write("warn", message, facts)
+    for setting, value, message in adjustments(parsed):
+        journal.write("warn", message, {"flag": flag_of(setting), "value-in-effect": value})
     shared = SHARED_TLS if any(url.secure for url in parsed.urls("listen-peer-urls")) else ()
     given = [name for name in TLS_ONLY if name in parsed.set_by_user and name not in shared]
     ignored = " ".join(f"--{name}" for name in given)

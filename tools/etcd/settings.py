@@ -5,22 +5,26 @@ Source: etcd server/embed/config.go (Validate, UpdateDefaultClusterFromName).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from conclave.cluster.settings.limits import ANY_ORIGIN, is_origin
+from conclave.duration import go_duration
 from conclave.node.auth.passwords import usable_cost
-from conclave.node.config import Limits, Ticks
+from conclave.node.config import REQUEST_BYTES_MAX, Limits, Ticks
 from conclave.node.errors import ConfigError
 from conclave.node.options.settings import LOOPBACK, SETTINGS, flag_of, items_of
 from conclave.node.options.token_option import parse as parse_token_option
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.flag import ParsedFlags
+from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.peer_settings import peer_files
 from conclave.tools.etcd.restrictions import CLIENT_RULES, OF_CLIENTS, require_unset
 from conclave.tools.etcd.url import Url, read_members, texts
+from conclave.transport.tcp_socket import ANY_ADDRESS
 from conclave.transport.tls.ciphers import CIPHERS
 from conclave.transport.tls.files import VERSIONS, ServerFiles, Version
 from conclave.transport.tls.peer_files import PeerFiles
@@ -85,19 +89,15 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
     Raises:
         Refused: the flags contradict each other, or are not supported.
     """
+    for flag in ("listen-client-urls", "listen-peer-urls", "initial-advertise-peer-urls"):
+        if not parsed.urls(flag):
+            raise Refused(f"--{flag} is empty", "give it a URL, or remove it")
     client_urls = _client_urls(parsed)
     peers = parsed.urls("listen-peer-urls")
     _check_bound(peers)
     _check_bound(client_urls)
     _check_hosts("initial-advertise-peer-urls", parsed.urls("initial-advertise-peer-urls"))
-    _check_hosts("advertise-client-urls", parsed.urls("advertise-client-urls"))
-    if (
-        "listen-client-urls" in parsed.set_by_user
-        and "advertise-client-urls" not in parsed.set_by_user
-    ):
-        raise Refused(
-            "--advertise-client-urls is required when --listen-client-urls is set explicitly"
-        )
+    advertised_urls = _advertised_urls(parsed)
     if both := _fixed_addresses(peers) & _fixed_addresses(client_urls):
         raise Refused(f"{min(both)} cannot be used for both client and peer traffic")
     secure_peers = [url for url in peers if url.secure]
@@ -116,7 +116,7 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
         name=name,
         directory=directory,
         client_urls=client_urls,
-        advertised_urls=parsed.urls("advertise-client-urls"),
+        advertised_urls=advertised_urls,
         metrics_urls=_metrics_urls(parsed, tls),
         peer_listen_urls=peers,
         peer_tls=peer_files(parsed, directory, common),
@@ -130,8 +130,8 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
         limits=_limits(parsed),
         tls=tls,
         generated_certs=generated_certs,
-        log_level=_one_of("log-level", parsed.text("log-level"), LEVELS),
-        log_format=_one_of("log-format", parsed.text("log-format"), LOG_FORMATS),
+        log_level=_log_level(parsed.text("log-level")),
+        log_format=_one_of("log-format", parsed.text("log-format") or "json", LOG_FORMATS),
         log_outputs=_log_outputs(parsed),
         wal_directory=Path(parsed.text("wal-dir")) if parsed.text("wal-dir") else None,
         force_new_cluster=parsed.switch("force-new-cluster"),
@@ -155,9 +155,26 @@ def _client_urls(parsed: ParsedFlags) -> tuple[Url, ...]:
     )
 
 
+def _advertised_urls(parsed: ParsedFlags) -> tuple[Url, ...]:
+    """As in etcd, only a configuration file may set the listeners and keep the default. That has
+    the first listener's port if the listener has all addresses."""
+    urls = parsed.urls("advertise-client-urls")
+    _check_hosts("advertise-client-urls", urls)
+    if parsed.set_by_user & {"listen-client-urls", "advertise-client-urls"} != {
+        "listen-client-urls"
+    }:
+        return urls
+    if not parsed.lenient:
+        raise Refused(
+            "--advertise-client-urls is required when --listen-client-urls is set explicitly"
+        )
+    first = parsed.urls("listen-client-urls")[0]
+    return (urls[0].with_port(first.port),) if first.host in ANY_ADDRESS else urls
+
+
 def _members(parsed: ParsedFlags, name: str) -> dict[str, tuple[Url, ...]]:
     """Return the initial cluster; by default, it has this member only."""
-    if "initial-cluster" not in parsed.set_by_user and name != DEFAULT_NAME:
+    if parsed.text("initial-cluster") == FLAGS["initial-cluster"].default and name != DEFAULT_NAME:
         return {name: parsed.urls("initial-advertise-peer-urls")}
     try:
         return read_members(parsed.text("initial-cluster"))
@@ -217,11 +234,12 @@ def _limits(parsed: ParsedFlags) -> Limits:
             value = CONVERTERS[name](value)
         if value:  # 0 and "" mean the default
             chosen[name] = value
+    chosen |= {name: value for name, value, _ in adjustments(parsed)}
     usual = Limits()
     most = chosen.get("snapshot_count", usual.snapshot_count)
     kept = min(usual.log_entries_kept, most // 2)
     if "snapshot-catchup-entries" in parsed.set_by_user:
-        kept = parsed.number("snapshot-catchup-entries") or kept
+        kept = min(parsed.number("snapshot-catchup-entries") or kept, usual.log_entries_held_max)
         if most <= kept:  # etcd keeps the catch-up entries in addition to --snapshot-count
             chosen["snapshot_count"] = most + kept
     try:
@@ -237,6 +255,20 @@ def _limits(parsed: ParsedFlags) -> Limits:
     except ValueError as error:
         raise Refused(str(error)) from error
     return limits
+
+
+def adjustments(parsed: ParsedFlags) -> Iterator[tuple[str, int | str, str]]:
+    """Yield each setting that etcd accepts and that does not mean what it says, with the value in
+    effect and a warning."""
+    if parsed.number("max-request-bytes") > REQUEST_BYTES_MAX:
+        most = SETTINGS["max_request_bytes"].bounds[1]
+        yield "max_request_bytes", most, "request size exceeds what conclave can store"
+    retention = parsed.text("auto-compaction-retention")
+    if parsed.text("auto-compaction-mode") == "revision" and not retention.isdecimal():
+        with suppress(ValueError):  # `_limits` reports it
+            revisions = str(round(go_duration(retention) * 1e9))
+            warning = "retention is a duration; as in etcd, its nanoseconds count as revisions"
+            yield "auto_compaction_retention", revisions, warning
 
 
 def _token_option(text: str) -> str:
@@ -267,6 +299,12 @@ CONVERTERS: Mapping[str, Callable[[Any], Any]] = {
 """Settings for which a flag of etcd needs a check, has another unit, or gives 0 another meaning."""
 
 
+def _log_level(text: str) -> str:
+    """Source: go.uber.org/zap zapcore/level.go (UnmarshalText)."""
+    level = text.lower() or "info"
+    return _one_of("log-level", "warn" if level == "warning" else level, LEVELS)
+
+
 def _log_outputs(parsed: ParsedFlags) -> tuple[str, ...]:
     _one_of("logger", parsed.text("logger"), ("zap", "capnslog"))
     outputs = tuple(dict.fromkeys(filter(None, parsed.text("log-outputs").split(","))))
@@ -292,7 +330,8 @@ def _generated_certs_directory(parsed: ParsedFlags, directory: Path) -> Path | N
     """Return where to generate certificates. As in etcd, given certificates take precedence over
     --auto-tls."""
     secure = any(url.secure for url in parsed.urls("listen-client-urls"))
-    if secure and parsed.switch("auto-tls") and not parsed.set_by_user & {"cert-file", "key-file"}:
+    is_given = parsed.text("cert-file") or parsed.text("key-file")
+    if secure and parsed.switch("auto-tls") and not is_given:
         return (directory / "fixtures" / "client").absolute()
     return None
 

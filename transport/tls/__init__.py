@@ -3,6 +3,8 @@
     files        the names of certificate and key files
     context      turns the files into `ssl` contexts
     peer         the contexts between members
+    names        matches the names in a certificate by Go's rules
+    usability    finds the certificates that Go accepts and OpenSSL does not
     admission    judges certificates of clients: revoked ones, allowed host names
     ciphers      the names of cipher suites
     connection   TLS for one connection of asyncio

@@ -13,11 +13,11 @@ from typing import Any
 from conclave.transport.tls.context import (
     BadCertificate,
     client_context,
-    common_name_of,
     reason_of,
     server_context,
 )
 from conclave.transport.tls.files import ClientFiles, ServerFiles
+from conclave.transport.tls.names import common_name_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,12 +48,13 @@ def shake_hands(
     host: str,
 ) -> Handshake:
     """Perform a handshake between two contexts. Their files are only named in errors.
+    `host` is "" if the server's name is not checked.
 
     Raises:
         BadCertificate: one side refuses the other.
     """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client_side = connecting.wrap_bio(to_client, to_server, server_hostname=host)
+    client_side = connecting.wrap_bio(to_client, to_server, server_hostname=host or None)
     server_side = accepting.wrap_bio(to_server, to_client, server_side=True)
     arrived = False
     while not arrived:

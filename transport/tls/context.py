@@ -2,6 +2,9 @@
 
 The minimum is TLS 1.2, as in etcd, or a later version. Renegotiation is refused, as in Go's
 servers, because a client could use it to load a server.
+
+As in Go, each certificate in a CA file is trusted by itself (`VERIFY_X509_PARTIAL_CHAIN`). So the
+file may have only an intermediate authority, or the certificate of the other side.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from typing import Final
 from conclave.transport.errors import TransportError
 from conclave.transport.tls.ciphers import CIPHERS
 from conclave.transport.tls.files import ClientFiles, ServerFiles
+from conclave.transport.tls.names import ClientContext
 
 ALPN: Final = ("http/1.1", "h2")
 """In order of preference. gRPC clients offer only "h2". Clients that offer both (curl, Prometheus,
@@ -36,6 +40,7 @@ def server_context(files: ServerFiles) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     set_versions_and_ciphers(context, files)
     context.options |= ssl.OP_NO_RENEGOTIATION
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.set_alpn_protocols(ALPN)
     if files.crl_file:  # a resumed session would not show all certificates again
         context.options |= ssl.OP_NO_TICKET
@@ -72,13 +77,10 @@ def set_versions_and_ciphers(context: ssl.SSLContext, files: ServerFiles) -> Non
 def client_context(files: ClientFiles) -> ssl.SSLContext:
     """Return the context of a client. It checks the name or address of the server.
 
-    A certificate in `cacert` is trusted even if it is not an authority's, as in Go's clients. So a
-    self-signed certificate needs no separate authority.
-
     Raises:
         BadCertificate: a file cannot be read or used.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = ClientContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -93,24 +95,6 @@ def client_context(files: ClientFiles) -> ssl.SSLContext:
     if files.cert:
         _load_chain(context, files.cert, files.key)
     return context
-
-
-def common_name_of(certificate: object) -> str:
-    """Return the common name of a verified certificate, as in `SSLObject.getpeercert`.
-
-    The last one counts if there are several. "" if there is no name or no certificate.
-
-    Source: Go crypto/x509/pkix (Name.FillFromRDNSequence).
-    """
-    if not isinstance(certificate, dict):
-        return ""
-    names = [
-        value
-        for parts in certificate.get("subject", ())
-        for name, value in parts
-        if name == "commonName"
-    ]
-    return str(names[-1]) if names else ""
 
 
 def reason_of(error: ssl.SSLError) -> str:

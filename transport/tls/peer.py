@@ -6,16 +6,15 @@ Source: etcd client/pkg/transport/listener.go (ServerConfig, ClientConfig).
 from __future__ import annotations
 
 import ssl
-from pathlib import Path
 
 from conclave.transport.tls.admission import Admission
 from conclave.transport.tls.context import (
-    BadCertificate,
     client_context,
     server_context,
     set_versions_and_ciphers,
 )
 from conclave.transport.tls.files import ClientFiles, ServerFiles
+from conclave.transport.tls.names import ClientContext
 from conclave.transport.tls.peer_files import PeerFiles
 
 
@@ -32,9 +31,6 @@ class PeerContexts:
         self.accepting = _accepting(server) if server.cert_file else None
         """None = the member has no certificate."""
         self.dialing = _dialing(files)
-        self.dialing_path = _dialing(files)
-        """For a unix socket whose URL has no host name to check."""
-        self.dialing_path.check_hostname = False
         self._admission = Admission(server)
 
     def refusal(self, tls: ssl.SSLObject) -> str:
@@ -43,33 +39,8 @@ class PeerContexts:
         return "" if tls.context.verify_mode == ssl.CERT_NONE else self._admission.refusal(tls)
 
 
-def check_key_usage(files: PeerFiles) -> None:
-    """Check that peers can accept the certificate with which a member dials. OpenSSL enforces its
-    key usage, which Go ignores.
-
-    Raises:
-        BadCertificate: its key must not sign.
-    """
-    path = files.client_cert_file or files.server.cert_file
-    if not path or not (files.server.trusted_ca_file or files.server.client_cert_auth):
-        return
-    from cryptography import x509  # slow to load, and not needed in the tunnel
-
-    try:
-        certificate = x509.load_pem_x509_certificate(Path(path).read_bytes())
-        usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
-    except (OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
-        return  # OpenSSL decides about the file
-    if not usage.digital_signature and not usage.key_agreement:
-        raise BadCertificate(
-            f"certificate {path} lacks the key usage digitalSignature, so peers would refuse it; "
-            "issue one with that usage"
-        )
-
-
 def _accepting(files: ServerFiles) -> ssl.SSLContext:
     context = server_context(files)
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Go trusts each certificate in the file
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
     if files.client_cert_auth and not files.trusted_ca_file:
@@ -81,8 +52,7 @@ def _accepting(files: ServerFiles) -> ssl.SSLContext:
 def _dialing(files: PeerFiles) -> ssl.SSLContext:
     server = files.server
     if files.self_signed:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname = False
+        context: ssl.SSLContext = ClientContext(ssl.PROTOCOL_TLS_CLIENT)
         context.verify_mode = ssl.CERT_NONE
     else:
         context = client_context(

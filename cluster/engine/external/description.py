@@ -10,6 +10,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -22,8 +23,6 @@ from conclave.transport.tls import ClientFiles, ServerFiles
 
 VARIABLE: Final = "CONCLAVE_TARGET_SECRETS"
 NO_SERVER: Final = ServerFiles(cert_file="", key_file="")
-NEVER_S: Final = 253_370_764_800.0
-"""The year 9999. conclave does not track the expiry of an external etcd's certificates."""
 ENDPOINT: Final = re.compile(
     r"(https?://)?((?:(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?|\[[\da-fA-F:.]+\]):(\d{1,5}))/*", re.ASCII
 )
@@ -52,14 +51,18 @@ class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
     allows_maintenance: bool = False
 
     def config(self, name: str) -> ClusterConfig:
-        """The settings of its supervisor."""
+        """The default settings of its supervisor."""
+        return self.within(ClusterConfig(name=name, engine="etcd"))
+
+    def within(self, config: ClusterConfig) -> ClusterConfig:
+        """The settings of a supervisor, with this cluster in them."""
         nodes = min(max(1, len(self.members)), NODES_MAX)
         target = msgspec.json.encode(self).decode()
-        return ClusterConfig(name=name, nodes=nodes, engine="etcd", target=target)
+        return replace(config, nodes=nodes, target=target)
 
     def credentials(self) -> Credentials | None:
         """The certificate files for clients; None = no TLS."""
-        return None if self.tls is None else Credentials(NO_SERVER, self.tls, NEVER_S)
+        return None if self.tls is None else Credentials(NO_SERVER, self.tls, None)
 
 
 def described_in(config: ClusterConfig) -> ExternalCluster:
@@ -69,7 +72,7 @@ def described_in(config: ClusterConfig) -> ExternalCluster:
     except msgspec.MsgspecError as error:
         raise BadRequest(
             f"the stored connection {config.name!r} is corrupt: {error}",
-            hint=f"conclave rm {config.name}, then connect again",
+            hint=f"conclave connect {config.name} --endpoints URL",
         ) from error
 
 

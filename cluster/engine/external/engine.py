@@ -17,6 +17,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
+from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
 from conclave.cluster.engine.external.monitor import BATCH_S, Monitor
 from conclave.cluster.engine.external.tracker import Tracker
@@ -24,7 +25,7 @@ from conclave.cluster.engine.external.view import View
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
-from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.external import Kind
 from conclave.cluster.observe.login import TIMEOUT_S
 from conclave.cluster.process.attendant import Outside, OutsideOrder
@@ -36,7 +37,10 @@ from conclave.cluster.supervisor.table import Node
 
 WITH_TOKEN: Final = frozenset(
     {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
+    | {"backup", "defrag", "transfer", "restart", "diagnose"}
 )
+CHECK_EVERY_S: Final = 30.0
+"""Between commands, the dashboard needs the token, and the health a rejected password."""
 C = TypeVar("C", bound=ExternalCluster)
 
 
@@ -98,6 +102,7 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
 
     def __init__(self, config: ClusterConfig, paths: ClusterPaths, *_: object) -> None:
         super().__init__(described_in(config), paths)
+        self._config = config
         self._name = config.name
         self.kind = Kind.MAINTAINED if self._cluster.allows_maintenance else Kind.OBSERVED
         self._monitor = Monitor(self._cluster, self._secrets.password)
@@ -111,6 +116,9 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
     def tracker(self, supervisor: Supervisor) -> Tracker:
         return Tracker(self.view, supervisor, self._store_members)
 
+    def comparer(self, supervisor: Supervisor) -> Comparer:
+        return self.view.comparer(supervisor)
+
     def draw(self, names: tuple[str, ...]) -> Identity:
         """No member is the supervisor's own. The description lists them."""
         return Identity(self._cluster.cluster_id, ())
@@ -123,13 +131,29 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         return self._monitor.login.token
 
     async def await_login(self, method: str) -> None:
-        """Give a new supervisor the time for its first login. etcd takes a request without a token
-        for one of the certificate's user."""
+        """Renew the token if needed. A new supervisor gets the time for its first login, because
+        etcd takes a request without a token for one of the certificate's user.
+
+        Raises:
+            ClusterError: a scheduled backup would send a rejected password again.
+        """
         login = self._monitor.login
-        while (
-            method in WITH_TOKEN and not login.is_settled and time.monotonic() < self._login_end_s
-        ):
+        if method not in WITH_TOKEN:
+            return
+        while not login.is_settled and time.monotonic() < self._login_end_s:
             await asyncio.sleep(BATCH_S)
+        await self._check_token()
+        if method == "backup" and login.rejection:
+            raise ClusterError(
+                f"cannot log in as {login.user}: {login.rejection}",
+                hint=f"supply the new password, then conclave connect {self._name}",
+            )
+
+    async def _check_token(self) -> None:
+        """A login needs a voter that has a quorum."""
+        healthy = (each for each, verdict in self.view.seen.values() if not verdict.reason)
+        voters = [each.endpoint for each in healthy if each.responds and not each.learner]
+        await self._monitor.login.check(voters)
 
     def order_for(self, name: str, outside: Outside, suffix: str = "") -> OutsideOrder:
         order = super().order_for(name, outside, suffix)
@@ -155,13 +179,18 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         )
 
     async def work(self, fork: Fork, faults_path: str) -> None:
-        """No additional processes. A `Tracker` polls the members."""
+        """Keep the token valid. A `Tracker` polls the members."""
+        while self._cluster.user:
+            await asyncio.sleep(CHECK_EVERY_S)
+            await self._check_token()
 
     def _store_members(self) -> None:
-        """Store the members, so that the next supervisor does not need the user's endpoints."""
-        if (now := self.view.description()) != self._cluster and self._paths.config.exists():
+        """Store the members, so that the next supervisor does not need the user's endpoints.
+        While none responds, the stored ones say best where the cluster may return."""
+        now = self.view.description()
+        if now != self._cluster and self._monitor.responding() and self._paths.config.exists():
             with suppress(OSError):  # the next update tries again
-                save(self._paths.config, now.config(self._name), self.draw(()))
+                save(self._paths.config, now.within(self._config), self.draw(()))
                 self._cluster = now
 
     def close(self) -> None:

@@ -22,6 +22,8 @@ from conclave.cluster.observe.rates import added, has_restarted, percentile_ns
 
 USABLE_NAME: Final = re.compile(r"[A-Za-z0-9][\w.-]{0,99}", re.ASCII)
 NEVER: Final = -inf
+RIVAL_S: Final = 3.0
+"""For so long after its last status, a member counts against a list that omits it."""
 STATUSES_MAX: Final = 10
 """After so many slow responses, the delay counts as that of the supervisor's link."""
 
@@ -51,6 +53,8 @@ class Member:
     """False = it was added, and has not published its name and URLs."""
     advertised: tuple[str, ...] = ()
     """Its client URLs in the member list, as endpoints."""
+    peer_urls: tuple[str, ...] = ()
+    """Its peer URLs there, as endpoints."""
     endpoint: str = ""
     """Where it has responded last; "" = nowhere, or another member responds there now."""
     responds: bool = False
@@ -69,7 +73,7 @@ class Member:
     """The last one, however old it is."""
     reads: deque[Read] = field(default_factory=lambda: deque(maxlen=8))
     """The last ones, oldest first."""
-    metrics: deque[Metrics] = field(default_factory=lambda: deque(maxlen=4))
+    metrics: deque[Metrics] = field(default_factory=lambda: deque(maxlen=32))
     """The last readings of its present process."""
     scraped_s: float = NEVER
     """When its metrics were last asked for, at any endpoint."""
@@ -80,6 +84,11 @@ class Member:
     restarts: int = 0
     """How often its metrics have shown a new process."""
     lateness: Lateness = field(default_factory=lambda: Lateness(STATUSES_MAX))
+
+    @property
+    def recent_metrics(self) -> list[Metrics]:
+        """The older ones only serve to count keep-alives."""
+        return list(self.metrics)[-4:]
 
     @property
     def observed_s(self) -> float:
@@ -111,6 +120,10 @@ class Member:
                 self.probes_s[peer] = new.sum_s / new.count
 
 
+def quorum_of(listed: Sequence[ListedMember]) -> int:
+    return sum(not each.is_learner for each in listed) // 2 + 1
+
+
 class Evidence:
     """The members of one cluster."""
 
@@ -136,6 +149,8 @@ class Evidence:
         """When the last read that has confirmed it was sent."""
         self.is_balanced = False
         """Whether a load balancer chooses a member for each request."""
+        self.estranged: frozenset[int] = frozenset()
+        """The members that a comparison has shown to form another cluster."""
         self._listed_s = NEVER
         """When the members or their votes were last seen to change."""
 
@@ -146,6 +161,29 @@ class Evidence:
             if self.leader not in (0, read.leader):
                 self.elected_s = read.sent_s
             self.leader, self.term, self.confirmed_s = read.leader, term, read.sent_s
+
+    def is_outvoted(self, sender: int, listed: Sequence[ListedMember], now_s: float) -> bool:
+        """Whether a member's list is not that of the majority, although its own quorum confirms it.
+
+        A member that was removed stops. So a list is outvoted if it omits as many voters that still
+        have a leader as have confirmed it. One that has not been asked yet may have a leader.
+        """
+        ids = {each.id for each in listed}
+        omitted = [each for each in self.members.values() if each.id not in ids]
+        if sender in self.estranged and omitted:
+            return True
+
+        def is_led(member: Member) -> bool:
+            if member.observation is None:
+                return now_s - member.changed_s < RIVAL_S and bool(member.endpoint)
+            return bool(member.follows) and now_s - member.observed_s < RIVAL_S
+
+        rivals = sum(is_led(e) and not e.learner and e.id not in self.estranged for e in omitted)
+        return rivals > 0 and rivals >= quorum_of(listed)
+
+    @property
+    def quorum(self) -> int:
+        return sum(not each.learner for each in self.members.values()) // 2 + 1
 
     def take_members(self, listed: Sequence[ListedMember], sent_s: float, now_s: float) -> None:
         """Follow a member list, unless it may be older than the last change."""
@@ -166,6 +204,7 @@ class Evidence:
                 bool(each.name or each.client_urls),
             )
             member.advertised = tuple(filter(None, map(endpoint_of, each.client_urls)))
+            member.peer_urls = tuple(filter(None, map(endpoint_of, each.peer_urls)))
             if member.name == f"{each.id:x}" and self._is_usable(each.name):
                 member.name = each.name
 

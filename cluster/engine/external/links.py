@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import combinations, pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
 from conclave.cluster.engine.external.evidence import Evidence
 from conclave.cluster.observe.metrics import Metrics
@@ -20,6 +20,17 @@ from conclave.cluster.observe.metrics import Metrics
 KEEP_ALIVE_S: Final = 5 / 3
 """Readings are multiples of this apart, so that each peer contributes equally."""
 METRICS_AGE_S_MAX: Final = 10.0
+
+
+class Step(NamedTuple):
+    """The keep-alives between two readings."""
+
+    periods: int
+    """Its length in `KEEP_ALIVE_S`."""
+    sent: float
+    """The bytes to one follower."""
+    received: float
+    """The bytes from all peers."""
 
 
 def intervals(readings: Sequence[Metrics]) -> list[tuple[Metrics, Metrics]]:
@@ -39,15 +50,33 @@ def silent_peers(readings: Sequence[Metrics], follower: int) -> int | None:
     Args:
         follower: the ID of another follower.
     """
-    counts = []
-    for before, after in intervals(readings):
-        sent = after.sent_bytes.get(follower, 0) - before.sent_bytes.get(follower, 0)
-        received = after.received_bytes.get(0, 0) - before.received_bytes.get(0, 0)
-        if sent > 0 and before.active_peers == after.active_peers:
-            counts.append(max(0, len(after.active_peers) - round(received / sent)))
+    steps = [
+        Step(
+            round((after.asked_s - before.asked_s) / KEEP_ALIVE_S),
+            after.sent_bytes.get(follower, 0) - before.sent_bytes.get(follower, 0),
+            after.received_bytes.get(0, 0) - before.received_bytes.get(0, 0),
+        )
+        for before, after in intervals(readings)
+        if before.active_peers == after.active_peers == readings[-1].active_peers
+    ]
+    peers = len(readings[-1].active_peers) if readings else 0
+    if any(a.sent * b.periods != b.sent * a.periods for a, b in pairwise(steps)):
+        return _silent_on_average(steps, peers)
+    counts = [max(0, peers - round(each.received / each.sent)) for each in steps[-3:] if each.sent]
     if sum(map(bool, counts)) >= 2:
         return sorted(counts)[-2]
     return 0 if counts and (not counts[-1] or counts.count(0) >= 2) else None
+
+
+def _silent_on_average(steps: Sequence[Step], peers: int) -> int | None:
+    """For keep-alives at another rate, as with --raft-read-timeout. In any time, each peer may send
+    one less than this member. So the time must have enough of them to outweigh that."""
+    least, sent, received = min(each.sent for each in steps if each.sent), 0.0, 0.0
+    for step in reversed(steps):
+        sent, received = sent + step.sent, received + step.received
+        if sent > 2 * peers * least:
+            return max(0, peers - round(received / sent))
+    return None
 
 
 def links(evidence: Evidence, now_s: float) -> dict[frozenset[str], bool]:

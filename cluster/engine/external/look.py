@@ -8,10 +8,13 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, NoReturn, TypeVar
+
+import msgspec
 
 from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.monitor import Monitor
@@ -36,6 +39,8 @@ NAME: Final = "etcd"
 """The name of the cluster in the results."""
 ENDPOINTS_S: Final = 1.5
 """How long a silent endpoint is awaited while others respond. It may lead to another cluster."""
+HASHED_BYTES_MAX: Final = 64 * 2**20
+"""The largest database that `health` scans. Nothing limits how often a user takes a look."""
 MISTAKES: Final = {
     USER_NAME_EMPTY: "add --user NAME, and set ETCDCTL_PASSWORD",
     "permission denied": "use a user with the role root: this etcd reports its status to no other",
@@ -55,6 +60,7 @@ class Look:
         hooks = Hooks(fork=_never, probe=_never)
         self.supervisor = Supervisor(cluster.config(NAME), (), events, hooks, self.view)
         self.tracker = Tracker(self.view, self.supervisor)
+        self.comparer = self.view.comparer(self.supervisor)
 
     @property
     def cluster(self) -> ExternalCluster:
@@ -65,16 +71,33 @@ class Look:
         return self._monitor.login.token
 
     async def status(self) -> StatusDocument:
+        await self._await_details()
+        return self._status()
+
+    def _status(self) -> StatusDocument:
         credentials, nowhere = self._monitor.cluster.credentials(), ClusterPaths(Path(), Path())
         tls = credentials.document() if credentials else None
         status = status_document(self.supervisor, nowhere, None, {}, time.monotonic_ns(), tls)
         return self.tracker.status({**status, "directory": ""})
 
     async def health(self, limit_ms: float | None = None) -> HealthDocument:
-        with suppress(WaitTimeout):  # before etcd 3.6, only the metrics have the quota
-            tried = self._monitor.has_tried_metrics
-            await self.supervisor.until(tried, ENDPOINTS_S * 1e3, "metrics")
-        return await self.supervisor.measured_health(limit_ms, since_ns=0)
+        await self._await_details()
+        seen = (each.observation for each in self._monitor.evidence.members.values())
+        is_small = all(each.in_use_bytes <= HASHED_BYTES_MAX for each in seen if each)
+        await self.comparer.compare(hashes=is_small)
+        health = await self.supervisor.measured_health(limit_ms, since_ns=0)
+        if not is_small and len(health["members"]) > 1:
+            health["not_seen"].append("the members' hashes, which conclave diagnose compares")
+        return health
+
+    async def _await_details(self) -> None:
+        """Wait for the certificates, and for the metrics: before etcd 3.6, they have the quota."""
+
+        def has_tried() -> bool:
+            return self._monitor.has_tried_metrics() and self.view.certificates.has_tried()
+
+        with suppress(WaitTimeout):
+            await self.supervisor.until(has_tried, ENDPOINTS_S * 1e3, "metrics")
 
     async def leader(self) -> LeaderDocument:
         """Raises `Degraded` if no majority has confirmed a leader."""
@@ -83,7 +106,7 @@ class Look:
                 self.supervisor.with_obstacles("no leader is confirmed"),
                 hint="run the command again after an election",
             )
-        return leader_document(self.supervisor, await self.status())
+        return leader_document(self.supervisor, self._status())
 
     async def description(self) -> ExternalCluster:
         """The cluster with its members.
@@ -93,7 +116,7 @@ class Look:
             Degraded: none responds.
         """
         if not self._monitor.responding():
-            for route in self._monitor.given():
+            for route in self._monitor.routes.values():
                 if isinstance(route.error, Foreign):
                     raise Conflict(f"cannot use the endpoint {route.problem}")
             raise Degraded(
@@ -106,18 +129,42 @@ class Look:
         """Wait for a verdict on each member.
 
         Raises:
-            BadRequest: an endpoint or the user is wrong.
+            BadRequest: the user is wrong, or an endpoint cannot report.
         """
         with suppress(WaitTimeout):
             await self.supervisor.until(self._has_tried_all, REFRESH_MS, "endpoints")
-        self._check_access()
+        self._check_login()
         if self._monitor.responding():
             with suppress(WaitTimeout):
                 tried = self._monitor.has_tried_members
                 await self.supervisor.until(tried, ENDPOINTS_S * 1e3, "members")
             self.tracker.update()
-            await self.tracker.refresh(self._began_s)
-            self._check_access()
+            if not self.majority_elsewhere():
+                await self.tracker.refresh(self._began_s)
+            self._check_login()
+
+    def majority_elsewhere(self) -> int:
+        """The ID of a cluster that has more of the endpoints than the one that has responded first;
+        0 = there is none, or the cluster was known before."""
+        errors = (route.error for route in self._monitor.given())
+        others = Counter(e.cluster_id for e in errors if isinstance(e, Foreign) and e.cluster_id)
+        own = sum(route.error is None for route in self._monitor.given())
+        found = (other for other, count in others.items() if count > own)
+        return 0 if self.cluster.cluster_id else next(found, 0)
+
+    def check_endpoints(self) -> None:
+        """Raises `BadRequest` for an endpoint of another cluster, unless it is that of a member
+        and the majority responds. That member is then a reason in the health."""
+        evidence = self._monitor.evidence
+        members = evidence.members.values()
+        has_majority = sum(e.responds and not e.learner for e in members) >= evidence.quorum
+        own = {self._monitor.foreign_endpoint(each) for each in members if has_majority}
+        for route in self._monitor.given():
+            if isinstance(route.error, Foreign) and route.endpoint not in own:
+                raise BadRequest(
+                    f"cannot use the endpoint {route.problem}",
+                    hint="name only endpoints of the members of one cluster",
+                )
 
     def _has_tried_all(self) -> bool:
         login, given = self._monitor.login, self._monitor.given()
@@ -131,15 +178,9 @@ class Look:
 
         return bool(login.rejection) or (bool(given) and all(map(has_tried, given)))
 
-    def _check_access(self) -> None:
+    def _check_login(self) -> None:
         login, given = self._monitor.login, self._monitor.given()
         for route in given:
-            # For a known cluster, that is only a reason in its health.
-            if isinstance(route.error, Foreign) and not self._monitor.cluster.cluster_id:
-                raise BadRequest(
-                    f"cannot use the endpoint {route.problem}",
-                    hint="name only endpoints of the members of one cluster",
-                )
             for ending, hint in () if self._monitor.responding() else MISTAKES.items():
                 # Without a quorum, a user has no token, and etcd sees none.
                 if route.problem.endswith(ending) and not (
@@ -156,22 +197,26 @@ def look(cluster: ExternalCluster, password: str, ask: Callable[[Look], Awaitabl
     """Observe a cluster until each member has a verdict, and ask one question.
 
     Raises:
-        ClusterError: as `Look.settle` and the question.
+        ClusterError: as `Look.settle`, `Look.check_endpoints` and the question.
     """
 
-    async def observe(events: EventLog) -> T:
-        found = Look(cluster, password, events)
+    async def observe(events: EventLog, cluster_id: int) -> T:
+        found = Look(msgspec.structs.replace(cluster, cluster_id=cluster_id), password, events)
         polling = asyncio.create_task(found.tracker.run())
         try:
             await found.settle()
-            return await ask(found)
+            if not (cluster_id := found.majority_elsewhere()):
+                if not cluster.cluster_id:  # for a known cluster, that is only a reason
+                    found.check_endpoints()
+                return await ask(found)
         finally:
             polling.cancel()
             with suppress(asyncio.CancelledError):
                 await polling
+        return await observe(events, cluster_id)
 
     with closing(EventLog(Path(os.devnull), time.time, time.monotonic)) as events:
-        return asyncio.run(observe(events))
+        return asyncio.run(observe(events, cluster.cluster_id))
 
 
 def _never(_: str) -> NoReturn:

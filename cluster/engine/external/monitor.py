@@ -46,6 +46,7 @@ class Monitor:
         except ClientError as error:
             raise BadRequest(str(error), hint="check --cacert, --cert and --key") from error
         self.login = Login(cluster.user, password, tls)
+        self.tls = tls
         self._shared = Shared(self.evidence, self.login, tls, self._take_news)
         self._scrapers = [Scraper(each, tls, self.evidence) for each in cluster.metrics_endpoints]
 
@@ -73,6 +74,19 @@ class Monitor:
     def given(self) -> list[Route]:
         """The routes that the user has named."""
         return [route for route in self.routes.values() if route.is_given]
+
+    def foreign_endpoint(self, member: Member) -> str:
+        """A member's own endpoint at which another cluster responds; "" = there is none."""
+        for route in self.routes.values():
+            is_advertised = route.endpoint in member.advertised and self._reaches_advertised()
+            is_own = route.member_id == member.id or is_advertised
+            if is_own and isinstance(route.error, Foreign) and route.error.cluster_id:
+                return route.endpoint
+        return ""
+
+    def _reaches_advertised(self) -> bool:
+        """Behind a tunnel, the advertised URLs may lead nowhere, or to an unrelated program."""
+        return any(each.endpoint in each.advertised for each in self.evidence.members.values())
 
     def has_tried_members(self) -> bool:
         """Whether each member responds, or each of its own endpoints has had its attempt."""
@@ -124,15 +138,16 @@ class Monitor:
             member.error, member.is_port_closed = "it has no endpoint of its own", False
         else:
             member.error = route.problem
-            # Behind a tunnel, the advertised ports may always be closed.
-            peers = self.evidence.members.values()
-            should_be_open = member.endpoint or any(e.endpoint in e.advertised for e in peers)
+            should_be_open = member.endpoint or self._reaches_advertised()
             is_closed = isinstance(route.error, ConnectionRefusedError)
             member.is_port_closed = is_closed and bool(should_be_open)
 
     def _choose_routes(self, group: asyncio.TaskGroup) -> None:
         members, given = self.evidence.members, self.cluster.endpoints
         known = [*given, *(e for each in members.values() for e in self._endpoints_of(each))]
+        # Where a member was last. Another cluster may be there now, and the user's endpoints gone.
+        stored = (each for each in self.cluster.members if each.endpoint and each.id in members)
+        known += [each.endpoint for each in stored if not members[each.id].endpoint]
         self.routes = {
             each: self.routes.get(each) or Route(each, self._shared, is_given=each in given)
             for each in known

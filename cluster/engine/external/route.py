@@ -4,7 +4,6 @@
     the status                 every 0.6 s              leader, log, alarms, the delay of the link
     a linearizable read        after each status        contact with a majority, and the members
     the metrics                every 5 s, or 1.7 s      see `scraper`
-    a TLS handshake            every minute             the certificate, which may be renewed
 
 `cluster.observe` has the requests. Times are seconds of the monotonic clock.
 """
@@ -15,12 +14,19 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 from conclave.cluster.engine.external import latency
-from conclave.cluster.engine.external.evidence import NEVER, STATUSES_MAX, Evidence, Member, Read
+from conclave.cluster.engine.external.evidence import (
+    NEVER,
+    STATUSES_MAX,
+    Evidence,
+    Member,
+    Read,
+    quorum_of,
+)
 from conclave.cluster.engine.external.scraper import Scraper
 from conclave.cluster.engine.external.verdict import patience_s
 from conclave.cluster.observe.errors import NeedsUser, NotEtcd, Refused, describe
@@ -33,7 +39,6 @@ POLL_S: Final = 0.6
 """With the metrics, a member gets at most five requests a second."""
 FOREIGN_S: Final = 10.0
 """The pause after an endpoint has turned out to be `Foreign`."""
-CERTIFICATE_S: Final = 60.0
 ATTEMPTS: Final = 3
 """After so many failed polls in a row, a wait for the endpoint ends."""
 FIRST_TIMEOUT_S: Final = 2.0
@@ -47,6 +52,11 @@ TOO_OLD: Final = ("3.0.", "3.1.", "3.2.", "3.3.", "3.4.")
 
 class Foreign(ConnectionError):
     """The endpoint responds, but not as a member of this cluster that can be observed."""
+
+    def __init__(self, text: str, cluster_id: int = 0) -> None:
+        super().__init__(text)
+        self.cluster_id = cluster_id
+        """That of the different cluster to which it belongs; 0 = the reason is another one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,8 +106,6 @@ class Route:
         """The member that has responded to the last successful poll; 0 = none has succeeded."""
         self.error: OSError | None = None
         """Why the last poll has failed; None = it has succeeded, or none has ended."""
-        self.certificate = b""
-        """The one that the endpoint has presented last, as DER; empty = none."""
         self.scraper = Scraper(endpoint, shared.tls, shared.evidence)
         """Reads the metrics. It starts after a successful poll, and ends with a closed port."""
         self._shared = shared
@@ -154,7 +162,7 @@ class Route:
                 except OSError as error:
                     await self._take_lost_connection(error, began_s)
         finally:
-            self._side_tasks.cancel("read", "metrics", "certificate")
+            self._side_tasks.cancel("read", "metrics")
             self._session.close()
 
     async def _take_lost_connection(self, error: OSError, began_s: float) -> None:
@@ -162,7 +170,12 @@ class Route:
         of such a connection is not a failure while the endpoint still counts as responding."""
         if not isinstance(error, TimeoutError):  # a silent member may still serve its metrics
             self._side_tasks.cancel("metrics")
+        elif self._failures and self._session.token:  # see `node.client.token`
+            self._session.renew_soon()
         now_s = time.monotonic()
+        member = self._shared.evidence.members.get(self.member_id)
+        if member is not None and not (isinstance(error, TimeoutError) or self.is_balanced(now_s)):
+            member.scraped_s = NEVER  # only the metrics show a restart between two polls
         has_worked = self._responded_s > began_s + POLL_S or self.is_balanced(now_s)
         if has_worked and self.responds(now_s) and not isinstance(error, Foreign):
             await asyncio.sleep(began_s + POLL_S / 2 - now_s)  # limits the rate of connections
@@ -184,16 +197,12 @@ class Route:
         """Poll until the token changes, or the reads are stuck. A load balancer may then choose a
         member that is not cut off."""
         reader, began_s = self._reader, time.monotonic()
-        self._responder, certificate_due_s = 0, began_s + CERTIFICATE_S
+        self._responder = 0
         try:
             async with asyncio.timeout(self._timeout_s()):
                 await reader.connect()
-            self.certificate = reader.certificate
             while not reader.has_new_token:
                 now_s = time.monotonic()
-                if self.certificate and now_s > certificate_due_s:
-                    certificate_due_s = now_s + CERTIFICATE_S
-                    self._side_tasks.begin("certificate", self._read_certificate)
                 member = await self._poll()
                 await asyncio.sleep(now_s + POLL_S - time.monotonic())
                 if self._are_reads_stuck(member, began_s):
@@ -205,13 +214,6 @@ class Route:
         finally:
             self._side_tasks.cancel("read")
             reader.close()
-
-    async def _read_certificate(self) -> None:
-        """The connection of the polls keeps the certificate with which it began."""
-        with closing(Reader(self.endpoint, self._shared.tls)) as reader, suppress(OSError):
-            async with asyncio.timeout(self._timeout_s()):
-                await reader.connect()
-            self.certificate = reader.certificate or self.certificate
 
     def _are_reads_stuck(self, member: Member, connected_s: float) -> bool:
         now_s = time.monotonic()
@@ -274,7 +276,7 @@ class Route:
 
     async def _list_members(self) -> None:
         """Take the member's own list, which needs no quorum but may be old. While other members
-        respond, only their linearizable lists count."""
+        respond, only their linearizable lists count, or one that a larger quorum confirms."""
         evidence, sent_s = self._shared.evidence, time.monotonic()
         listed = await self._reader.members()
         if not listed.cluster_id:
@@ -283,11 +285,17 @@ class Route:
         if all(sent_s - each.observed_s > STALE_S for each in evidence.members.values()):
             evidence.cluster_id = listed.cluster_id
             evidence.take_members(listed.members, sent_s, time.monotonic())
+        elif quorum_of(listed.members) > evidence.quorum:
+            with suppress(Refused, TimeoutError):
+                async with asyncio.timeout(POLL_S + 2 * self._delay_s):
+                    confirmed = await self._reader.read_members()
+                if confirmed is not None:  # it replaces even a list that has come meanwhile
+                    evidence.take_members(confirmed.members, confirmed.ended_s, time.monotonic())
 
     def _check_cluster(self, found: int) -> None:
         own = self._shared.evidence.cluster_id
         if own and found and own != found:
-            raise Foreign(f"it belongs to a different cluster, {found:x} instead of {own:x}")
+            raise Foreign(f"it belongs to a different cluster, {found:x} instead of {own:x}", found)
 
     def _note_responder(self, member_id: int) -> None:
         if self._responder not in (0, member_id):
@@ -312,10 +320,15 @@ class Route:
                     return
                 self._check_cluster(listed.cluster_id)
                 self._note_responder(listed.member_id)
-                evidence.take_members(listed.members, sent_s, time.monotonic())
+                if evidence.is_outvoted(listed.member_id, listed.members, time.monotonic()):
+                    leader = 0
+                else:
+                    evidence.take_members(listed.members, sent_s, time.monotonic())
                 member = evidence.members.get(listed.member_id, member)
                 if listed.term != seen.term:  # an election has happened since the observation
                     leader = 0
+        if member.id in evidence.estranged:
+            leader = 0
         now_s = time.monotonic()
         wait_s = latency.wait_s(now_s - sent_s, self._delay_s)
         evidence.take_read(member, Read(sent_s, now_s, leader, wait_s, seen.commit), seen.term)

@@ -147,6 +147,8 @@ class Rows:
             verdict.state,
             seen.refusal if seen and seen.alarms is None else "",
         )
+        in_metrics = member.metrics[-1].version if member.metrics else ""
+        node.version = (seen.version or in_metrics) if seen and member.responds else ""
         node.endpoint = member.endpoint or next(iter(member.advertised), "")
         node.hidden_endpoint = "" if member.responds else entrance
         if member.responds:

@@ -5,6 +5,7 @@ The supervisor then reports health, events and history as it does for its own no
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -18,7 +19,7 @@ from conclave.cluster.engine.external.verdict import (
     patience_s,
     recent_members,
 )
-from conclave.cluster.engine.external.view import View, quota_bytes
+from conclave.cluster.engine.external.view import View, database_of, quota_bytes
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.cluster.model.state import State
@@ -57,7 +58,9 @@ class Tracker:
             self.update()
             self._on_news()
 
-        await self._monitor.run(update)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._view.certificates.run())
+            await self._monitor.run(update)
 
     def update(self) -> None:
         """Bring the view and the supervisor up to date with the evidence."""
@@ -175,7 +178,12 @@ class Tracker:
         status["endpoints"] = list(dict.fromkeys([*own, *working]))
         if self._unseen_s is not None:
             status["leader"] = None
+        certificates = self._view.certificates.in_use()
+        not_after = certificates[0].expiry.not_after.isoformat() if certificates else None
+        if status["tls"] is not None:
+            status["tls"] = {**status["tls"], "not_after": not_after}
         status["connection"] = {
+            "not_after": not_after,
             "cluster_id": f"{self._evidence.cluster_id:x}",
             "maintenance": self._monitor.cluster.allows_maintenance,
         }
@@ -194,9 +202,13 @@ def _add_metrics(node: NodeDocument, member: Member, verdict: Verdict, leader: s
         node["role"] = (
             "learner" if member.learner else "leader" if member.name == leader else "follower"
         )
+    if member.responds:
+        _, total, in_use, quota = database_of(member)
+        node["database_bytes"], node["in_use_bytes"] = total or None, in_use or None
+        node["quota_bytes"] = quota or None
     if not (member.responds and member.metrics):
         return
-    first, last = member.metrics[0], member.metrics[-1]
+    first, last = member.recent_metrics[0], member.metrics[-1]
     if last.started_at is not None:
         node["uptime_ms"] = round(max(0.0, time.time() - last.started_at) * 1e3, 3)
     if last.rss_bytes is not None:

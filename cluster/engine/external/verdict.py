@@ -230,4 +230,4 @@ def _has_sent(sender: int, before: Metrics, after: Metrics) -> bool:
 
 def _readings(peer: Member, member: Member) -> list[Metrics]:
     """The metrics of a peer since a member has stopped responding."""
-    return [each for each in peer.metrics if each.asked_s >= member.changed_s]
+    return [each for each in peer.recent_metrics if each.asked_s >= member.changed_s]

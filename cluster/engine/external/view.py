@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Mapping
 from dataclasses import replace
 from itertools import combinations
 from math import inf
 
 import msgspec
 
+from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external import latency
+from conclave.cluster.engine.external.certificates import Certificates
 from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
 from conclave.cluster.engine.external.evidence import NEVER, Member
 from conclave.cluster.engine.external.links import links
@@ -27,9 +29,13 @@ from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.errors import NoSuchNode
 from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.model.hints import free_space_hint
+from conclave.cluster.observe.agreement import Difference
+from conclave.cluster.observe.observation import Alarm
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
-from conclave.cluster.supervisor.health_warnings import Certificate, Database, Outlook
+from conclave.cluster.supervisor.health_warnings import Database, Outlook, expired
 from conclave.cluster.supervisor.heartbeats import Heartbeats
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
 
 
 class View:
@@ -39,6 +45,7 @@ class View:
     def __init__(self, monitor: Monitor, name: str) -> None:
         """`name` is that of the cluster, for hints."""
         self.monitor = monitor
+        self.certificates = Certificates(monitor)
         self._name = name
         self._evidence = monitor.evidence
         self.seen: dict[str, tuple[Member, Verdict]] = {}
@@ -71,6 +78,24 @@ class View:
         }
         self.is_blind, self.judged_s = is_blind(evidence, now_s), now_s
 
+    def comparer(self, supervisor: Supervisor) -> Comparer:
+        """Create the part that compares the members."""
+
+        def take(differing: Mapping[int, Difference]) -> None:
+            estranged = (member for member, each in differing.items() if not each.is_of_data)
+            self._evidence.estranged = frozenset(estranged)
+
+        monitor = self.monitor
+        return Comparer(supervisor, monitor.tls, monitor.login, self._compared_at, take)
+
+    def _compared_at(self, node: Node) -> str:
+        """A member that its peers hear is not the etcd of another cluster at its address."""
+        member, verdict = self.seen[node.name]
+        if member.responds:
+            return member.endpoint
+        is_missing = verdict.reason is not None and not verdict.is_pending
+        return self.monitor.foreign_endpoint(member) if is_missing else ""
+
     def heartbeats(self, leader: str, name: str) -> Heartbeats:
         member, verdict = self.seen[name]
         return Heartbeats() if verdict.reason else latency.heartbeats(member, self.member(leader))
@@ -84,7 +109,7 @@ class View:
             facts,
             members=[self._member_facts(each, facts.leader) for each in facts.members],
             link_ages_ms=ages_ms,
-            access=self._access_reasons(),
+            access=[*self._access_reasons(), *expired(self.certificates.in_use(), time.time())],
             not_seen=[
                 f"{name} itself ({member.error}); {verdict.witness}"
                 for name, (member, verdict) in self.seen.items()
@@ -98,33 +123,22 @@ class View:
         recent = recent_members(self._evidence, time.monotonic())
         return replace(
             outlook,
-            databases=[_database(each) for each in recent],
-            certificates=list(self._certificates()),
+            databases=[database_of(each) for each in recent],
+            certificates=self.certificates.in_use(),
             allows_maintenance=self.monitor.cluster.allows_maintenance,
         )
 
-    def _certificates(self) -> Iterator[Certificate]:
-        if (files := self.monitor.cluster.tls) is None:
-            return
-        from conclave.cluster.settings.expiry import of_connection  # loads cryptography
-
-        for expiry in of_connection(files, b""):
-            yield Certificate(expiry, f"renew {expiry.path}")
-        for route in self.monitor.responding():
-            member = self._evidence.members[route.member_id]
-            name = member.name if member.endpoint == route.endpoint else None
-            for expiry in of_connection(files, route.certificate):
-                hint = f"renew {expiry.path or 'it where the server runs (--cert-file)'}"
-                yield Certificate(expiry, hint, route.endpoint, None if expiry.path else name)
-
     def _member_facts(self, facts: MemberFacts, leader: str | None) -> MemberFacts:
-        _, verdict = self.seen[facts.name]
+        member, verdict = self.seen[facts.name]
+        reports = (each.observation for each in recent_members(self._evidence, self.judged_s))
+        alarms = {alarm for each in reports if each for alarm in each.alarms or ()}
         follows = leader is not None and leader != facts.name
         trips = self.heartbeats(leader, facts.name).answered[-2:] if leader and follows else ()
         age_ms = (time.monotonic() - verdict.contact_s) * 1e3
         return replace(
             facts,
             is_remote=True,
+            corrupt=Alarm("CORRUPT", member.id) in alarms,
             verdict=verdict.reason,
             contact_age_ms=round(age_ms, 3) if follows and age_ms < inf else None,
             round_trip_ms=min(ns for _, ns in trips) / 1e6 if len(trips) == 2 else None,
@@ -136,12 +150,13 @@ class View:
         name = self._name
         foreign = "; ".join(route.problem for route in given if isinstance(route.error, Foreign))
         if self.is_blind:
-            problems = "; ".join(route.problem for route in given)
+            others = [r for r in self.monitor.routes.values() if isinstance(r.error, Foreign)]
+            problems = "; ".join(route.problem for route in dict.fromkeys([*given, *others]))
             text = f"no member responds, so the state of the cluster is unknown ({problems})"
             reasons.append({"member": None, "code": "unreachable", "text": text})
-            if foreign:
+            if others:
                 reasons[-1]["hint"] = replaced_hint(name)
-        elif foreign:
+        elif foreign and not self._evidence.estranged:
             hint = "connect again without that endpoint"
             hint += ", with --allow-maintenance" if self.monitor.cluster.allows_maintenance else ""
             reasons.append({"member": None, "code": "unseen", "text": foreign, "hint": hint})
@@ -152,7 +167,7 @@ class View:
         return reasons
 
 
-def _database(member: Member) -> Database:
+def database_of(member: Member) -> Database:
     """If etcd refuses the status, only the metrics have the sizes."""
     sources = (member.observation, member.metrics[-1] if member.metrics else None)
     sizes = ((e.database_bytes, e.in_use_bytes) for e in sources if e and e.database_bytes)

@@ -14,6 +14,8 @@ import secrets
 import signal
 import subprocess
 import time
+import zlib
+from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import cached_property, partial
@@ -39,6 +41,7 @@ from conclave.cluster.settings.config import Identity
 from conclave.cluster.traffic.kubernetes.protobuf import Fields
 from conclave.node.errors import ConfigError
 from conclave.node.options.founding_id import cluster_id, member_id
+from conclave.node.proto import rpc
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary, position_of, write_snapshot
 from conclave.store.bolt import BoltReader
 from conclave.store.errors import Damaged
@@ -47,6 +50,9 @@ DATABASE: Final = Path("member", "snap", "db")
 PROGRAM_S: Final = 1_800.0
 """Time limit for etcdutl or etcd while it makes no progress."""
 POLL_S: Final = 0.02
+CHECKSUMS_MAX: Final = 100_000
+REVISION_KEY_BYTES: Final = 17
+"""The key of a tombstone has one more."""
 REQUEST_HEADER: Final = 100
 ABOUT_MEMBERS: Final = range(1300, 1303)
 """Fields of InternalRaftRequest. Source: etcd api/etcdserverpb/raft_internal.proto."""
@@ -85,9 +91,14 @@ class EtcdStores:
         except (ConfigError, ValueError) as error:
             return Contents("lost", str(error))
         cluster, member = read_ids(scratch / "db")
+        alarms = (rpc.AlarmMember.FromString(key) for key, _ in state.items(b"alarm"))
+        is_named = any(e.alarm == rpc.AlarmType.CORRUPT and e.memberID == member for e in alarms)
+        compacted, checksums = _checksums(state)
         return Contents(
-            "unverified" if log.damage else "intact",
-            log.damage,
+            "corrupt" if is_named else "unverified" if log.damage else "intact",
+            "it has a CORRUPT alarm" if is_named else log.damage,
+            compacted=compacted,
+            checksums=checksums,
             term=log.term,
             index=log.index,
             revision=None if requests_of(log) else revision,
@@ -156,6 +167,23 @@ class EtcdStores:
         # etcd may record an index before its entry's effects, so wait for the next entry.
         _run(command, scratch, until=lambda: applied_index(directory) > last)
         return SnapshotFile.at(directory / DATABASE)
+
+
+def _checksums(state: SnapshotFile) -> tuple[int, tuple[tuple[int, int], ...]]:
+    """`Contents.compacted` and `Contents.checksums`. There are none during a compaction. Releases
+    differ in whether a compaction keeps a tombstone at its own revision."""
+    meta = dict(state.database.items(b"meta"))
+    finished, scheduled = (meta.get(b"%sCompactRev" % e, b"") for e in (b"finished", b"scheduled"))
+    compacted, checksum = int.from_bytes(finished[:8], "big"), 0
+    if finished != scheduled:
+        return compacted, ()
+    last: deque[tuple[int, int]] = deque(maxlen=CHECKSUMS_MAX)
+    for key, value in state.database.items(b"key"):
+        revision = int.from_bytes(key[:8], "big")
+        if revision > compacted or len(key) == REVISION_KEY_BYTES:
+            checksum = zlib.crc32(value, zlib.crc32(key, checksum))
+            last.append((revision, checksum))
+    return compacted, tuple(dict(last).items())
 
 
 def applied_index(directory: Path) -> int:

@@ -47,6 +47,9 @@ class Contents:
     """If it is unknown: the revision before the entries that were not applied."""
     digest: bytes = b""
     """Equal for stores with the same keys, leases and users; b"" = unknown."""
+    compacted: int = 0
+    checksums: tuple[tuple[int, int], ...] = ()
+    """The last revisions, each with the checksum of the history from `compacted` to it."""
     uuid: str = ""
     cluster_id: int = 0
     member_id: int = 0

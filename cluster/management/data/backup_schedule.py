@@ -174,7 +174,7 @@ class BackupSchedule:
         began_s, times, processes = _now_s(), self._times, self._processes()
         may_repeat, self._may_repeat = self._may_repeat, True
         try:
-            await self._await_login("snapshot.save")
+            await self._await_login("backup")
             outcome = await self._worker.run(jobs.take_backup, Path(self._directory), keep)
         except (ClusterError, OSError) as error:
             if may_repeat and self._processes() != processes:

@@ -24,6 +24,7 @@ from conclave.cluster.management.commands import INTERRUPTED, Commands, Result
 from conclave.cluster.management.members.controller import Controller, progress_of
 from conclave.cluster.management.members.gain import Gain
 from conclave.cluster.management.members.requests import CALL_S, Requests, deadline_after
+from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.order import leader_last
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Degraded
@@ -67,9 +68,9 @@ class MemberCommands:
             authenticate=self._authenticate,
         )
 
-    async def defrag(self, params: api.Defrag) -> Result:
+    async def defrag(self, transfers: Transfers, params: api.Defrag) -> Result:
         """The handler for all clusters except connected ones."""
-        return await self._in_turn("defrag", self._defrag, params)
+        return await self._in_turn("defrag", partial(self._defrag, transfers), params)
 
     async def compare(self) -> None:
         """Stop nodes whose member was removed while no supervisor ran, and count added members."""
@@ -193,13 +194,15 @@ class MemberCommands:
         await self._controller.perform(change, actual, deadline, joins=joins)
         return True
 
-    async def _defrag(self, params: api.Defrag, deadline: Deadline) -> Result:
+    async def _defrag(self, transfers: Transfers, params: api.Defrag, deadline: Deadline) -> Result:
         """etcd's maintenance request. It changes no membership, but needs the same client."""
         nodes = self._commands.select_nodes(params.nodes)
         gain = Gain(self._supervisor, self._requests, params.if_free)
         failed: list[str] = []
 
         async def act(node: Node) -> bool:
+            if gain.skips_learner(node):
+                return False
             if node.state is not State.RUNNING:
                 raise Degraded(f"the node is {node.state.value}", hint="conclave status")
             if failed:  # the same cause could take this node down too
@@ -212,9 +215,12 @@ class MemberCommands:
             try:
                 with self._commands.hitting([node.name]):
                     await self._check_room_for_rewrite(node)
+                    if self._supervisor.config.engine == "etcd":
+                        with suppress(ClusterError):  # a drill's faults or plan may forbid it
+                            await transfers.hand_over(node)
                     await self._defragment(node, deadline)
             except ClusterError:
-                failed.extend([] if node.learner else [node.name])  # a learner refuses the request
+                failed.append(node.name)
                 raise
             await gain.note_defragmented(node)
             return True

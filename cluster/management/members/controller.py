@@ -262,9 +262,13 @@ class Controller:
         """Add a learner and its node; returns its ID."""
         self._registry.prepare(name)
         peer_url = self._registry.peer_url(name)
-        member_id = await self._requests.ask(
-            lambda members, endpoints: members.add_learner(endpoints, peer_url, CALL_S), deadline
-        )
+        self._supervisor.joining = name
+        try:
+            member_id = await self._requests.ask(
+                lambda members, urls: members.add_learner(urls, peer_url, CALL_S), deadline
+            )
+        finally:
+            self._supervisor.joining = None
         self._supervisor.admit(self._registry.add(name, member_id))
         return member_id
 

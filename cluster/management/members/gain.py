@@ -1,4 +1,4 @@
-"""Finds the nodes that `defrag --if-free` skips, because they would gain too little.
+"""Finds the nodes that `defrag` skips: learners, and with `--if-free` those that gain too little.
 
 The gain is `dbSize` minus `dbSizeInUse`. After a compaction, the second number is too high for a
 while, so a node is skipped only once it is current:
@@ -49,6 +49,12 @@ class Gain:
         self._applied_ns: dict[str, int] = {}
         """For each node, the time of its first page that has applied `_commit`."""
 
+    def skips_learner(self, node: Node) -> bool:
+        """Whether it is one. A learner refuses the request. Source: etcd's v3rpc/util.go."""
+        if node.learner:
+            self._skipped[node.name] = "a learner cannot be defragmented"
+        return node.learner
+
     async def is_too_small(self, node: Node, deadline: Deadline) -> bool:
         """Whether to skip a running node.
 
@@ -84,8 +90,6 @@ class Gain:
 
     async def reported(self, command: Awaitable[Result]) -> Result:
         """Add the skipped nodes to the command's result, or to its error."""
-        if self._free_min is None:
-            return await command
         try:
             return {**await command, "skipped": self._skipped}
         except ClusterError as error:

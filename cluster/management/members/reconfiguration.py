@@ -42,6 +42,7 @@ from conclave.cluster.operations.reconciliation import Unfinished
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, check_new_backup_directory
 from conclave.cluster.settings.live_change import differences, needs_restart, refusal
+from conclave.cluster.settings.metrics_listen import check_new_metrics_port
 from conclave.cluster.supervisor.table import Node
 from conclave.node.config import QUOTA_BYTES
 from conclave.progress import report
@@ -137,6 +138,7 @@ class Reconfiguration:
         if error := refusal(old, new):
             raise error
         await asyncio.to_thread(check_new_backup_directory, new, old)
+        await asyncio.to_thread(check_new_metrics_port, new.metrics_listen, old.metrics_listen)
         if not needs_restart(old, new):
             return
         await asyncio.to_thread(self._commands.engine.check_settings, new)

@@ -1,4 +1,4 @@
-"""Moves the leadership to another member: for `transfer`, and before a rolling restart."""
+"""Moves the leadership to another member: for `transfer`, and before a restart or a defrag."""
 
 from __future__ import annotations
 
@@ -52,6 +52,21 @@ class Transfers:
             self._on_transfer()
         ms = round(self._supervisor.events.now_ms() - began_ms, 3)
         return {"from": leader.name, "to": to.name, "term": leadership.term, "ms": ms}
+
+    async def hand_over(self, node: Node) -> bool:
+        """Let a healthy voter lead instead of a real etcd that is about to be defragmented. Every
+        lease is renewed at the leader, which would make the clients of all members wait.
+
+        Returns whether the node led, and had such a successor. Raises like `transfer`.
+        """
+        if node.name != self._supervisor.readiness.leadership.leader:
+            return False
+        members = self._supervisor.health.look()["members"]
+        healthy = {each["name"] for each in members if each["state"] == "healthy"}
+        able = [e for e in self._commands.candidates() if _can_lead(e) and e.name in healthy]
+        if able:
+            await self.transfer(Transfer(to=min(able, key=lambda row: row.lag).name))
+        return bool(able)
 
     def _next_leader(self, leader: Node, selector: str | None) -> Node:
         """The requested follower, by default the one that has caught up most."""

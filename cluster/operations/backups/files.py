@@ -38,7 +38,7 @@ COMPARISONS_MAX: Final = 10
 def save(member: Newest, path: Path, *, compress: bool = False) -> SavedSnapshot:
     """Save the snapshot of a member."""
     summary, kept = write(member.pieces, path, compress=compress)
-    warnings = [*filter(None, [member.doubt]), *kept]
+    warnings = [*filter(None, [member.doubt]), *member.warnings, *kept]
     if path.suffix == ".gz" and not compress:
         warnings.append(f"{path} is not compressed; to compress it, add --compress")
     return {**facts(str(path), summary, warnings), "node": member.node, "quorum": not member.doubt}

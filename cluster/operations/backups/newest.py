@@ -1,5 +1,7 @@
 """Chooses the member that gives a snapshot.
 
+The members of a real etcd are compared first (`trust`).
+
 A voter that serves a linearizable read has every acknowledged write, so the first such member is
 taken. Without a quorum there is none. The highest revision then decides, also among learners. For a
 cluster of conclave's, the stores count too: a stopped node may be ahead, and a log ahead of its
@@ -14,8 +16,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, WaitTimeout
+from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Conflict, WaitTimeout
+from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.model.node_choice import serving_first
+from conclave.cluster.observe.agreement import NO_MAJORITY
 from conclave.cluster.operations.access import Access
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.proto import rpc
@@ -34,6 +38,8 @@ class Newest(NamedTuple):
     doubt: str
     """Why it may lack acknowledged writes; "" = a quorum has confirmed that it has all."""
     pieces: Iterable[bytes]
+    warnings: tuple[str, ...] = ()
+    """The members that were avoided, and why the data of this one may be wrong."""
 
 
 @contextmanager
@@ -41,6 +47,7 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
     """Choose among the members. Without `stores`, no node's files are read.
 
     Raises:
+        Conflict: each member differs from the majority, or has the CORRUPT alarm.
         ClientError: the chosen member has failed.
         WaitTimeout: it sends nothing. A snapshot needs neither a leader nor a quorum.
     """
@@ -58,6 +65,12 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
         by_lag = sorted(endpoints, key=lambda at: (at in nodes and nodes[at]["lag"]) or 0)
         by_lag.sort(key=lambda at: at in nodes and nodes[at]["role"] == "learner")
         endpoints = serving_first(status, by_lag)
+    avoided: list[str] = []
+    doubts: dict[str, str] = {}
+    if status is None or status["engine"] == "etcd":  # conclave's nodes compare their own states
+        from conclave.cluster.operations.backups.trust import trusted
+
+        endpoints, avoided, doubts = trusted(access, endpoints, token)
     running = [at for at in endpoints if at not in nodes or nodes[at]["state"] == "running"]
     chosen, revision, doubt = _most_current(running, connect)
     if stores and status and doubt and (stored := _newer_store(status, revision)):
@@ -65,9 +78,14 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
         return
     chosen = chosen or endpoints[0]  # its error explains the failure
     name = nodes[chosen]["name"] if chosen in nodes else chosen
+    unchecked = doubts.get(chosen, "")
+    is_said = doubt and unchecked.endswith(NO_MAJORITY)
+    warnings = tuple(filter(None, [*avoided, "" if is_said else unchecked]))
     with connect(chosen) as client:
         try:
-            yield Newest(name, doubt, client.snapshot())
+            if status and "connection" in status:
+                _check_cluster(client, chosen, status)
+            yield Newest(name, doubt, client.snapshot(), warnings)
         except CallFailed as error:
             if error.status != Status.DEADLINE_EXCEEDED:
                 raise
@@ -77,6 +95,14 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
             )
             data = {"cause": cause, "grpc_status": error.status}
             raise WaitTimeout(error.text, hint="conclave status", data=data) from error
+
+
+def _check_cluster(client: EtcdClient, endpoint: str, status: StatusDocument) -> None:
+    """Another cluster may have taken the endpoint since the supervisor's last poll."""
+    found = f"{client.status().header.cluster_id:x}"
+    if found != status["connection"]["cluster_id"]:
+        text = f"{endpoint} belongs to a different cluster, {found}"
+        raise Conflict(text, hint=replaced_hint(status["cluster"]))
 
 
 def _most_current(endpoints: Iterable[str], connect: Connect) -> tuple[str, int, str]:

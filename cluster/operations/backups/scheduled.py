@@ -88,7 +88,7 @@ def take(choose: Choose, cluster: str, data: Path, directory: Path, keep: int) -
         "doubt": member.doubt,
         "deleted": deleted,
         "beyond_limit": max(0, named - keep),
-        "warnings": series.warnings[:WARNINGS_MAX],
+        "warnings": [*member.warnings, *series.warnings][:WARNINGS_MAX],
     }
 
 

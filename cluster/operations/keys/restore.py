@@ -39,7 +39,13 @@ from conclave.cluster.operations.keys import backup_choice
 from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, listed
 from conclave.cluster.operations.keys.request import Request, joined
 from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot
-from conclave.cluster.operations.keys.writer import Limits, Writer, is_out_of_space, operations_max
+from conclave.cluster.operations.keys.writer import (
+    Limits,
+    Writer,
+    can_probe,
+    is_out_of_space,
+    operations_max,
+)
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.client.ranges import is_transient
 from conclave.wording import counted
@@ -75,6 +81,7 @@ class KeyRestore:
         self._history = History(client, request)
         self._plan, self._limits = Plan(), Limits()
         self._planned_at = self._source_revision = self._transactions = 0
+        self._has_probed = False
         self._began_s = time.monotonic()
         self._writer: Writer | None = None
         self._done = Tally()
@@ -163,14 +170,22 @@ class KeyRestore:
 
     def _divide(self) -> None:
         """Find the limits, and the number of transactions."""
-        if (first := next(iter(self._plan.writes), None)) is None:
+        if not self._plan.to_write.counts.total():
             return
         if self._status and "connection" not in self._status:
-            given = self._status["settings"].get("max-request-bytes")
-            self._limits.request_bytes = int(given or self._limits.request_bytes)
-        total = self._plan.to_write.counts.total()
-        self._limits.operations = operations_max(self._history, first.key, total)
+            limits, given = self._limits, self._status["settings"]
+            limits.request_bytes = int(given.get("max-request-bytes") or limits.request_bytes)
+            limits.operations = int(given.get("max-txn-ops") or limits.operations)
+        if can_probe(self._history):
+            self._probe()
         self._transactions = sum(1 for _ in self._limits.batches(self._plan.writes))
+
+    def _probe(self) -> None:
+        """Ask the server for its limit of operations, once."""
+        if not self._has_probed and (first := next(iter(self._plan.writes), None)):
+            total = self._plan.to_write.counts.total()
+            self._limits.operations = operations_max(self._history, first.key, total)
+        self._has_probed = True
 
     def planned_keys(self) -> Iterator[ListedKey]:
         """All keys that the plan writes. A report names only the first ones."""
@@ -195,6 +210,7 @@ class KeyRestore:
         self._writer = Writer(self._history, self._limits, self._done, self._planned_at)
         steps, total = self._writer.steps(self._plan.writes), self._plan.to_write.counts.total()
         try:
+            self._probe()
             while True:
                 with uninterrupted():
                     if next(steps, True):
@@ -253,7 +269,7 @@ class KeyRestore:
         request, file = self._request, f"before-compaction-{self._planned_at}.db"
         commands: list[tuple[str, ...]] = [("snapshot", "save", file)]
         if self._status:
-            commands += [("compact",), ("defrag", "followers", "leader"), ("alarm", "disarm")]
+            commands += [("compact",), ("defrag", "running"), ("alarm", "disarm")]
         steps = [joined(("conclave", *words, *request.connection)) for words in commands]
         again = request.command(snapshot=request.snapshot or file, until=0)
         if self._status:

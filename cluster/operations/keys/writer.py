@@ -17,6 +17,7 @@ server/etcdserver/v3_server.go (processInternalRaftRequestOnce), server/etcdserv
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -79,8 +80,18 @@ class Limits:
             yield group
 
 
+def can_probe(history: History) -> bool:
+    """Whether `operations_max` leaves the server unchanged. Before 3.5.7, etcd checks even a
+    transaction without writes against its quota, and raises the NOSPACE alarm for it."""
+    try:
+        version = history.patiently(history.client.status).version
+    except CallFailed:  # only later releases refuse the status
+        return True
+    return [*map(int, re.findall(r"\d+", version)[:3])] >= [3, 5, 7]
+
+
 def operations_max(history: History, key: bytes, wanted: int) -> int:
-    """Find the server's --max-txn-ops, up to `wanted`, with transactions that change nothing."""
+    """Find the server's --max-txn-ops, up to `wanted`, with transactions that write nothing."""
 
     def accepts(count: int) -> bool:
         request = rpc.TxnRequest(compare=[rpc.Compare(key=key, target=MOD)] * count)

@@ -13,8 +13,10 @@ from typing import Final
 from conclave.cluster.directories.space import keeping_reserve
 from conclave.cluster.engine.stores.interface import OF_THE_HOST, Changing, Contents
 from conclave.cluster.model.document import NodeDocument
+from conclave.cluster.model.node_choice import objections
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.members.change import Changes
+from conclave.cluster.operations.stores.agreement import compared
 from conclave.cluster.operations.stores.aside import taken_disks
 from conclave.cluster.operations.stores.rescue import RESCUED, endangered_files
 from conclave.cluster.operations.stores.scratch import Scratch
@@ -27,6 +29,7 @@ from conclave.node.storage.snapshot_file import SnapshotFile
 from conclave.store.space import size_of_tree
 
 STATUS_S: Final = 1.0
+DIFFERS: Final = "it differs from the other members"
 IN_MEMORY: Final = "its files were deleted while it ran"
 
 
@@ -35,7 +38,10 @@ def survey(site: Site) -> Survey:
     described by their status."""
     status, ids = site.status, dict(site.identity.members)
     serving = status is not None and status["state"] == "READY"
-    stores = {name: _examine(site, name, serving=serving) for name in ids}
+    stores = compared({name: _examine(site, name, serving=serving) for name in ids})
+    for name in (objections(status) if status else {}).keys() & stores.keys():
+        if stores[name].condition in READABLE:
+            stores[name] = replace(stores[name], condition="corrupt", detail=DIFFERS)
     members = _members(site, stores)
     external = members.keys() - ids.values()
     rows = status["external_members"] if status else ()
@@ -147,7 +153,7 @@ def _with_verdict(contents: Contents, node: NodeDocument | None) -> Contents:
     """Add the result of the members' comparison of their states."""
     if node is None or "corrupt" not in node["faults"]:
         return contents
-    return replace(contents, condition="corrupt", detail="it differs from the other members")
+    return replace(contents, condition="corrupt", detail=DIFFERS)
 
 
 def _members(site: Site, stores: dict[str, Contents]) -> dict[int, bool]:

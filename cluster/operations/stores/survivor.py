@@ -14,6 +14,7 @@ from typing import Final
 from conclave.cluster.engine.stores.interface import Contents
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, command_for
 from conclave.cluster.model.state import LIVE, State
+from conclave.cluster.operations.stores.agreement import disputes, is_unchecked
 from conclave.cluster.operations.stores.aside import TakenDisks, restore_command
 
 READABLE: Final = frozenset({"intact", "unverified", "corrupt"})
@@ -114,7 +115,7 @@ def plan(survey: Survey) -> RecoveryPlan:
         "serving": survey.serving,
         "nodes": [_row(node) for node in survey.nodes],
         "survivor": survivor,
-        "why": _why(survey.stores[survivor]) if survivor else "",
+        "why": _why(survey.stores, survivor) if survivor else "",
         "warnings": warnings,
         "instead": instead,
     }
@@ -155,9 +156,10 @@ def _newest_foreign(survey: Survey) -> Path | None:
     return survey.directory / newest.name if newest else None
 
 
-def _why(contents: Contents) -> str:
-    among = "the intact stores" if contents.condition == "intact" else "all"
-    return f"its log is the most up to date of {among}"
+def _why(stores: Mapping[str, Contents], survivor: str) -> str:
+    unchecked = " (no other store can confirm its data)" * is_unchecked(stores, survivor)
+    among = "the intact stores" if stores[survivor].condition == "intact" else "all"
+    return f"its log is the most up to date of {among}{unchecked}"
 
 
 def _losses(survey: Survey, survivor: str) -> Iterator[str]:
@@ -172,6 +174,7 @@ def _losses(survey: Survey, survivor: str) -> Iterator[str]:
             yield "data that was set aside may have these writes; conclave doctor lists it"
     else:
         yield f"a write that never reached {survivor} may be lost, even an acknowledged one"
+    yield from disputes(survey.stores, survivor)
     yield from _other_sources(survey)
 
 

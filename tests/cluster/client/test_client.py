@@ -37,6 +37,7 @@ def arguments(method: Any) -> dict[str, Any]:
 def test_client_has_the_parameters_and_defaults_of_each_command(name: str) -> None:
     fields = {field.name: field for field in msgspec.structs.fields(PARAMS[name])}
     given = arguments(getattr(ClusterClient, name))
+    fields.pop("reconnect", None)  # only `connect` sends it, and does not wait as `down` does
 
     assert given.keys() == fields.keys()
     for argument, default in given.items():

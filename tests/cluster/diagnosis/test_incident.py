@@ -232,3 +232,43 @@ def test_cause_elsewhere_does_not_hide_a_silent_member(until):
     hindsight = judged([HEALTHY, (10, "health.degraded")], until, changes_at)
 
     assert causes_of(hindsight) == [("space", None), ("undecided", "n3")]
+
+
+def test_slow_restart_of_a_connected_member_is_intended():
+    """Its port closes long before its exit, and the polls confirm that only after its start."""
+    found = incidents_of(
+        HEALTHY,
+        (10, "node.stopping", "n3"),
+        (11, "health.degraded"),
+        (12, "health.healthy"),
+        (17, "node.starting", "n3"),
+        (17.2, "health.degraded"),
+        (17.5, "node.exited", "n3", {"reason": "connection refused"}),
+        (18, "node.serving", "n3"),
+        (19, "health.healthy"),
+    )
+
+    assert [each["summary"] for each in found] == ["intended: n3 was stopped by a command"] * 2
+
+
+@pytest.mark.parametrize("returned", [[(12, "node.serving", "n3")], []])
+def test_restart_does_not_explain_a_later_exit(returned):
+    restart = [(10, "node.stopping", "n3"), (11, "node.starting", "n3"), *returned]
+
+    (found,) = incidents_of(HEALTHY, *restart, (40, "node.exited", "n3"), (40, "health.degraded"))
+
+    assert found["summary"] == "n3 went down"
+
+
+def test_silence_during_a_defragmentation_is_intended():
+    silence = [(10, "health.degraded"), (20, "health.healthy"), (20.1, "node.defragmented", "n3")]
+
+    assert incidents_of(HEALTHY, *silence)[0]["summary"] == "intended: n3 was defragmented"
+
+
+def test_member_without_a_node_is_named_by_its_id():
+    added = (10, "member.added", None, {"member": "7f"})
+
+    (found,) = incidents_of(HEALTHY, added, (10, "health.degraded"))
+
+    assert found["summary"] == "intended: member 7f was added"

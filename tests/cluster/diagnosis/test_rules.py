@@ -1,10 +1,12 @@
 """Each row changes some signals of a calm cluster with 20 puts a second, in which n1 leads."""
 
 import re
+from typing import get_args
 
 import pytest
 from msgspec.structs import replace
 
+from conclave.cluster.diagnosis.reasons import lasting
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import (
     BusyProcess,
@@ -16,6 +18,9 @@ from conclave.cluster.diagnosis.sample import (
     Process,
     Sample,
 )
+from conclave.cluster.management.methods import refused_in
+from conclave.cluster.model.document import ReasonCode
+from conclave.cluster.model.external import Kind
 
 MIB = 1 << 20
 CALM = {
@@ -80,6 +85,10 @@ WELL = {
     "a late status of etcd, in the records": samples(
         everyone=RECORDED,
         n2={"silence_ms": 2000, "lateness_includes_disk": True, "commits": Durations(9, 2000)},
+    ),
+    "some logins": samples(n1={"requests": {"Authenticate": 4}, "cpu_ms": 300}),
+    "cheap logins beside much load": samples(
+        everyone={"requests": {"Authenticate": 20, "Put": 5000}, "cpu_ms": 800}
     ),
     "a transfer": samples(5) + samples(5, leader="n2", term=3),
 }
@@ -308,3 +317,69 @@ def test_growth_predicts_when_the_quota_is_reached():
     half = [samples(1, everyone={"database_bytes": mib * MIB})[0] for mib in range(51, 61)]
 
     assert causes(half)[0]["evidence"]["quota_reached_in_s"] == pytest.approx(40, rel=0.15)
+
+
+def test_storm_of_logins_is_a_load_although_other_requests_do_not_wait():
+    caller = Caller(client="sync (pid 7)", request="Authenticate", prefix="", share=1.0)
+    storm = samples(n1={"requests": {"Authenticate": 14}, "cpu_ms": 950})
+
+    (cause,) = causes(storm, callers={"n1": [caller]})
+
+    assert cause["summary"] == "n1: it is overloaded by Authenticate requests"
+    assert cause["next"] == "let sync (pid 7) log in once, and keep the token"
+
+
+@pytest.mark.parametrize("presence", ["running", "hidden", "unseen"])
+def test_defragmentation_is_named_also_if_the_status_waits_for_it(presence):
+    found = samples(n3={"presence": presence, "is_defragmenting": True})
+
+    named = causes(found, reasons=[reason("silent", "n3")])
+
+    assert [each["summary"] for each in named] == ["n3: it is being defragmented"]
+
+
+def reason(code, member=None, **more):
+    return {"code": code, "member": member, "text": f"{member or 'the cluster'} is odd", **more}
+
+
+@pytest.mark.parametrize("member", [None, "n2", "8e9e05c52164694d"])
+@pytest.mark.parametrize("code", get_args(ReasonCode))
+def test_each_reason_of_the_health_has_a_cause(code, member):
+    (cause,) = causes(samples(), reasons=[reason(code, member)])
+
+    assert (cause["node"], cause["details"]["code"]) == (member, code)
+    assert cause["next"]
+
+
+def test_reason_keeps_its_hint_beside_a_measured_cause():
+    reasons = [reason("late", "n2"), reason("no-commit"), reason("backup-overdue", hint="df -h")]
+
+    slow, overdue = causes(UNWELL["disk n2 slow"][0], reasons=reasons)
+
+    assert (slow["cause"], overdue["cause"], overdue["next"]) == ("disk", "health", "df -h")
+
+
+def test_space_explains_only_its_own_alarm():
+    alarms = [reason("alarm", text=f"the {e} alarm is active") for e in ("CORRUPT", "NOSPACE")]
+
+    full, corrupt = causes(samples(everyone=ALARM | FULL), reasons=alarms)
+
+    assert (full["cause"], corrupt["summary"]) == ("space", "the CORRUPT alarm is active")
+
+
+@pytest.mark.parametrize(
+    ("looks", "counts"), [("x....", False), ("....x", False), ("...xx", True), ("xx.x.", True)]
+)
+def test_reason_counts_if_it_lasts(looks, counts):
+    late = reason("late", "n2")
+
+    assert lasting([[late] * (look == "x") for look in looks]) == [late] * counts
+
+
+@pytest.mark.parametrize("is_past", [False, True])
+def test_steps_for_an_external_etcd_need_no_permission(is_past):
+    starting = samples(n2={**GONE, "presence": "starting"})
+    reasons = [reason(code, "n2") for code in get_args(ReasonCode)]
+    for found in (starting, samples(), *(each for rows in UNWELL.values() for each in rows)):
+        for cause in causes(found, is_external=True, is_past=is_past, reasons=reasons):
+            assert refused_in(cause["next"], Kind.OBSERVED) == [], cause

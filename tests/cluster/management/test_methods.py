@@ -1,9 +1,16 @@
 """The table of methods, and the refusals of the engines that a method does not permit."""
 
-import pytest
+import ast
+from pathlib import Path
 
-from conclave.cluster.management.methods import METHODS
+import pytest
+import yaml
+
+from conclave.cluster.management.methods import METHODS, permitted_hint, refused_in
 from conclave.cluster.model.external import Kind, not_permitted
+from conclave.cluster.model.hints import FREE_SPACE_HINT, LARGER_QUOTA, free_space_hint
+
+ROOT = Path(__file__).parents[3]
 
 
 def permitted(kind):
@@ -24,3 +31,45 @@ def test_permission_for_maintenance_adds_only_maintenance():
 def test_each_refusal_names_a_next_step(kind):
     for name in METHODS.keys() - permitted(kind):
         assert not_permitted(name, "prod", kind, METHODS[name].engines).hint
+
+
+@pytest.mark.parametrize(
+    ("hint", "observed", "maintained"),
+    [
+        ("conclave health; conclave alarm list", [], []),
+        ("conclave start n1, or conclave resume paused", ["start", "resume"], ["start", "resume"]),
+        (FREE_SPACE_HINT, ["compact", "defrag", "alarm.disarm"], []),
+        (LARGER_QUOTA, ["reconfigure"], ["reconfigure"]),
+        (free_space_hint(allows_maintenance=False), [], []),
+    ],
+)
+def test_refused_commands_are_found_in_a_hint(hint, observed, maintained):
+    assert refused_in(hint, Kind.OBSERVED) == observed
+    assert refused_in(hint, Kind.MAINTAINED) == maintained
+
+
+@pytest.mark.parametrize("kind", Kind)
+def test_no_error_of_the_supervisor_keeps_a_refused_command(kind):
+    """Any text of its source may be the hint of an error."""
+    trees = (ast.parse(path.read_text()) for path in (ROOT / "cluster/management").rglob("*.py"))
+    texts = (e.value for tree in trees for e in ast.walk(tree) if isinstance(e, ast.Constant))
+    hints = {each for each in texts if isinstance(each, str) and "conclave " in each}
+
+    assert "conclave start down" in hints
+    for hint in (*hints, FREE_SPACE_HINT, LARGER_QUOTA):
+        assert refused_in(permitted_hint(hint, "prod", kind), kind) == [], hint
+
+
+def test_hint_for_maintenance_begins_with_the_permission():
+    hint = permitted_hint("conclave compact", "prod", Kind.OBSERVED)
+
+    assert hint == "conclave connect prod --allow-maintenance, then conclave compact"
+
+
+def test_alerts_name_only_commands_that_every_cluster_permits():
+    groups = yaml.safe_load((ROOT / "docs/observability/alerts.yml").read_text())["groups"]
+    steps = {e["alert"]: e["annotations"]["next"] for group in groups for e in group["rules"]}
+
+    refused = {name for name, step in steps.items() if refused_in(step, Kind.OBSERVED)}
+
+    assert refused == {"ConclaveFaultForgotten"}  # a connected cluster has no injected faults

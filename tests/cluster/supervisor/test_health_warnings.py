@@ -11,6 +11,7 @@ from conclave.cluster.supervisor.health_warnings import (
     Database,
     Disk,
     Outlook,
+    expired,
     strictly,
     warnings_of,
 )
@@ -20,7 +21,7 @@ from tests.support.status_document import health_document, status_document
 
 MIB, GIB, TIB = 1 << 20, 1 << 30, 1 << 40
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
-DEFRAG = "conclave defrag followers leader"
+DEFRAG = "conclave defrag running"
 DISK = Disk(path="/my data", nodes=("n1", "n2"), total_bytes=100 * GIB, free_bytes=3 * GIB)
 
 
@@ -108,13 +109,30 @@ def test_quota_names_only_the_fullest_database():
         (90, 17, True),
         (1, 0.9, False),
         (1, 0.1, True),
-        (1, -1, True),
+        (1, -1, False),
     ],
 )
 def test_certificate_is_named_at_the_end_of_its_life(life_days, left_days, is_near):
     certificate = Certificate(expiry(life_days, left_days, "/tls/ca.crt"), "renew it")
 
     assert len(found(certificates=[certificate])) == is_near
+
+
+@pytest.mark.parametrize(("left_days", "members"), [(0.1, []), (-1, ["a"])])
+def test_expired_certificate_is_a_reason(left_days, members):
+    certificate = Certificate(expiry(1, left_days), "renew it", "https://a:1", "a")
+
+    reasons = expired([certificate], NOW.timestamp())
+
+    assert [each["member"] for each in reasons] == members
+    assert all("of https://a:1 expired at 2029-12-31" in each["text"] for each in reasons)
+
+
+def test_mixed_versions_are_named():
+    (warning,) = found(versions={"a": "3.6.1", "b": "3.5.9", "c": "3.6.1"})
+
+    assert warning["text"].endswith("different versions: 3.6.1 on a and c; 3.5.9 on b")
+    assert found(versions={"a": "3.6.1", "b": "3.6.1"}) == []
 
 
 def test_certificate_of_several_members_is_named_once():

@@ -114,6 +114,7 @@ EVENTS: Mapping[str, str] = {
     "node.disk_lost": "its data was moved to the directory `set_aside`",
     "node.power_lost": "`bytes` of unsynced data were discarded",
     "member.added, member.promoted, member.removed": "membership changes",
+    "member.differs, member.agrees": "a real etcd's member begins or ceases to differ",
     "change.finished, change.cancelled": "the `command` add, remove, replace or reconfigure is "
     "complete, or has ended without an effect",
     "fault.set, fault.hit, fault.cleared, fault.expired": "`fault` is its ID",
@@ -124,6 +125,7 @@ EVENTS: Mapping[str, str] = {
     "service.paused, service.resumed": "a service is paused or resumed",
     "service.backoff, service.failed": "a restart is delayed or abandoned",
     "raft.*": "events from a node's Raft core, such as `raft.campaign`",
+    "metrics.failed": "the `reason` why the port of `--metrics-listen` cannot be opened",
     "dashboard.opened, dashboard.failed": "`port`, or the `reason`",
     "zygote.started, zygote.exited": "the process that forks the nodes",
     "trap.held": "the proxy holds the request or watch event that `trap.set` specified",

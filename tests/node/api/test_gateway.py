@@ -21,6 +21,7 @@ from conclave.node.api.service import messages_of
 from conclave.node.machine.answer import Answer
 from conclave.node.proto import rpc
 from tests.support.api_member import ServedMember
+from tests.support.etcd_choice import is_before
 from tests.support.etcd_process import EtcdProcess
 
 Told = tuple[int, Any]
@@ -105,12 +106,17 @@ SCRIPT: list[tuple[str, Any]] = [
 ]
 
 
+def ask_both(served: ServedMember, etcd: EtcdProcess, path: str, body: str) -> tuple[Told, Told]:
+    """conclave's errors keep the key `error`, which etcd has dropped in 3.6."""
+    ours, theirs = (ask(address, path, body) for address in (served.address, etcd.address))
+    if ours[0] != 200 and not is_before(3, 6):
+        assert ours[1].pop("error") == ours[1]["message"]
+    return ours, theirs
+
+
 def test_answers_equal_etcds(served: ServedMember, etcd: EtcdProcess) -> None:
     for path, document in SCRIPT:
-        body = json.dumps(document)
-        ours, theirs = (
-            ask(address, f"/v3/{path}", body) for address in (served.address, etcd.address)
-        )
+        ours, theirs = ask_both(served, etcd, f"/v3/{path}", json.dumps(document))
         assert ours == theirs, (path, document)
 
 
@@ -138,9 +144,7 @@ def test_prefix_of_old_clients_is_served(served: ServedMember) -> None:
 def test_body_that_is_no_message_is_refused_as_by_etcd(
     served: ServedMember, etcd: EtcdProcess, body: str
 ) -> None:
-    ours, theirs = (
-        ask(address, "/v3/kv/range", body) for address in (served.address, etcd.address)
-    )
+    ours, theirs = ask_both(served, etcd, "/v3/kv/range", body)
 
     assert ours[0] == theirs[0] == 400
     assert ours[1]["code"] == theirs[1]["code"] == 3

@@ -284,7 +284,10 @@ def test_answer_is_that_of_etcd(
     status, headers, body = told(etcd.address, method, target)
     if status == 301:  # in an etcd before 3.7, which is compiled with an older Go
         status, body = 307, body.replace(b"Moved Permanently", b"Temporary Redirect")
-    assert told(served.address, method, target) == (status, headers, body)
+    # The listed differences: a parameter of /metrics, and a path that Go escapes twice.
+    headers = [each and each.removesuffix("; escaping=underscores") for each in headers]
+    headers = [each and each.replace("%2520", "%20") for each in headers]
+    assert told(served.address, method, target) == (status, headers, body.replace(b"%2520", b"%20"))
 
 
 def test_alarm_is_reported_as_by_etcd(served: ServedMember, etcd: EtcdProcess) -> None:

@@ -16,6 +16,7 @@ from conclave.node.proto import rpc
 from tests.node.api.mixin import MIXIN
 from tests.support.api_client import ApiClient, Failed, messages
 from tests.support.api_member import ApiMember, ServedMember
+from tests.support.etcd_choice import is_before
 from tests.support.etcd_process import EtcdProcess, running_etcd
 from tests.support.polling import until
 from tests.support.scrape import Samples, families_of, label_names, samples_of
@@ -170,6 +171,10 @@ COUNTED = (
     "grpc_server_",
 )
 NOT_COUNTED = ("etcd_mvcc_db", "etcd_mvcc_hash")
+if is_before(3, 6):  # it counts no message for an error
+    NOT_COUNTED += ("grpc_server_msg_sent",)
+if is_before(3, 7):  # it reads once, not twice, for a put with `prev_kv` in a txn
+    NOT_COUNTED += ("etcd_mvcc_range", "etcd_mvcc_txn")
 
 
 def counted(samples: Samples) -> Samples:

@@ -1,5 +1,7 @@
 # The faults of a sequence. Each shell in the sandbox has these functions.
 
+. "${BASH_ENV%/*}"/etcd.sh
+
 # interrupt ctrl-c|kill-command|kill-supervisor|kill-both N COMMAND...: see failpoints.py.
 interrupt() {
   : > "$WORK"/tmp/effects

@@ -24,6 +24,7 @@ from conclave.store.bolt.page import (
     encode_meta,
 )
 from conclave.store.errors import Damaged, InvariantViolated
+from tests.support.etcd_choice import is_before
 from tests.support.etcdutl import snapshot_status
 
 PAGE = 4096
@@ -133,13 +134,16 @@ def test_items_come_in_the_order_of_their_keys() -> None:
 
 
 def test_etcdutl_counts_the_same_keys(tmp_path: Path) -> None:
-    revisions = {b"\0" * 7 + b"%c_" % number + bytes(8): b"" for number in range(2, 200)}
+    revisions = {
+        b"\0" * 7 + b"%c_" % number + bytes(8): b"\x0a\x01%c" % number  # a KeyValue with this key
+        for number in range(2, 200)
+    }
     buckets: Contents = {b"key": revisions, b"lease": {}, b"meta": {b"term": b"\0" * 8}}
 
     status = snapshot_status(tmp_path, written(buckets))
 
     assert status["revision"] == 199
-    assert status["totalKey"] == len(revisions) + 1
+    assert status["totalKey"] == len(revisions) + is_before(3, 6)  # 3.5 counts all buckets
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from conclave.node.proto import kv, rpc
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.kv_output import answer_bytes, go_quote, watch_bytes
 from tests.support.command import RunConclave
+from tests.support.etcd_choice import is_before
 from tests.support.etcd_process import running_etcd
 from tests.support.etcdctl import BINARY, Etcdctl
 
@@ -52,7 +53,7 @@ def both(run: RunConclave, address: str, *words: str) -> tuple[bytes, bytes]:
 @pytest.mark.parametrize("words", [["k", "--prefix"], ["k", "--prefix", "--keys-only"], ["none"]])
 @pytest.mark.parametrize("more", [[], ["--hex"]])
 def test_get(run: RunConclave, address: str, form: str, words: list[str], more: list[str]) -> None:
-    if more and form == "fields":
+    if more and form == "fields" and is_before(3, 6):
         pytest.skip("this etcdctl is older than 3.6, which prints IDs in hex")
     theirs, ours = both(run, address, "get", *words, "-w", form, *more)
 
@@ -121,6 +122,8 @@ def test_watch(run: RunConclave, address: str, form: str) -> None:
     words = ["watch", "k2", "--rev=1", "--prev-kv", f"--write-out={form}"]
 
     ours = run("kv", *words, "--count=2", "--endpoints", address).stdout_bytes
+    if is_before(3, 7):
+        ours = ours.replace(b',"CancelReason":""', b"")
     with subprocess.Popen(
         [BINARY, f"--endpoints={address}", *words], stdout=subprocess.PIPE, stdin=subprocess.DEVNULL
     ) as etcdctl:

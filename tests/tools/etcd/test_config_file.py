@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 
 from conclave.tools.etcd.config_file import words_of
-from conclave.tools.etcd.errors import Refused
+from conclave.tools.etcd.errors import Refused, UsageError
 from conclave.tools.etcd.flag import Kind, read
 from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.former_names import FORMER_NAMES
+from conclave.tools.etcd.settings import Settings, adjustments, build_settings
+from conclave.tools.etcd.url import texts
 from tests.support.saved_text import SAVED_YAML
 
 SAMPLE = """
@@ -69,7 +71,7 @@ def test_durations_are_nanoseconds_under_old_names_too(names: dict[str, str], nu
     assert {parsed.values[name] for name in names.values()} == {5.0}
 
 
-@pytest.mark.parametrize("content", ["", "just text", "- a\n- b", "a: [1", b"a: \xff"])
+@pytest.mark.parametrize("content", ["just text", "- a\n- b", "a: [1", b"a: \xff"])
 def test_other_files_are_refused(content: str | bytes) -> None:
     with pytest.raises(Refused, match="configuration file"):
         words_of(content)
@@ -104,3 +106,85 @@ BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for 
 def test_file_that_cannot_be_used_is_refused_with_its_line(content: str | bytes, text: str) -> None:
     with pytest.raises(Refused, match=text):
         words_of(content, "a.yml")
+
+
+def settled(content: str) -> Settings:
+    return build_settings(read(words_of(content), {}, FLAGS, lenient=True))
+
+
+WITHOUT_DEFAULT = ("name", "initial-cluster", "initial-cluster-token")
+EMPTY = "\n".join(
+    f"{name}: ''"
+    for name, flag in FLAGS.items()
+    if flag.kind is not Kind.SWITCH and name not in WITHOUT_DEFAULT
+)
+LISTENS = "listen-client-urls: http://127.0.0.1:1\n"
+REVISION = "auto-compaction-mode: revision\nauto-compaction-retention: "
+
+
+@pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        ("", "{}"),
+        ("---\n# nothing is set\n", "{}"),
+        (EMPTY, "{}"),
+        ("proxy: off\nenable-v2: maybe\nraft-read-timeout: soon", "{}"),
+        ("version: 3.5.9\nhelp: true\nconfig-file: other.yml", "{}"),
+        ("discovery-config: {token: '', client: {endpoints: []}}", "{}"),
+        ("crl-file: ''\ncipher-suite: []\nlog-outputs: [null]", "{}"),
+        ("peer-transport-security: {ca-file: '', peer-client-cert-auth: false}", "{}"),
+        ("name: a\n---\nname: b", "name: a"),
+        ("name:\ta\t# a comment", "name: a"),
+        ("name: 2024-13-45\ndata-dir: =", "{name: '2024-13-45', data-dir: '='}"),
+        ("name: a\ninitial-cluster: default=http://localhost:2380", "name: a"),
+        ("quota-backend-bytes: 8e9", "quota-backend-bytes: 8000000000"),
+        ("grpc-keepalive-timeout: 5e9", "grpc-keepalive-timeout: 5s"),
+        ("enable-grpc-gateway: n", "enable-grpc-gateway: false"),
+        ("log-level: WARNING", "log-level: warn"),
+        ("max-request-bytes: 33554432", "max-request-bytes: 15728640"),
+        (REVISION + "1s", REVISION + "'1000000000'"),
+        (LISTENS, LISTENS + "advertise-client-urls: http://localhost:2379"),
+    ],
+    ids=lambda text: text[:30],
+)
+def test_values_of_templates_mean_what_they_mean_in_etcd(written: str, meant: str) -> None:
+    assert settled(written) == settled(meant)
+
+
+def test_value_that_does_not_apply_as_written_has_a_warning() -> None:
+    parsed = read(words_of(f"max-request-bytes: 33554432\n{REVISION}5m"), {}, FLAGS)
+
+    assert [name for name, _, _ in adjustments(parsed)] == [
+        "max_request_bytes",
+        "auto_compaction_retention",
+    ]
+
+
+def test_listener_on_all_addresses_advertises_its_port() -> None:
+    advertised = settled("listen-client-urls: http://0.0.0.0:7").advertised_urls
+
+    assert texts(advertised) == ("http://localhost:7",)
+
+
+def test_empty_certificate_does_not_replace_a_generated_one() -> None:
+    section = "client-transport-security: {auto-tls: true, cert-file: '', key-file: ''}"
+
+    assert settled(f"listen-client-urls: https://127.0.0.1:1\n{section}").generated_certs
+
+
+def test_empty_member_list_founds_no_cluster() -> None:
+    assert settled("name: a\ninitial-cluster: ''").members == {}
+
+
+@pytest.mark.parametrize(
+    ("content", "reason"),
+    [
+        ("client-transport-security: {client-cert-auth: ''}", "invalid boolean value"),
+        ("discovery-config: {token: a, client: {endpoints: [b]}}", "discovery-token is not"),
+        ("name: a\n---\nclient-transport-security: {}", "only the first YAML document"),
+        ("snapshot-count: !!int many", "invalid YAML value"),
+    ],
+)
+def test_value_that_would_be_lost_is_refused(content: str, reason: str) -> None:
+    with pytest.raises((Refused, UsageError), match=reason):
+        settled(content)

@@ -109,7 +109,7 @@ def test_keepalive_of_zero_is_off() -> None:
         (["--listen-client-http-urls=http://127.0.0.1:2379"], "cannot bind both"),
         (["--cors=shop.example"], "--cors 'shop.example' is not an origin"),
         (["--log-format=xml"], "--log-format"),
-        (["--max-request-bytes=99999999"], "conflicting limits"),
+        (["--listen-peer-urls="], "--listen-peer-urls is empty"),
         (["--advertise-client-urls=http://:1"], "unexpected empty host"),
         (["--auth-token=jwt"], "sign-method must be one of"),
         (["--auto-compaction-mode=never"], "auto-compaction-mode"),

@@ -38,8 +38,9 @@ def test_name_that_cannot_exist_has_no_address():
 def test_member_refuses_a_cluster_on_another_machine(tmp_path):
     with zmq.Context() as context, context.socket(zmq.ROUTER) as other:
         port = other.bind_to_random_port("tcp://127.0.0.1")
-        cluster = {"cluster_id": 1, "members": [], "machine": "another", "origin": 0}
-        answer = json.dumps(cluster).encode()
+        answer = json.dumps(
+            {"cluster_id": 1, "origin": 0, "members": [], "machine": "another"}
+        ).encode()
 
         def introduce():
             if other.poll(60_000):

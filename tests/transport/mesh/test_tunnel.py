@@ -28,7 +28,7 @@ from conclave.transport.mesh.tunnel.__main__ import (
 )
 from conclave.transport.mesh.tunnel.hidden_socket import hidden_socket, path_of
 from conclave.transport.mesh.tunnel.process import DESTINATIONS_MAX, Tunnel
-from conclave.transport.tls.admission import names_address
+from conclave.transport.tls.names import names_address
 from conclave.transport.tls.peer_files import PeerFiles
 from tests.support.certificates import ServerCertificates
 from tests.support.polling import until

@@ -13,10 +13,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from conclave.transport.tls.admission import Admission, names_host, read_revocations
+from conclave.transport.tls.admission import Admission, read_revocations
 from conclave.transport.tls.connection import BAD_CERTIFICATE, NO_AGREEMENT, TlsConnection
 from conclave.transport.tls.context import BadCertificate, client_context, server_context
 from conclave.transport.tls.files import ServerFiles
+from conclave.transport.tls.names import names_host
 from tests.support.certificates import ServerCertificates
 from tests.support.tls_client import Socket, TlsClient
 from tests.transport.tls.test_connection import RecordingProtocol, Scheduler

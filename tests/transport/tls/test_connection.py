@@ -22,7 +22,8 @@ from conclave.transport.tls.connection import (
     TIMED_OUT,
     TlsConnection,
 )
-from conclave.transport.tls.context import client_context, common_name_of, server_context
+from conclave.transport.tls.context import client_context, server_context
+from conclave.transport.tls.names import common_name_of
 from tests.support.certificates import ServerCertificates
 from tests.support.tls_client import Socket, TlsClient
 

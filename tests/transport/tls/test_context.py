@@ -20,9 +20,9 @@ from conclave.transport.tls.check import check_handshake
 from conclave.transport.tls.context import (
     BadCertificate,
     client_context,
-    common_name_of,
     server_context,
 )
+from conclave.transport.tls.names import common_name_of
 from tests.support.certificates import ServerCertificates
 from tests.support.saved_text import SAVED
 

@@ -19,11 +19,9 @@ from conclave.cluster.settings.certificate import certificate_pem
 from conclave.transport.tls.check import shake_hands
 from conclave.transport.tls.context import BadCertificate
 from conclave.transport.tls.files import ClientFiles, ServerFiles
-from conclave.transport.tls.peer import PeerContexts, check_key_usage
+from conclave.transport.tls.peer import PeerContexts
 from conclave.transport.tls.peer_files import PeerFiles
 from tests.support.certificates import ServerCertificates, expire
-
-ONLY_ENCIPHERS = x509.KeyUsage(False, False, True, True, False, False, False, False, False)
 
 
 @pytest.fixture
@@ -79,16 +77,6 @@ def test_key_of_another_type_does_not_match(pki: ServerCertificates) -> None:
 
     with pytest.raises(BadCertificate, match="does not match certificate"):
         PeerContexts(files)
-
-
-def test_key_that_must_not_sign_is_refused(pki: ServerCertificates) -> None:
-    files = issue(pki, rsa.generate_private_key(65537, 2048), ONLY_ENCIPHERS)
-
-    with pytest.raises(BadCertificate, match="certificate purpose"):
-        dial(files, files)
-    with pytest.raises(BadCertificate, match="lacks the key usage digitalSignature"):
-        check_key_usage(files)
-    check_key_usage(pki.peer("usual"))
 
 
 @pytest.mark.parametrize("is_ca", [False, True])

@@ -34,7 +34,8 @@ def accessing(session: Session, options: Mapping[str, Any]) -> Iterator[Access]:
     if status is None:
         access = replace(access, endpoints=endpoints)
     elif access.login is None:
-        access = replace(access, token=connect(session).token())
+        token, login = connect(session).credentials()
+        access = replace(access, token=token, cluster_login=login)
     with explaining_calls(options, endpoints, status):
         yield access
 

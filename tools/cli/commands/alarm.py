@@ -35,7 +35,7 @@ def list_command(session: Session, user: str | None) -> None:
 def disarm_command(session: Session, force: bool, user: str | None) -> None:
     """Disarm the alarms, so that the cluster accepts writes again.
 
-    Free space first, with `conclave compact` and `conclave defrag followers leader`. The exit code
+    Free space first, with `conclave compact` and `conclave defrag all`. The exit code
     is 7 if a database still exceeds the quota, or if the CORRUPT alarm is active.
     """
     alarms = connect_as(session, user).disarm(force=force)

@@ -27,7 +27,7 @@ def compact_command(
     """Discard the history of all keys before REVISION, by default the latest revision.
 
     Current values are kept. Reads and watches of earlier revisions fail afterwards. To free the
-    disk space, run `conclave defrag followers leader` next.
+    disk space, run `conclave defrag all` next.
     """
     client = connect_as(session, user, writes=True)
     with WorkBar("compacting", shown=session.draws):

@@ -13,9 +13,10 @@ from conclave.tools.cli.framework.completion import complete_cluster
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.settings.cluster_options.backups import backup_options
+from conclave.tools.settings.cluster_options.metrics import metrics_option
 
 
-@click.command("connect", cls=Command, params=backup_options())
+@click.command("connect", cls=Command, params=[*backup_options(), metrics_option()])
 @click.argument("name", shell_complete=complete_cluster)
 @external_options
 @click.option("--target", type=FILE, help="Target file, instead of --endpoints.")
@@ -34,7 +35,7 @@ def connect_command(session: Session, /, name: str, **options: Any) -> None:
 
     Without --endpoints and --target, a known NAME keeps its settings, and a new one uses
     ETCDCTL_ENDPOINTS. The password is never stored. Scheduled backups continue until
-    --backup-every 0.
+    --backup-every 0. If the cluster was restored with a new cluster ID, this command accepts it.
     """
     from conclave.tools.cli.external.connection import Connection, connected_lines
 

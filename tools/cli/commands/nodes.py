@@ -130,7 +130,8 @@ defrag_command = _command(
     "defrag",
     "Defragment node databases to free disk space, one node at a time, the leader last.\n\n"
     "A node whose disk lacks the space refuses. The first failure ends the command. "
-    "With --engine etcd, a node does not serve requests while it is being defragmented.",
+    "Learners are skipped. A real etcd does not serve requests while it is being defragmented, "
+    "so its leader first hands over the leadership.",
     click.option(
         "--if-free",
         type=share,

@@ -85,7 +85,7 @@ def save_command(session: Session, /, **options: Any) -> None:
         for piece in held.pieces(compress=options["compress"]):
             write_bytes(piece)
         session.note(f"Snapshot of node {held.node}, {summary_text(held.summary)}")
-        session.warn(filter(None, [held.doubt]))
+        session.warn(filter(None, [held.doubt, *held.warnings]))
     else:
         lines = [f"Snapshot saved at {path}", f"  node {saved['node']}, {facts_text(saved)}"]
         session.done({"schema": SCHEMA, **saved}, lines)

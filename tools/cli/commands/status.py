@@ -61,6 +61,8 @@ def status_command(ctx: click.Context, /, **options: Any) -> None:
     RTT            Heartbeat latency and loss; for the leader, its worst link
     FSYNC p99      99th percentile of disk sync latency
     CPU, RSS       Percentage of one core, and resident memory
+    DB SIZE/QUOTA  Size of the database, and its quota
+    VERSION        Version of etcd that the node reports to clients
     CLIENT         Address that clients connect to
     FAULTS         Active faults and alarms
     """

@@ -142,13 +142,19 @@ def reconnect(ctx: click.Context, name: str, notify_socket: str, *, attached: bo
             code=Exit.CONFLICT,
             hint=f"conclave connect {name} {backup_arguments(ctx.params)}",
         )
+    if typed - {"attach", "timeout", "rolling"} == {"metrics_listen"}:
+        raise Failure(
+            f"{name!r} is the name of an external etcd, whose settings are set by conclave connect",
+            code=Exit.CONFLICT,
+            hint=f"conclave connect {name} --metrics-listen {quote(ctx.params['metrics_listen'])}",
+        )
     if typed - {"attach", "timeout"}:
         raise Failure(
             f"{name!r} is the name of an external etcd, and these options are for a local cluster",
             code=Exit.CONFLICT,
             hint=f"use another name, or conclave connect {name}",
         )
-    session, connection = ctx.ensure_object(Session), Connection(name)
+    session, connection = ctx.ensure_object(Session), Connection(name, accepts_other=False)
     if not connection.was_running:
         connection.open(
             dict.fromkeys((*EXTERNAL, "target", "allow_maintenance")), attached=attached

@@ -8,9 +8,12 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import time
 from contextlib import suppress
+from typing import Final
 
 import click
+from msgspec import to_builtins
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
@@ -19,8 +22,17 @@ from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.missing import check_location
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
 from conclave.cluster.engine.external.look import Look, look
+from conclave.cluster.host import exit_message
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import Conflict, Degraded, NotRunning
+from conclave.cluster.model.errors import (
+    BadRequest,
+    ClusterError,
+    Conflict,
+    Degraded,
+    NotRunning,
+    StartFailed,
+    WaitTimeout,
+)
 from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.settings.config import (
     ClusterConfig,
@@ -28,6 +40,7 @@ from conclave.cluster.settings.config import (
     load,
     other_kind,
 )
+from conclave.cluster.settings.metrics_listen import check_new_metrics_port
 from conclave.tools.cli.external.access import Options, described, with_stored, with_variables
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
@@ -36,15 +49,21 @@ from conclave.tools.terminal.view.health_view import health_lines
 from conclave.tools.terminal.view.table import printable
 from conclave.wording import counted
 
+HAND_OVER_S: Final = 90.0
+
 
 class Connection:
     """One named connection.
+
+    Args:
+        accepts_other: the name may pass to another cluster. That needs the user's word.
 
     Raises:
         Conflict: the name is that of a local cluster.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, *, accepts_other: bool = True) -> None:
+        self._accepts_other = accepts_other
         self._name = name
         self.client = ClusterClient(name)
         self.warnings: list[str] = []
@@ -53,7 +72,9 @@ class Connection:
         if config is not None and not config.is_connected:
             raise other_kind(config)
         self._config = config
-        self._stored = None if config is None else described_in(config)
+        self._stored = None
+        with suppress(BadRequest):  # new endpoints replace a corrupt description
+            self._stored = None if config is None else described_in(config)
         self.was_running, self._login = False, None
         with suppress(NotRunning):
             self._login, self.was_running = self.client.login(), True
@@ -64,10 +85,13 @@ class Connection:
         Args:
             attached: it ends with this process.
         """
-        earlier = self._config or ClusterConfig(name=self._name)
-        backups = chosen_backups(options, earlier)
-        with_backups = dataclasses.replace(earlier, **backups)
-        check_new_backup_directory(with_backups, earlier)
+        earlier = self._config or ClusterConfig(name=self._name, engine="etcd")
+        chosen = chosen_backups(options, earlier)
+        if options.get("metrics_listen") is not None:
+            chosen["metrics_listen"] = options["metrics_listen"]
+        settings = dataclasses.replace(earlier, **chosen)
+        check_new_backup_directory(settings, earlier)
+        check_new_metrics_port(settings.metrics_listen, earlier.metrics_listen)
         cluster, secrets = self._wanted(options)
         was_allowed = self._stored is not None and self._stored.allows_maintenance
         if was_allowed and not cluster.allows_maintenance and options["allow_maintenance"] is None:
@@ -75,18 +99,31 @@ class Connection:
                 "maintenance is no longer allowed, because --endpoints and --target replace all "
                 f"settings; to allow it: conclave connect {self._name} --allow-maintenance"
             )
+        config = cluster.within(settings)
         if self.was_running:
             has_password = self._login is None or self._login[1] == secrets.password
-            is_same = self._is_stored(cluster) and with_backups == earlier
-            if is_same and has_password and not cluster.target_file:
+            is_same = self._is_stored(cluster) and settings == earlier
+            is_same_id = self._stored is not None and self._stored.cluster_id == cluster.cluster_id
+            if is_same and is_same_id and has_password and not cluster.target_file:
                 return
-            self.client.down()
-        owner = os.getpid() if attached else None
-        config = dataclasses.replace(cluster.config(self._name), **backups)
-        with secrets.passed():
-            list(launch(config, owner=owner, conclave=conclave_command()))
+        if not (self.was_running and self._hand_over(config, secrets)):
+            owner = os.getpid() if attached else None
+            with secrets.passed():
+                list(launch(config, owner=owner, conclave=conclave_command()))
         if config.backup_every_ms:
             self._check_backup_rights()
+
+    def _hand_over(self, config: ClusterConfig, secrets: Secrets) -> bool:
+        """End the running supervisor, and return whether it has started its successor."""
+        wanted = {"settings": config.document(), "secrets": to_builtins(secrets, str_keys=True)}
+        with self.client.supervisor_process() as old:
+            relaunches = bool(self.client.call("down", reconnect=wanted).get("relaunches"))
+            if not old.wait(time.monotonic() + HAND_OVER_S):
+                text = f"timed out waiting for supervisor {old.pid} to exit"
+                raise WaitTimeout(text, hint=f"conclave status -c {self._name}")
+        if relaunches and (reason := exit_message.read(self.client.runtime)):
+            raise StartFailed(reason, hint=f"conclave connect {self._name}")
+        return relaunches
 
     def _check_backup_rights(self) -> None:
         from conclave.cluster.operations.access import Access  # few connections need them
@@ -100,6 +137,8 @@ class Connection:
 
     def _wanted(self, options: Options) -> tuple[ExternalCluster, Secrets]:
         allowed = options["allow_maintenance"]
+        if self._config and not (options["endpoints"] or options["target"]):
+            described_in(self._config)  # raises if it is corrupt
         if self._stored and options["endpoints"] is None and not options["target"]:
             options = with_stored(options, self._stored)
             allowed = self._stored.allows_maintenance if allowed is None else allowed
@@ -136,25 +175,57 @@ class Connection:
         return replace(cluster, cluster_id=stored.cluster_id, members=stored.members) == stored
 
     def _with_members(self, cluster: ExternalCluster, password: str) -> ExternalCluster:
+        """Add the cluster's ID and its members. The stored members lead to a cluster whose first
+        endpoints are gone."""
         stored = self._stored
-        if stored and self._is_stored(
-            replace(cluster, allows_maintenance=stored.allows_maintenance)
-        ):
-            cluster = replace(stored, allows_maintenance=cluster.allows_maintenance)
-            try:
-                return look(cluster, password, Look.description)
-            except Degraded:
-                return cluster
-            except Conflict as error:
-                raise Conflict(error.message, hint=replaced_hint(self._name)) from None
-        found = look(cluster, password, Look.description)
-        if stored and found.cluster_id != stored.cluster_id:
-            raise Conflict(
-                f"{self._name!r} names cluster {stored.cluster_id:x}, but the endpoints "
-                f"belong to cluster {found.cluster_id:x}",
-                hint=f"use another name; {replaced_hint(self._name)}",
-            )
+        if stored is None or stored.endpoints != cluster.endpoints:
+            return self._accepted(look(cluster, password, Look.description))
+        known = replace(cluster, cluster_id=stored.cluster_id, members=stored.members)
+        try:
+            return look(known, password, Look.description)
+        except Conflict:
+            if self._accepts_other:
+                return self._accepted(_successor_of(known, password))
+        except Degraded:
+            if not self._is_stored(replace(cluster, allows_maintenance=stored.allows_maintenance)):
+                raise
+        return known  # its health and its metrics say what is wrong
+
+    def _accepted(self, found: ExternalCluster) -> ExternalCluster:
+        """A restore gives a cluster a new ID, so the name may pass to another one.
+
+        Raises:
+            Conflict: the stored cluster still serves, or this is not `conclave connect`.
+        """
+        stored, name = self._stored, self._name
+        if stored is None or stored.cluster_id in (0, found.cluster_id):
+            return found
+        old, new = f"{stored.cluster_id:x}", f"{found.cluster_id:x}"
+        text = f"{name!r} names cluster {old}, but the endpoints belong to cluster {new}"
+        if not self._accepts_other:
+            raise Conflict(text, hint=replaced_hint(name))
+        if stored.endpoints != found.endpoints and self._still_serves(stored):
+            raise Conflict(text, hint=f"use another name, or stop cluster {old} first")
+        self.warnings.append(
+            f"{name!r} now names cluster {new} instead of {old}, with the same settings; "
+            "the backups of another history stay"
+        )
         return found
+
+    def _still_serves(self, stored: ExternalCluster) -> bool:
+        if self.was_running:
+            return self.client.health()["state"] != "unavailable"
+        with suppress(ClusterError):  # without its password, only some releases tell
+            return bool(look(replace(stored, user=""), "", Look.leader))
+        return False
+
+
+def _successor_of(known: ExternalCluster, password: str) -> ExternalCluster:
+    """The cluster that responds where the members of another one were."""
+    last = (each.endpoint for each in known.members if each.endpoint)
+    endpoints = tuple(dict.fromkeys([*known.endpoints, *last]))
+    anew = replace(known, cluster_id=0, members=(), endpoints=endpoints)
+    return replace(look(anew, password, Look.description), endpoints=known.endpoints)
 
 
 def connected_lines(session: Session, status: StatusDocument) -> list[str]:

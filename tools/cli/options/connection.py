@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.model.node_choice import serving_first
+from conclave.cluster.model.node_choice import data_warnings, serving_first
 from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect, status_after_election
 from conclave.tools.cli.framework.command import option_group
 from conclave.tools.cli.framework.etcd_failures import (
@@ -51,23 +51,32 @@ def connected(session: Session, options: Mapping[str, Any]) -> Iterator[EtcdClie
     Raises:
         Failure: a call of the client failed.
     """
+    with connected_with_status(session, options) as (client, _):
+        yield client
+
+
+@contextmanager
+def connected_with_status(
+    session: Session, options: Mapping[str, Any]
+) -> Iterator[tuple[EtcdClient, StatusDocument | None]]:
+    """As `connected`, with the chosen cluster's status; None with `--endpoints`."""
     from conclave.cluster.client.permission import client_for
 
     endpoints, tls, status = destination(session, options)
     if status is not None:
         endpoints = serving_first(status, endpoints)
+        session.warn(data_warnings(status, endpoints))
     login = read_login(options)
-    access: dict[str, Any] = {"timeout_s": options["timeout"] / 1_000, "tls": tls}
+    access: dict[str, Any] = {"timeout_s": options["timeout"] / 1_000, "tls": tls, "login": login}
     if status and "connection" in status and login is None and not options["cert"]:
-        supervisor = connect(session)  # a connected cluster has its own user
-        access |= {"token": supervisor.token(), "login": supervisor.login()}
+        access["token"], access["login"] = connect(session).credentials()  # its own user
     with (
         explaining_calls(options, endpoints, status),
         client_for(status, endpoints, **access) as client,
     ):
         if login is not None:
             client.log_in(*login)
-        yield client
+        yield client, status
 
 
 @contextmanager

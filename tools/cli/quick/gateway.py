@@ -21,7 +21,7 @@ from io import BytesIO
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from conclave.cluster.model.node_choice import endpoints_of, serving_first
+from conclave.cluster.model.node_choice import data_warnings, endpoints_of, serving_first
 from conclave.tools.cli.framework.etcd_failures import (
     DEADLINE_EXCEEDED,
     UNAVAILABLE,
@@ -100,7 +100,8 @@ def _endpoints(status: StatusDocument) -> list[str]:
     is_external = "target" in status or "connection" in status
     if status["tls"] is not None or is_external or through_own_tap(status) is not status:
         return []
-    return serving_first(status, endpoints_of(status))
+    endpoints = serving_first(status, endpoints_of(status))
+    return [] if data_warnings(status, endpoints) else endpoints
 
 
 def _call(endpoints: list[str], method: str, request: Fields, timeout_s: float) -> dict[str, Any]:

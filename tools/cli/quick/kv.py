@@ -83,12 +83,18 @@ def send_range(session: Session, options: Mapping[str, Any], request: dict[str, 
         status = connect(session).status()
         if answer := gateway.read_key(status, request, options["timeout"] / 1_000):
             return answer
+    from conclave.cluster.client.confirmation import read_confirmed
+    from conclave.node.client.etcd_client import EtcdClient
     from conclave.node.proto import rpc
-    from conclave.tools.cli.options.connection import connected
+    from conclave.tools.cli.options.connection import connected_with_status
 
-    with connected(session, options) as client:
-        read = client.range_stream if options["stream"] else client.range
-        return read(rpc.RangeRequest(**request))
+    read = EtcdClient.range_stream if options["stream"] else EtcdClient.range
+    with connected_with_status(session, options) as (client, chosen):
+        if chosen is None:
+            return read(client, rpc.RangeRequest(**request))
+        response, warnings = read_confirmed(chosen, client, read, rpc.RangeRequest(**request))
+    session.warn(warnings)
+    return response
 
 
 def send_put(session: Session, options: Mapping[str, Any], request: dict[str, Any]) -> Any:

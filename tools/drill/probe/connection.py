@@ -13,12 +13,11 @@ from time import monotonic_ns
 from typing import Final, Protocol
 
 from conclave.node.client.async_connection import AsyncConnection, CallResult, Done, Endpoint
+from conclave.node.client.token import NEEDS_LOGIN
 from conclave.node.proto import rpc
 
 CONNECT_S: Final = 2.0
 AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
-TOKEN_UNKNOWN: Final = "invalid auth token"  # noqa: S105 (a message)
-"""The end of etcd's answer to a token that has expired, or is older than the member's process."""
 AGAIN_S: Final = 0.02
 """Pause between two attempts to connect."""
 TIMED_OUT: Final = CallResult(None, "timed out")
@@ -126,7 +125,7 @@ class ProbeConnection(AsyncConnection):
         """Reconnect with a new token, if that is why the endpoint refuses a request. One connection
         gets the token for all."""
         login = self._login
-        if login is None or not reason.endswith(TOKEN_UNKNOWN):
+        if login is None or not reason.endswith(NEEDS_LOGIN):
             return
 
         def done(answer: CallResult) -> None:

@@ -12,10 +12,11 @@ from itertools import cycle
 from time import monotonic_ns
 from typing import Final
 
+from conclave.node.client import token
 from conclave.node.proto import rpc
 from conclave.tools.check.convert import watch_created, watch_record
 from conclave.tools.check.history import WatchCanceled, WatchEnded, WatchResponse
-from conclave.tools.drill.probe.connection import TOKEN_UNKNOWN, ProbeConnection
+from conclave.tools.drill.probe.connection import ProbeConnection
 from conclave.tools.drill.probe.recorder import Recorder
 
 PATH: Final = "/etcdserverpb.Watch/Watch"
@@ -122,7 +123,7 @@ class Watcher:
         self._position += 1
         if response.created and response.canceled:
             # Some releases of etcd name no reason when they do not know the token.
-            self._connection.refused(TOKEN_UNKNOWN)
+            self._connection.refused(token.UNKNOWN)
             return
         if not response.created and self._watch is None:
             return  # the member has refused the watch, so its progress means nothing

@@ -2,6 +2,7 @@
 
     start          runs them before a member starts
     convert        the command `conclave-etcd convert`, for directories that etcd has run on
+    donor          compares their data, and chooses the one to take
     etcd_data      reads the directory of a real etcd
     etcd_requests  translates the entries of its log
     replacement    builds a store, and puts it in the place of the old data

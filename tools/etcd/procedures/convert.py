@@ -1,9 +1,10 @@
 """The command `conclave-etcd convert`: copies the data of stopped etcds into new directories.
 
 The originals are only read, so etcd can still use them. An acknowledged write may be in the logs of
-a majority only. So the command takes the directories of all members, applies the newest log, and
-gives each member the result. The IDs, the member list and the revisions stay. Each run has its own
-origin, so its members do not form a cluster with those of another run.
+a majority only. So the command takes the directories of all members, applies the newest log of
+those that agree (`donor`), and gives each member the result. The IDs, the member list and the
+revisions stay. Each run has its own origin, so its members do not form a cluster with those of
+another run.
 """
 
 from __future__ import annotations
@@ -22,7 +23,6 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from conclave.cluster.engine.stores.etcd import open_data
-from conclave.cluster.engine.stores.etcd_log import Log
 from conclave.cluster.host.places import is_mount_point
 from conclave.cluster.operations.stores.aside import move, sync_tree
 from conclave.node.errors import ConfigError
@@ -35,6 +35,7 @@ from conclave.store.leveldb import LevelDBEngine
 from conclave.tools.etcd.data_directory import UNFINISHED, DataDirectory
 from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
+from conclave.tools.etcd.procedures.donor import Source, choose
 from conclave.tools.etcd.procedures.etcd_data import EtcdData, Membership
 from conclave.tools.etcd.procedures.etcd_requests import requests_after
 from conclave.tools.etcd.procedures.replacement import (
@@ -51,19 +52,14 @@ NEIGHBOURS_MAX: Final = 200
 """A hint looks for the other members among this many entries of the parent directory."""
 
 
-class Source(NamedTuple):
-    """The data of one member."""
-
-    database: SnapshotFile
-    log: Log
-
-
 class Converted(NamedTuple):
     """The result of a conversion."""
 
     revision: int
     keys: int
     left_out: list[InitialMember]
+    remarks: list[str]
+    """As in `donor.Choice`."""
 
 
 def refusal_of(etcd: EtcdData, *, is_running: bool, forced: bool) -> Refused:
@@ -144,14 +140,17 @@ def main(arguments: Sequence[str]) -> int:
     members = list(map(EtcdData, given.data_dir, given.wal_dir or [None] * len(given.to)))
     mask = os.umask(0o077)  # the data is for this user alone
     try:
-        revision, keys, left_out = convert(members, given.to, forced=given.force_new_cluster)
+        revision, keys, left_out, remarks = convert(
+            members, given.to, forced=given.force_new_cluster
+        )
     except (Refused, OSError) as error:
         hint = f"hint: {error.hint}\n" if isinstance(error, Refused) and error.hint else ""
         sys.stderr.write(f"error: {error}\n{hint}")
         return 1
     finally:
         os.umask(mask)
-    sys.stdout.write(f"Converted {counted(keys, 'key')} at revision {revision}.\n")
+    result = f"Converted {counted(keys, 'key')} at revision {revision}."
+    sys.stdout.write(" ".join([result, *remarks]) + "\n")
     for etcd, target in zip(members, given.to, strict=True):
         flag = shlex.join(["--data-dir", str(target)])
         sys.stdout.write(f"Start the member of {etcd.directory} with {flag}\n")
@@ -199,11 +198,12 @@ def convert(
         new = [DataDirectory(stack.enter_context(_building(each))) for each in targets]
         scratch = new[0].directory
         sources = [_read(etcd, each.directory) for etcd, each in zip(members, new, strict=True)]
-        newest = max(sources, key=lambda each: (each.log.term, each.log.index))
         try:
-            identity, learners, left_out = _identity(newest, ids, forced=forced)
-            snapshot = _with_log(newest, identity, scratch)
-        except ValueError as error:
+            newest = max(sources, key=lambda each: each.position)
+            donor, remarks = choose(sources, _membership(newest, ids, forced=forced).voters)
+            identity, learners, left_out = _identity(_membership(donor, ids, forced=forced), ids)
+            snapshot = _with_log(donor, identity, scratch)
+        except (ConfigError, ValueError) as error:
             raise Refused(f"etcd's data is damaged: {error}") from error
         summary = snapshot.summary()
         state = partial(first_state, snapshot)
@@ -218,7 +218,7 @@ def convert(
             _keep_owner(etcd, each, [target, *parents])
         for each, target in zip(new, targets, strict=True):
             move(each.member, target / "member")
-    return Converted(summary.revision, summary.keys, left_out)
+    return Converted(summary.revision, summary.keys, left_out, remarks)
 
 
 def _building(target: Path) -> AbstractContextManager[Path]:
@@ -296,7 +296,7 @@ def _read(etcd: EtcdData, scratch: Path) -> Source:
         raise _damaged(etcd, str(error)) from error
     if log.damage:
         raise _damaged(etcd, log.damage)
-    return Source(database, log)
+    return Source(etcd, etcd.ids()[1], database, log)
 
 
 def _damaged(etcd: EtcdData, damage: str) -> Refused:
@@ -306,17 +306,21 @@ def _damaged(etcd: EtcdData, damage: str) -> Refused:
     )
 
 
-def _identity(
-    newest: Source, ids: Sequence[tuple[int, int]], *, forced: bool
-) -> tuple[ClusterIdentity, frozenset[int], list[InitialMember]]:
-    """The new cluster as its first member sees it, its learners, and the members it lacks."""
-    membership = Membership(newest.database)
-    membership.apply(newest.log.changes.values())
+def _membership(source: Source, ids: Sequence[tuple[int, int]], *, forced: bool) -> Membership:
+    """The members at the end of a member's log.
+
+    Raises:
+        Refused: they are not the given ones.
+    """
+    membership = source.etcd.membership(source.database)
+    membership.apply(source.log.changes.values())
     listed, given = membership.members, {member_id for _, member_id in ids}
     if removed := given - listed.keys():
         raise Refused(
             f"member {min(removed):x} is not in the cluster's member list",
-            "leave out its directory, and use those of the other members",
+            "leave out its directory, and use those of the other members. If "
+            f"{source.etcd.directory} was forced into a new cluster by mistake, leave that one "
+            "out instead, and add --force-new-cluster",
         )
     if (missing := sorted(membership.needed_besides(given))) and not forced:
         names = ", ".join(listed[each].name or f"{each:x}" for each in missing)
@@ -325,6 +329,14 @@ def _identity(
             "add --data-dir and --to for each of them. If their data is lost, add "
             "--force-new-cluster",
         )
+    return membership
+
+
+def _identity(
+    membership: Membership, ids: Sequence[tuple[int, int]]
+) -> tuple[ClusterIdentity, frozenset[int], list[InitialMember]]:
+    """The new cluster as its first member sees it, its learners, and the members it lacks."""
+    listed, given = membership.members, {member_id for _, member_id in ids}
     learners = frozenset() if given <= membership.learners else given & membership.learners
     members = tuple(listed[each] for each in sorted(given))
     # Not a digest: a copy of equal data lacks the votes and entries of an earlier run's members.

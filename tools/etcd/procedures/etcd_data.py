@@ -4,7 +4,8 @@ Nothing here writes to the directory. As in etcd, the IDs come from the log (WAL
 those of the database, with the changes in the log after it.
 
 Source: etcd etcdutl/snapshot/v3_snapshot.go (saveWALAndSnap), server/etcdserver/bootstrap.go,
-server/etcdserver/api/membership/cluster.go (ValidateConfigurationChange), raftpb/raft.proto.
+server/etcdserver/api/membership/cluster.go (ValidateConfigurationChange), raftpb/raft.proto,
+server/etcdserver/api/snap (snappb/snap.proto), server/etcdserver/api/membership/storev2.go.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from collections.abc import Iterable, Iterator, Set
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+
+from fastcrc.crc32 import iscsi as crc32c
 
 from conclave.cluster.engine.stores import etcd_log
 from conclave.cluster.engine.stores.etcd import DATABASE, applied_index, members_of
@@ -72,6 +75,36 @@ class EtcdData:
             raise ValueError("the local member is missing from the member list")
         return ClusterIdentity(cluster_id, member_id, tuple(sorted(membership.members.values())))
 
+    def membership(self, database: SnapshotFile) -> Membership:
+        """The members at the position of its database. Raises like `Membership`.
+
+        Before 3.5.20, etcd does not write an updated peer URL to the database. A member of 3.5
+        takes the URLs from its v2 store, which it restores from a Raft snapshot and the log.
+        """
+        membership = Membership(database)
+        if b"storageVersion" in dict(database.items(b"meta")):  # from 3.6 on
+            return membership
+        applied = database.position()[1]
+        term, index, of_v2 = self._v2_store(applied)
+        log = etcd_log.read_log(self.directory, term, index, self.wal)
+        of_v2.apply(change for at, change in log.changes.items() if index + at < applied)
+        for member_id in membership.members.keys() & of_v2.members.keys():
+            urls = of_v2.members[member_id].peer_urls
+            membership.members[member_id] = replace(membership.members[member_id], peer_urls=urls)
+        return membership
+
+    def _v2_store(self, applied: int) -> tuple[int, int, Membership]:
+        """The term, index and members of the last Raft snapshot up to an index. As in etcd, an
+        unreadable one is skipped."""
+        for path in sorted(self.database.parent.glob("*.snap"), reverse=True):
+            with suppress(ValueError, KeyError, TypeError):
+                file = Fields(path.read_bytes())
+                snapshot = file.message(2)
+                term, index = snapshot.message(2).number(3), snapshot.message(2).number(2)
+                if index <= applied and crc32c(bytes(file.raw(2))) == file.number(1):
+                    return term, index, _members_in_v2(bytes(snapshot.raw(1)))
+        return 0, 0, Membership()
+
     @contextmanager
     def locked(self) -> Iterator[bool]:
         """Keep etcd from opening the files during a block. Yields False if it has them open."""
@@ -104,12 +137,15 @@ class Membership:
                 self.members = {each.id: each for each in stored}
                 self.learners = set(members_of(database)[1])
 
+    @property
+    def voters(self) -> set[int]:
+        return self.members.keys() - self.learners
+
     def needed_besides(self, given: Set[int]) -> set[int]:
         """The other members that a conversion needs. Learners acknowledge no write. Voters without
         a name have not started, unless these records are old: so only a minority is left out."""
-        voters = self.members.keys() - self.learners
-        missing = voters - given
-        is_majority = 2 * len(missing) > len(voters)
+        missing = self.voters - given
+        is_majority = 2 * len(missing) > len(self.voters)
         return {each for each in missing if is_majority or self.members[each].name}
 
     def apply(self, changes: Iterable[bytes]) -> None:
@@ -140,3 +176,13 @@ def _member(encoded: bytes) -> InitialMember:
         return InitialMember(int(document["id"]), str(document.get("name", "")), urls)
     except (KeyError, TypeError, AttributeError) as error:
         raise ValueError(f"invalid member {encoded[:80]!r}") from error
+
+
+def _members_in_v2(store: bytes) -> Membership:
+    """The store is a tree in JSON, with each member at /0/members/ID/raftAttributes."""
+    membership, node = Membership(), json.loads(store)["Root"]
+    for name, member in node["Children"]["0"]["Children"]["members"]["Children"].items():
+        attributes = json.loads(member["Children"]["raftAttributes"]["Value"])
+        member_id = int(name, 16)
+        membership.members[member_id] = InitialMember(member_id, "", tuple(attributes["peerURLs"]))
+    return membership

@@ -10,6 +10,7 @@ Source: etcd api/etcdserverpb/raft_internal.proto.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import Final
 
 from conclave.cluster.engine.stores.etcd import REQUEST_HEADER, requests_of
@@ -52,6 +53,19 @@ def requests_after(database: SnapshotFile, log: Log) -> list[Request]:
     """
     requests = list(_translated(log))
     return [*_alarms(database), *requests] if requests else []
+
+
+def corrupt_members(database: SnapshotFile, log: Log) -> set[int]:
+    """The members that a CORRUPT alarm names at the end of a log. Raises like `requests_after`."""
+    named: set[int] = set()
+    for kind, message, _ in chain(_alarms(database), _translated(log)):
+        if kind == RequestKind.ALARM:
+            alarm = Fields(message)
+            if alarm.number(3) == rpc.CORRUPT and alarm.number(1) == rpc.AlarmRequest.ACTIVATE:
+                named.add(alarm.number(2))
+            elif alarm.number(3) == rpc.CORRUPT and alarm.number(1) == rpc.AlarmRequest.DEACTIVATE:
+                named.discard(alarm.number(2))
+    return named
 
 
 def _translated(log: Log) -> Iterator[Request]:

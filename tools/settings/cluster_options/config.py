@@ -29,6 +29,7 @@ from conclave.tools.settings.cluster_options.limits import (
     chosen_ticks,
     limit_options,
 )
+from conclave.tools.settings.cluster_options.metrics import metrics_option
 from conclave.tools.settings.cluster_options.tls import chosen_tls, tls_options
 
 DEFAULT_ENGINE = "conclave"
@@ -50,6 +51,7 @@ OPTION_SECTIONS = {
         *("snapshot-count", "lease-checkpoint-interval", "corrupt-check-time"),
     ),
     "Backups": ("backup-every", "backup-keep", "backup-to"),
+    "Monitoring": ("metrics-listen",),
     "Requests and connections": (
         *("max-request-bytes", "max-txn-ops", "max-concurrent-streams"),
         *("grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout"),
@@ -176,6 +178,7 @@ def up_options() -> list[click.Parameter]:
             help="With --from-snapshot, accept a file without a checksum.",
         ),
         *backup_options(),
+        metrics_option(),
         *tls_options(),
         *limit_options(),
     ]
@@ -240,6 +243,7 @@ def cluster_config(
         "keep_revisions": options["keep_revisions"] or None,
         "skip_hash_check": options["skip_hash_check"] or None,
         "etcd_path": options["etcd_path"],
+        "metrics_listen": options["metrics_listen"],
         "client_links": options["client_links"],
     }
     chosen = {key: value for key, value in given.items() if value is not None}

@@ -20,10 +20,11 @@ def diagnosis_lines(document: DiagnosisDocument, paint: Paint = PLAIN) -> list[s
         blocks = [incident_lines(each, paint) for each in document["incidents"]]
     else:
         blocks = [cause_lines(each, paint) for each in document["causes"]]
-    unseen = [paint(f"not seen: {printable(text)}", "dim") for text in document["not_seen"]]
+    notes = [paint(f"warning: {printable(e)}", "yellow") for e in document.get("warnings", ())]
+    notes += [paint(f"not seen: {printable(text)}", "dim") for text in document["not_seen"]]
     if not blocks:
-        return [printable(nothing_found(document)), *unseen]
-    return [line for block in (*blocks, unseen) if block for line in ("", *block)][1:]
+        return [printable(nothing_found(document)), *notes]
+    return [line for block in (*blocks, notes) if block for line in ("", *block)][1:]
 
 
 def nothing_found(document: DiagnosisDocument) -> str:

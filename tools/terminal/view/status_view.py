@@ -306,6 +306,15 @@ def rss_cell(node: NodeDocument, _: Paint) -> str:
     return NONE if node["rss_bytes"] is None else format_bytes(node["rss_bytes"])
 
 
+def database_cell(node: NodeDocument, _: Paint) -> str:
+    """The size of the database, and its quota. A supervisor outlives an upgrade of conclave, and
+    may report neither."""
+    size, quota = node.get("database_bytes"), node.get("quota_bytes")
+    if size is None:
+        return NONE
+    return f"{format_bytes(size)} / {NONE if quota is None else format_bytes(quota)}"
+
+
 COLUMNS: Sequence[tuple[str, Cell]] = (
     ("NODE", lambda node, _: printable(node["name"])),
     ("ROLE", role_cell),
@@ -323,13 +332,15 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("FSYNC p99", fsync_cell),
     ("CPU", cpu_cell),
     ("RSS", rss_cell),
+    ("DB SIZE/QUOTA", database_cell),
+    ("VERSION", lambda node, _: printable(node.get("version") or NONE)),
     ("CLIENT", lambda node, _: printable(node["client"])),
     ("FAULTS", faults_cell),
 )
 WIDE_ONLY = frozenset({"TERM", "LEADER"})
 OPTIONAL = (
-    *("RSS", "CPU", "PID", "UPTIME", "RESTARTS", "FSYNC p99", "APPLIED", "CLIENT", "LAG"),
-    "HEARTBEAT AGE",
+    *("RSS", "CPU", "PID", "UPTIME", "RESTARTS", "VERSION", "FSYNC p99", "DB SIZE/QUOTA"),
+    *("APPLIED", "CLIENT", "LAG", "HEARTBEAT AGE"),
 )
 """The columns that a narrow terminal hides, the least important first."""
 

@@ -1,6 +1,6 @@
 """The TLS handshake between two members, and etcd's checks of a peer's certificate.
 
-OpenSSL verifies the chain and the server's name. Python can check the rest only after the
+OpenSSL verifies the chain. Python can check the rest only after the
 handshake, when it is too late for a TLS alert. So each side then sends a *verdict* of one byte,
 the dialer first. No other data passes before both have admitted each other.
 
@@ -17,8 +17,8 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from conclave.transport.mesh.tunnel.pump import Session
-from conclave.transport.tls.admission import names_address, names_host
 from conclave.transport.tls.context import BadCertificate, reason_of
+from conclave.transport.tls.names import names_address, names_host
 from conclave.transport.tls.peer import PeerContexts
 from conclave.transport.tls.peer_files import PeerFiles
 from conclave.transport.tls.stamp import file_stamp
@@ -90,7 +90,7 @@ class Handshake:
     async def connect(self, server_name: str) -> None:
         """Perform the dialer's side. `server_name` is "" if the peer's URL has no host."""
         contexts = self._certificates.current()
-        context = contexts.dialing if server_name else contexts.dialing_path
+        context = contexts.dialing
         try:
             self._tls = context.wrap_bio(self._incoming, self._outgoing, False, server_name or None)
         except ValueError as error:

@@ -4,7 +4,7 @@ import pytest
 
 from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
 from conclave.cluster.engine.external.evidence import Evidence, Read
-from conclave.cluster.engine.external.links import links
+from conclave.cluster.engine.external.links import KEEP_ALIVE_S, links
 from conclave.cluster.engine.external.verdict import is_blind, since, verdict_of
 from conclave.cluster.observe.metrics import Metrics
 from conclave.cluster.observe.observation import ListedMember, Observation
@@ -154,6 +154,25 @@ def test_link_is_cut_only_if_both_ends_miss_a_peer(other_end, works):
     read_metrics(evidence, HIDDEN, keep_alives=other_end)
 
     assert links(evidence, NOW_S) == {frozenset({"m2", "m3"}): works}
+
+
+@pytest.mark.parametrize(("peer_bytes", "works"), [(1, True), (0, False)])
+def test_keep_alives_at_half_the_rate_are_counted_over_a_longer_time(peer_bytes, works):
+    """One peer's keep-alives arrive in the periods in which the member sends none."""
+    evidence = cluster(LEADER, FOLLOWER, HIDDEN)
+    for member in (FOLLOWER, HIDDEN):
+        peers = frozenset(evidence.members.keys() - {member})
+        evidence.members[member].metrics.extend(
+            Metrics(
+                asked_s=step * KEEP_ALIVE_S,
+                active_peers=peers,
+                sent_bytes=dict.fromkeys(peers, step // 2),
+                received_bytes={0: step // 2 + peer_bytes * ((step + 1) // 2)},
+            )
+            for step in range(13)
+        )
+
+    assert links(evidence, 12 * KEEP_ALIVE_S) == {frozenset({"m2", "m3"}): works}
 
 
 def test_member_without_a_usable_name_is_named_by_its_id():

@@ -27,6 +27,8 @@ def test_commands_of_a_drill_reach_its_control_plane(tmp_path, monkeypatch):
         "endpoints": ["127.0.0.1:2379"],
         "tls": None,
         "services": [],
+        "engine": "conclave",
+        "nodes": [],
     }
     without = exec_variables(status)["KUBECONFIG"]
     (tmp_path / "kube").mkdir()
@@ -40,7 +42,7 @@ def test_commands_lose_other_clusters_only_to_a_control_plane(tmp_path, monkeypa
     for name in others:
         monkeypatch.setenv(name, "production")
     status = {"cluster": "default", "directory": str(tmp_path), "endpoints": [], "tls": None}
-    status["services"] = []
+    status |= {"services": [], "engine": "conclave", "nodes": []}
     without = exec_variables(status)
     (tmp_path / "kube").mkdir()
 

@@ -31,7 +31,7 @@ def test_status_lines_headline_and_row() -> None:
     assert lines[1].split()[:3] == ["NODE", "ROLE", "STATE"]
     assert " ".join(row_of(lines, "n1").split()) == (
         "n1 follower running healthy 24112 4m12s 0 18204 0 8.2 ms 0.21 / 0.9 ms 1.8 ms 2% 61M"
-        " 127.0.0.1:2379 -"
+        " 20K / 2.0G 3.7.1 127.0.0.1:2379 -"
     )
 
 
@@ -146,7 +146,7 @@ def test_status_lines_full_store_with_the_way_out() -> None:
     lines = status_lines(status_document(*full))
 
     assert [line for line in lines if "the database quota is exceeded" in line] == lines[-1:]
-    assert "conclave defrag followers leader && conclave alarm disarm" in lines[-1]
+    assert "conclave defrag running && conclave alarm disarm" in lines[-1]
     assert "full" not in "\n".join(status_lines(status_document()))
 
 
