@@ -129,6 +129,12 @@ class EtcdClient:
         other._addresses, other._preferred, other._connection = [Address.parse(endpoint)], 0, None
         return other
 
+    def probe_of(self, endpoint: str, timeout_s: float) -> Self:
+        """As `only_at`, for an endpoint that may not be a member: it never gets the password."""
+        other = self.only_at(endpoint)
+        other._timeout, other._renews_token = min(timeout_s, self._timeout), False
+        return other
+
     @property
     def timeout_s(self) -> float:
         """The time for each call."""
@@ -307,9 +313,13 @@ class EtcdClient:
     def members(self, *, local: bool = False) -> list[rpc.Member]:
         """List the members of the cluster. `local`: as the connected member knows them, which works
         without a quorum."""
+        return list(self.member_list(local=local).members)
+
+    def member_list(self, *, local: bool = False) -> rpc.MemberListResponse:
+        """As `members`, with the header that says who has responded."""
         request = rpc.MemberListRequest(linearizable=not local)
         answer = self._read("Cluster/MemberList", request.SerializeToString())
-        return list(rpc.MemberListResponse.FromString(answer).members)
+        return rpc.MemberListResponse.FromString(answer)
 
     def member_add(self, peer_urls: Sequence[str], *, learner: bool = False) -> int:
         """Add a member to the configuration and return its ID."""

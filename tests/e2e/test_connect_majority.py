@@ -64,7 +64,7 @@ def assert_only_right_data(home, etcd, directory):
         saved = home.document("snapshot", "save", str(directory / "s.db"), *place)
         assert "m0 differs from the majority" in saved["warnings"][0]
         assert WRONG not in (directory / "s.db").read_bytes()
-    assert RIGHT.decode() in home.done("kv", "get", "secret", "-c", "prod")
+        assert RIGHT.decode() in home.done("kv", "get", "secret", *place)
     assert Cluster("prod").env()["ETCDCTL_ENDPOINTS"] == ",".join(etcd.endpoints[1:])
 
 
@@ -100,17 +100,23 @@ def test_read_avoids_a_value_that_was_altered_after_the_last_comparison(home, et
             content[at : at + len(WRONG)] = WRONG
     assert value_at(etcd, 0) == WRONG
 
-    read = home("kv", "get", "secret", "--print-value-only", "-c", "prod")
+    places = ("-c", "prod"), ("--endpoints", etcd.endpoints[0])
 
-    assert (read.stdout.strip(), read.stderr) == (RIGHT.decode(), "")
-    assert Cluster("prod").kv.get("secret") == RIGHT
+    for place in places:
+        read = home("kv", "get", "secret", "--print-value-only", *place)
+        assert read.stdout.strip() == RIGHT.decode()
+        assert "has other keys than the majority" in read.stderr
+    with pytest.warns(RuntimeWarning, match="has other keys"):
+        assert Cluster("prod").kv.get("secret") == RIGHT
+    assert home("kv", "get", "secret", "--endpoints", etcd.endpoints[1]).stderr == ""
+    assert WRONG.decode() in home.done("kv", "get", "secret", "--consistency", "s", *places[1])
 
     etcd.kill(1)
     assert until(lambda: value_at(etcd, 0), "a leader") == WRONG
 
-    read = home("kv", "get", "secret", "-c", "prod")
-
-    assert "no majority of the voters has confirmed them" in read.stderr, read.stdout
+    for place in places:
+        read = home("kv", "get", "secret", *place)
+        assert "no majority of the voters has confirmed them" in read.stderr, read.stdout
 
 
 def test_lone_forced_member_is_named_and_not_followed(home, etcd, tmp_path):

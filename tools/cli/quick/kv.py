@@ -83,16 +83,19 @@ def send_range(session: Session, options: Mapping[str, Any], request: dict[str, 
         status = connect(session).status()
         if answer := gateway.read_key(status, request, options["timeout"] / 1_000):
             return answer
-    from conclave.cluster.client.confirmation import read_confirmed
+    from conclave.cluster.client.confirmation import read_confirmed, read_confirmed_at
     from conclave.node.client.etcd_client import EtcdClient
     from conclave.node.proto import rpc
     from conclave.tools.cli.options.connection import connected_with_status
 
     read = EtcdClient.range_stream if options["stream"] else EtcdClient.range
+    message = rpc.RangeRequest(**request)
     with connected_with_status(session, options) as (client, chosen):
         if chosen is None:
-            return read(client, rpc.RangeRequest(**request))
-        response, warnings = read_confirmed(chosen, client, read, rpc.RangeRequest(**request))
+            endpoints = options["endpoints"].split(",")
+            response, warnings = read_confirmed_at(endpoints, client, read, message)
+        else:
+            response, warnings = read_confirmed(chosen, client, read, message)
     session.warn(warnings)
     return response
 
