@@ -122,6 +122,7 @@ class HealthMonitor:
         self._recorded: object = None
         self._disks = Disks()
         self._differences: Sequence[HealthReason] = ()
+        self._not_compared: Sequence[str] = ()
         self._sizes: dict[str, tuple[float, int, int]] = {}
         """By node, the monotonic time and the arguments of the last `note_sizes`."""
 
@@ -161,9 +162,9 @@ class HealthMonitor:
             )
         return health
 
-    def note_comparison(self, differences: Sequence[HealthReason]) -> None:
+    def note_comparison(self, differences: Sequence[HealthReason], not_seen: Sequence[str]) -> None:
         """Use this result of comparing the members, until the next one."""
-        self._differences = differences
+        self._differences, self._not_compared = differences, not_seen
         self.look()
 
     def note_sizes(self, name: str, total_bytes: int, in_use_bytes: int) -> None:
@@ -306,6 +307,7 @@ class HealthMonitor:
             unfinished=concerns.unfinished,
             access=concerns.access,
             differences=self._differences,
+            not_seen=self._not_compared,
             backups=concerns.backups,
             runs_etcd=self._config.engine == "etcd",
         )

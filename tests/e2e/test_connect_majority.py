@@ -13,6 +13,7 @@ from conclave.cluster.observe.comparison import Candidate, compare
 from conclave.cluster.observe.login import Login
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
+from tests.e2e.test_connect_lasting import ROOT, add_user, enable_auth
 from tests.support.connected import await_health, reasons_of
 from tests.support.divergence import (
     RIGHT,
@@ -129,6 +130,20 @@ def test_lone_forced_member_is_named_and_not_followed(home, etcd, tmp_path):
     assert Cluster("prod").leadership()["endpoint"] != etcd.endpoints[0]
     assert_only_right_data(home, etcd, tmp_path)
     assert looked(home, etcd.endpoints[1]) == looked(home, *etcd.endpoints) == {"m0 foreign"}
+
+
+@pytest.mark.long
+def test_hashes_need_the_role_root_and_health_says_so(home, etcd, tmp_path):
+    alter(etcd, tmp_path, 0)
+    enable_auth(etcd.endpoints)
+    add_user(etcd.endpoints, "reader")
+    place = "--endpoints", ",".join(etcd.endpoints)
+
+    health = home.document("health", "--user", "reader:reader", *place)
+    as_root = home("health", "--user", ":".join(ROOT), *place)
+
+    assert "same keys: that needs a user with the role root" in " ".join(health["not_seen"])
+    assert "m0 differs from the majority" in as_root.stdout
 
 
 @pytest.mark.long

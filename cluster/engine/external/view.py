@@ -111,9 +111,12 @@ class View:
             link_ages_ms=ages_ms,
             access=[*self._access_reasons(), *expired(self.certificates.in_use(), time.time())],
             not_seen=[
-                f"{name} itself ({member.error}); {verdict.witness}"
-                for name, (member, verdict) in self.seen.items()
-                if verdict.witness
+                *(
+                    f"{name} itself ({member.error}); {verdict.witness}"
+                    for name, (member, verdict) in self.seen.items()
+                    if verdict.witness
+                ),
+                *facts.not_seen,
             ],
             free_space_hint=free_space_hint(self.monitor.cluster.allows_maintenance),
         )
