@@ -14,7 +14,7 @@ from conclave.cluster.directories.space import check_room, running_reserve
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest, Interrupted
 from conclave.cluster.model.external import check_quorum
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.params import Compact
@@ -28,6 +28,7 @@ def compact(access: Access, params: Compact) -> int:
     Raises:
         BadRequest: the revision does not exist yet.
         DiskLow: the nodes could not record the deletions.
+        Interrupted: the wait was interrupted. A request that was sent cannot be taken back.
         ClientError: a request has failed.
     """
     status = access.running
@@ -45,8 +46,12 @@ def compact(access: Access, params: Compact) -> int:
                 hint="choose an earlier revision, or omit it",
             )
         client.time_left = _compaction_limit(status, header.member_id, deadline)
-        with deadline.following():
-            compact_physically(client, revision)
+        try:
+            with deadline.following():
+                compact_physically(client, revision)
+        except KeyboardInterrupt:
+            text = f"interrupted: the compaction to revision {revision} may go on"
+            raise Interrupted(text) from None
     return revision
 
 

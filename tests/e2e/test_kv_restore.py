@@ -9,7 +9,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave import progress
+from conclave.cluster.model.errors import BadRequest, Conflict, Interrupted
+from conclave.cluster.operations.access import Access
+from conclave.cluster.operations.compaction import compact
+from conclave.cluster.operations.params import Compact
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import auth, rpc
 from conclave.tools.cli.framework.exit import Exit
@@ -155,6 +159,21 @@ def test_restore_that_is_stopped_reports_its_writes(fresh, end):
     assert json.loads(recorded)["undo"] == error["data"]["undo"]
     follow(cluster, error["hint"].removeprefix("to complete it: ") + " --yes")
     assert len(keys(cluster)) == 10_000
+
+
+@pytest.mark.long
+def test_compaction_that_is_interrupted_does_not_deny_its_effect(fresh):
+    cluster = fresh(1)
+    for _ in range(10):
+        revision = put_many(cluster, 10_000)
+
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    with progress.listening(interrupt), pytest.raises(Interrupted) as caught:
+        compact(Access(cluster.client.status(), cluster.client.token()), Compact())
+
+    assert f"the compaction to revision {revision} may go on" in str(caught.value)
 
 
 @pytest.mark.long
