@@ -36,7 +36,11 @@ def bind_shared(address: str, port: int) -> socket.socket:
     bound = tcp_socket(address)
     try:
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        bound.bind((address, port))
+        try:
+            bound.bind((address, port))
+        except OSError:  # another program's connections in TIME_WAIT
+            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            bound.bind((address, port))
         # Connections inherit this. Those in TIME_WAIT then leave the port to the next cluster.
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         bound.setblocking(False)
