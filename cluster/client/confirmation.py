@@ -1,4 +1,4 @@
-"""Confirms a read at a majority of the voters of an external etcd.
+"""Confirms a read at a majority of the voters of a real etcd.
 
 A member of a real etcd serves altered data, and the supervisor compares hashes only at a bounded
 rate.
@@ -26,13 +26,13 @@ PROBE_S: Final = 1.0
 def read_confirmed(
     status: StatusDocument, client: EtcdClient, read: Read, request: rpc.RangeRequest
 ) -> Confirmed:
-    """Read from a cluster that has a supervisor. Any other than a connected one is read once.
+    """Read from a cluster that has a supervisor. A node of conclave is read once.
 
     Raises:
         ClientError: the first read has failed.
     """
     first = read(client, request)
-    if "connection" not in status:
+    if status["engine"] != "etcd":
         return first, []
     others = {
         node["client"]
@@ -59,14 +59,16 @@ def read_confirmed_at(
     except ClientError:
         return first, [UNCONFIRMED]
     if len(listing.members) == 1 < len(endpoints):  # as after --force-new-cluster
-        lists = (each for _, each in _member_lists(client, endpoints))
+        lists = [each for _, each in _member_lists(client, endpoints)]
         listing = max([listing, *lists], key=lambda each: len(each.members))
+        if len(listing.members) == 1 and len(lists) < len(endpoints):
+            return first, [UNCONFIRMED]
     voters = {each.ID: each for each in listing.members if not each.isLearner}
     others = voters.keys() - {first.header.member_id}
     is_secure = endpoints[0].startswith("https://")
     urls = (url for member in sorted(others) for url in voters[member].clientURLs)
     advertised = [url for url in urls if url.startswith("https://") == is_secure]
-    found = _member_lists(client, [*endpoints, *advertised] if endpoints[1:] else advertised)
+    found = _member_lists(client, endpoints if endpoints[1:] else (), advertised)
     identified = (
         at
         for at, each in found
@@ -76,11 +78,11 @@ def read_confirmed_at(
 
 
 def _member_lists(
-    client: EtcdClient, endpoints: Iterable[str]
+    client: EtcdClient, named: Sequence[str], advertised: Sequence[str] = ()
 ) -> Iterator[tuple[str, rpc.MemberListResponse]]:
-    for endpoint in endpoints:
+    for endpoint in [*named, *advertised]:
         try:
-            with client.probe_of(endpoint, PROBE_S) as probe:
+            with client.probe_of(endpoint, PROBE_S, gets_password=endpoint in named) as probe:
                 found = probe.member_list(local=True)
         except ClientError:
             continue

@@ -73,6 +73,8 @@ class _Member:
     def __init__(self, candidate: Candidate, tls: Tls | None, login: Login) -> None:
         self.candidate = candidate
         self._session = Session(login, self._token_issuers)
+        # A member of another cluster keeps its own token. A login would replace the shared one.
+        self._session.token = login.proven.get(candidate.endpoint, login.token)
         self._reader = Reader(candidate.endpoint, tls, self._session)
         self.statuses: list[Observation] = []
         self._lists: list[MemberList | None] = []
@@ -246,4 +248,5 @@ async def _read_hashes(members: Sequence[_Member]) -> None:
         if len({each[:2] for each in hashes}) <= 1 and not was_compacted:
             break
     if len(hashes) > 1:
-        await asyncio.gather(*(each.ignore_remains() for each in members if each.hash))
+        compacted = [each for each in members if each.hash and each.hash.compacted]
+        await asyncio.gather(*(each.ignore_remains() for each in compacted))

@@ -20,13 +20,12 @@ from conclave.cluster.observe.errors import NotEtcd, describe
 from conclave.cluster.observe.tls import Tls, grpc_endpoint
 from conclave.node.client.async_connection import AsyncConnection, CallResult
 from conclave.node.client.connection import Address
-from conclave.node.client.token import NEEDS_LOGIN, NOT_ENABLED, REJECTED_S
+from conclave.node.client.token import NEEDS_LOGIN, NOT_ENABLED, REJECTED_S, TOKEN_CHECK, is_simple
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
 AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
 RANGE: Final = "/etcdserverpb.KV/Range"
-ONE_KEY: Final = rpc.RangeRequest(key=b"health", count_only=True, serializable=True)
 TIMEOUT_S: Final = 5.0
 SHARING_S: Final = 0.5
 """How long a login waits for the token of another. A member that is cut off must not delay it."""
@@ -47,6 +46,8 @@ class Login:
         self._tls = tls
         self.token = token
         """The newest one; "" = none."""
+        self.proven: dict[str, str] = {}
+        """By endpoint, the last simple token that it has issued, or for which it has not waited."""
         self.is_needless = not user
         """There is no user, or the cluster has no authentication."""
         self.rejection = ""
@@ -56,7 +57,8 @@ class Login:
         self._due_s = 0.0
         """No attempt begins before this time."""
         self._checking = asyncio.Lock()
-        self._check_due_s = -inf
+        self._checked = "", -inf
+        """The token after the last check, and when the next check of it is due."""
         self._is_idle = asyncio.Event()
         self._is_idle.set()
 
@@ -69,29 +71,42 @@ class Login:
         """Replace the token unless these members accept it for keys. The polls do not show that:
         etcd 3.5 serves them without a token, and every release with a stale JWT."""
         async with self._checking:
-            if self.user and voters and time.monotonic() >= self._check_due_s:
-                if not (self.token and await self._is_accepted(voters)):
-                    await self.renew(voters[:1])
-                self._check_due_s = time.monotonic() + CHECK_S
+            token, due_s = self._checked
+            if not (self.user and voters) or (token == self.token and time.monotonic() < due_s):
+                return
+            for is_first in (True, False):  # the first issuer may form a cluster of its own
+                token = self.token
+                accepting, is_refused = await self._ask(voters) if token else ([], True)
+                has_majority = 2 * len(accepting) > len(voters)
+                if has_majority and not (is_refused and is_first):
+                    break
+                others = [each for each in voters if each not in accepting]
+                await self.renew((accepting if has_majority else others)[:1])
+                if self.token == token:
+                    break
+            self._checked = self.token, time.monotonic() + CHECK_S
 
-    async def _is_accepted(self, endpoints: Sequence[str]) -> bool:
-        """Whether a member responds, and none refuses the token. A silent one is not awaited."""
+    async def _ask(self, voters: Sequence[str]) -> tuple[list[str], bool]:
+        """Those that accept the token, and whether any refuses it. A minority is not awaited."""
 
         async def error_at(endpoint: str) -> str:
             try:
-                return (await self._request(endpoint, RANGE, ONE_KEY, self.token)).error
+                return (await self._request(endpoint, RANGE, TOKEN_CHECK, self.token)).error
             except OSError as error:
                 return describe(error)
 
-        asking = [asyncio.create_task(error_at(each)) for each in endpoints]
+        asking = {asyncio.create_task(error_at(each)): each for each in voters}
         try:
-            done, _ = await asyncio.wait(asking, timeout=CHECK_S, return_when="FIRST_COMPLETED")
-            if done:
-                done, _ = await asyncio.wait(asking, timeout=SHARING_S)
-            return bool(done) and not any(each.result().endswith(NEEDS_LOGIN) for each in done)
+            done, _ = await asyncio.wait(asking, timeout=SHARING_S)
+            if 2 * len(done) <= len(voters):
+                done, _ = await asyncio.wait(asking, timeout=CHECK_S - SHARING_S)
         finally:
-            for each in asking:
-                each.cancel()
+            for task in asking:
+                task.cancel()
+        accepting = [
+            e for t, e in asking.items() if t in done and not t.result().endswith(NEEDS_LOGIN)
+        ]
+        return accepting, len(accepting) < len(done)
 
     async def renew(self, endpoints: Sequence[str]) -> None:
         """Log in at the first endpoint that decides. Without a quorum, the old token stays."""
@@ -114,12 +129,16 @@ class Login:
         request = rpc.AuthenticateRequest(name=self.user, password=self._password)
         self._is_idle.clear()
         try:
-            return self._take(await self._request(endpoint, AUTHENTICATE, request))
+            result = await self._request(endpoint, AUTHENTICATE, request)
+            has_decided = self._take(result)
         except OSError as error:
             self.failure = describe(error)
             return False
         finally:
             self._is_idle.set()
+        if result.message is not None and is_simple(self.token):
+            self.proven[endpoint] = self.token
+        return has_decided
 
     async def _request(
         self, endpoint: str, path: str, request: Message, token: str = ""
@@ -170,6 +189,8 @@ class Session:
         self._issuers = issuers
         self._pauses_s = pauses_s
         self.token = login.token
+        self._awaited: str | None = None
+        """The token for whose log index the member has waited."""
         self._pause_s = pauses_s[0]
         """The pause after the next login. It doubles until a request succeeds."""
         self._due_s = -inf
@@ -185,7 +206,21 @@ class Session:
 
     def take_newest(self) -> None:
         """Use the newest token of any session."""
-        self.token = self._login.token
+        self.token = "" if self._login.token == self._awaited else self._login.token
+
+    def needs_proof(self, endpoint: str) -> bool:
+        """Whether the member might leave each request with `token` unanswered."""
+        login = self._login
+        return (
+            bool(login.user) and is_simple(self.token) and login.proven.get(endpoint) != self.token
+        )
+
+    def note_proof(self, endpoint: str, token: str, *, has_responded: bool) -> None:
+        """Without a response, go on without the token. The member's refusal then causes a login."""
+        if has_responded:
+            self._login.proven[endpoint] = token
+        else:
+            self._awaited, self.token = token, ""
 
     def renew_soon(self) -> None:
         """Replace the token in the background. Requests go on, because a login needs a quorum."""
@@ -203,7 +238,7 @@ class Session:
             self._renewing.cancel()
 
     async def _renew(self) -> None:
-        is_newest, now_s = self.token == self._login.token, time.monotonic()
+        is_newest, now_s = self._login.token in (self.token, self._awaited), time.monotonic()
         if is_newest and now_s >= self._due_s and (endpoints := self._issuers()):
             self._due_s = now_s + self._pause_s
             self._pause_s = min(2 * self._pause_s, self._pauses_s[1])

@@ -18,6 +18,7 @@ paused member of this machine needs none. All methods raise `OSError`, such as t
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import struct
 import time
@@ -46,7 +47,7 @@ from conclave.cluster.observe.prometheus import load_parser
 from conclave.cluster.observe.tls import Tls, grpc_endpoint
 from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
 from conclave.node.client.connection import Address
-from conclave.node.client.token import NEEDS_LOGIN
+from conclave.node.client.token import NEEDS_LOGIN, PROOF_S, TOKEN_CHECK
 from conclave.node.proto import rpc
 from conclave.transport.http1_client import Answer
 
@@ -142,6 +143,18 @@ class Reader:
 
     async def connect(self) -> None:
         """Open a new connection for gRPC."""
+        await self._open()
+        if self._session.needs_proof(self.endpoint):
+            try:
+                async with asyncio.timeout(PROOF_S):
+                    await self._request(RANGE, TOKEN_CHECK.SerializeToString())
+            except TimeoutError:
+                self._session.note_proof(self.endpoint, self._token, has_responded=False)
+                await self._open()
+            else:
+                self._session.note_proof(self.endpoint, self._token, has_responded=True)
+
+    async def _open(self) -> None:
         self.disconnect()
         place = self.place
         self._connection, self._token, self._refusal = _Connection(place), place.token, None

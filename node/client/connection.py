@@ -28,6 +28,8 @@ from conclave.transport.tls.files import ClientFiles
 
 _RECEIVE_BYTES: Final = 256 * 1024
 _ASK_S: Final = 0.25
+_EARLY_S: Final = 0.01
+"""The server's deadline is a rounded copy of the client's."""
 _REQUIRE_LEADER: Final = ((b"hasleader", b"true"),)
 
 
@@ -183,6 +185,9 @@ class Connection:
                     case MessageReceived(receiver, message) if receiver == call_id:
                         answer = message
                     case CallEnded(ended, status, text) if ended == call_id:
+                        # grpc-go resets the stream at the deadline, without a status.
+                        if status == Status.CANCELLED and time.monotonic() > deadline - _EARLY_S:
+                            status, text = Status.DEADLINE_EXCEEDED, "context deadline exceeded"
                         if isinstance(result := _result(answer, status, text), CallFailed):
                             raise result
                         return result

@@ -34,7 +34,15 @@ from conclave.node.client.connection import (
     describe_error,
     tls_context,
 )
-from conclave.node.client.token import NEEDS_LOGIN, NOT_ENABLED, REJECTED, REJECTED_S
+from conclave.node.client.token import (
+    NEEDS_LOGIN,
+    NOT_ENABLED,
+    PROOF_S,
+    REJECTED,
+    REJECTED_S,
+    TOKEN_CHECK,
+    is_simple,
+)
 from conclave.node.client.watch import CHECK_S, Health, follow, health_of
 from conclave.node.proto import rpc
 from conclave.transport.errors import ConnectionLost
@@ -102,6 +110,8 @@ class EtcdClient:
         self._renews_token = login is not None
         self._has_logged_in = False
         """If so, an empty token means that authentication is not enabled."""
+        self._proven_token = ""
+        """The last one that the member has issued, or that was tried on it."""
         self._rejection: CallFailed | None = None
         self._rejected_s = 0.0
         self._preferred = 0
@@ -127,12 +137,14 @@ class EtcdClient:
         """Return another client with the same login, for one member."""
         other = copy(self)
         other._addresses, other._preferred, other._connection = [Address.parse(endpoint)], 0, None
+        other._proven_token = ""
         return other
 
-    def probe_of(self, endpoint: str, timeout_s: float) -> Self:
-        """As `only_at`, for an endpoint that may not be a member: it never gets the password."""
+    def probe_of(self, endpoint: str, timeout_s: float, *, gets_password: bool) -> Self:
+        """As `only_at`, for an endpoint that may be unreachable, or not a member."""
         other = self.only_at(endpoint)
-        other._timeout, other._renews_token = min(timeout_s, self._timeout), False
+        other._timeout = min(timeout_s, self._timeout)
+        other._renews_token &= gets_password
         return other
 
     @property
@@ -150,7 +162,7 @@ class EtcdClient:
         except ClientError:
             self.token = before
             raise
-        self.token = rpc.AuthenticateResponse.FromString(answer).token
+        self.token = self._proven_token = rpc.AuthenticateResponse.FromString(answer).token
         self._login = name, password
         self.close()  # the old connection uses the old token
 
@@ -579,12 +591,26 @@ class EtcdClient:
         return self._send(method, request, time.monotonic() + self._timeout, bytes_max)
 
     def _log_in_first(self) -> bool:
-        """Get the first token, and return whether that was needed. etcd takes a request without a
-        token for one of the certificate's user."""
-        is_needed = self._renews_token and not (self.token or self._has_logged_in)
+        """Get a token that no refusal would ask for, and return whether that was needed. etcd takes
+        a request without a token for one of the certificate's user."""
+        is_missing = not (self.token or self._has_logged_in)
+        is_needed = self._renews_token and (is_missing or self._is_token_awaited())
         if is_needed:
             self._renew()
         return is_needed
+
+    def _is_token_awaited(self) -> bool:
+        """Whether the member waits for the log index in a token that it has not issued."""
+        if self._login is None or self.token == self._proven_token or not is_simple(self.token):
+            return False
+        self._proven_token, preferred = self.token, self._preferred
+        deadline = time.monotonic() + min(PROOF_S, self._timeout / 2)
+        try:
+            self._send("KV/Range", TOKEN_CHECK.SerializeToString(), deadline)
+        except (ClientError, ConnectionLost) as error:
+            self._preferred = preferred
+            return isinstance(error, CallFailed) and error.status == Status.DEADLINE_EXCEEDED
+        return False
 
     def _can_renew(self, error: str) -> bool:
         return self._renews_token and error.endswith(NEEDS_LOGIN)

@@ -3,6 +3,7 @@
     token     stops working                              response
     simple    after its TTL, or when a member restarts   invalid auth token
     simple    after a restore, which shortens the log    none: the member waits for its log index
+    simple    at all others, if a forced member gave it  the same, once its log is the longer one
     JWT       after its TTL                              invalid auth token
     JWT       after any change of users or roles         revision … is old
 
@@ -11,7 +12,10 @@ Source: etcd server/auth/store.go (AuthInfoFromCtx, isOpPermitted) and simple_to
 
 from __future__ import annotations
 
+import re
 from typing import Final
+
+from conclave.node.proto import rpc
 
 UNKNOWN: Final = "invalid auth token"
 NEEDS_LOGIN: Final = (
@@ -27,3 +31,13 @@ NOT_ENABLED: Final = "authentication is not enabled"
 REJECTED: Final = "invalid user ID or password"
 REJECTED_S: Final = 30.0
 """The pause after a wrong password. Each attempt costs the member a password hash."""
+TOKEN_CHECK: Final = rpc.RangeRequest(key=b"health", count_only=True, serializable=True)
+"""The cheapest request for which every release checks the token."""
+PROOF_S: Final = 1.0
+"""A member that leaves a serializable read unanswered for this long counts as refusing a simple
+token. That costs a member that is only slow one login."""
+
+
+def is_simple(token: str) -> bool:
+    """Whether a token ends with a log index, so that a member may wait instead of refusing it."""
+    return re.fullmatch(r"[A-Za-z]+\.\d+", token) is not None

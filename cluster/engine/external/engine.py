@@ -152,7 +152,8 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
     async def _check_token(self) -> None:
         """A login needs a voter that has a quorum."""
         healthy = (each for each, verdict in self.view.seen.values() if not verdict.reason)
-        voters = [each.endpoint for each in healthy if each.responds and not each.learner]
+        own = (each for each in healthy if each.id not in self._monitor.evidence.estranged)
+        voters = [each.endpoint for each in own if each.responds and not each.learner]
         await self._monitor.login.check(voters)
 
     def order_for(self, name: str, outside: Outside, suffix: str = "") -> OutsideOrder:

@@ -58,6 +58,8 @@ def read_key(status: StatusDocument, request: Fields, timeout_s: float) -> Simpl
     Raises:
         Failure: the member has refused the request, or the time is over.
     """
+    if status["engine"] == "etcd":  # see `cluster.client.confirmation`
+        return None
     try:
         found = _call(_endpoints(status), "range", request, timeout_s)
     except (NotSent, OSError):
