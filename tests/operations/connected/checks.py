@@ -13,6 +13,8 @@ from tests.support.polling import pauses
 
 CERTIFICATE_DELAY_S = 60
 """The reference allows this much until a member's new certificate shows."""
+LOGIN_DELAY_S = 30
+"""And this much until a rejected password is tried again."""
 DAY_S = 86_400
 
 
@@ -20,12 +22,14 @@ class Checks:
     def __init__(self, user: User, backups: Backups) -> None:
         self._user, self._etcd, self._shell, self._backups = user, user.etcd, user.shell, backups
         self._incidents: list[dict] = []
+        self._was_locked_out = False
         self._events: set[str] = set()
         self._failed: list[Callable[[], str]] = []
 
     def check(self) -> None:
         """Check the connection against the state that the etcd is in."""
-        self._eventually(self._error_in_health)
+        self._eventually(self._error_in_health, LOGIN_DELAY_S * self._was_locked_out)
+        self._was_locked_out = not self._etcd.accepts_password
         self._check_settings()
         self._eventually(self._error_in_backups)
         self._eventually(self._error_in_alerts)

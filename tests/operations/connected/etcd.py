@@ -45,7 +45,7 @@ class Etcd:
         """The members whose data or cluster is not that of the majority."""
         self.suspects: set[int] = set()
         """The members that had a fault of their own since the cluster was last healthy."""
-        self.accepts_user = True
+        self.accepts_user = self.accepts_password = True
         """Whether the connection's user may log in and take snapshots."""
         self.certificate_days = VALID_DAYS
         """Until the first certificate expires."""

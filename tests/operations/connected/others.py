@@ -79,7 +79,9 @@ def resize(etcd: Etcd, place: int, as_learner: bool) -> Iterator[None]:
         etcd.add(next(etcd.numbers), as_learner)
     yield
     for member in [*etcd.learners]:
-        etcd.ctl(f"member promote {etcd.id_of(member)}", done="can only promote a learner member\n")
+        # A follower of etcd 3.5 forwards the request without a certificate's user.
+        attempts = (f"ctl {each} member promote {etcd.id_of(member)}" for each in etcd.sound)
+        etcd.insist(" || ".join(attempts), done="can only promote a learner member\n")
         etcd.learners.remove(member)
         etcd.wait_serving()
 
@@ -120,11 +122,11 @@ def lock_out_user(etcd: Etcd, by_password: bool) -> Iterator[None]:
         etcd.insist(f"{passwd} another")
     else:
         etcd.ctl(f"user revoke-role {USER} root", done="not granted")
-    etcd.accepts_user = False
+    etcd.accepts_user, etcd.accepts_password = False, not by_password
     yield
     etcd.insist(f"{passwd} secret")
     etcd.ctl(f"user grant-role {USER} root")
-    etcd.accepts_user = True
+    etcd.accepts_user = etcd.accepts_password = True
 
 
 @contextmanager

@@ -27,12 +27,13 @@ def follow(seed: int, shell: Shell, program: str) -> None:
 
 def take(step: Step, user: User, checks: Checks) -> None:
     etcd = user.etcd
-    if step.is_disconnected:
+    is_disconnected = step.is_disconnected and not step.event.keywords.get("by_password")
+    if is_disconnected:
         user.down()
     with step.event(etcd):
         if etcd.has_quorum:
             etcd.write_any()
-        if step.is_disconnected:
+        if is_disconnected:
             user.up()
         user.is_hasty = True
         step.hasty_command(user)

@@ -97,6 +97,8 @@ class User:
             self.shell.report("up does not connect again")
 
     def down_and_up(self) -> None:
+        if not self.etcd.accepts_password:  # `up` would refuse, and name the cause
+            return
         self.down()
         self.up()
 
