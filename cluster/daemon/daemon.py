@@ -225,7 +225,7 @@ class Daemon:
         self._requests = requests = Requests(self.supervisor, self._load_members)
         controller = Controller(self.supervisor, self._registry, paths, requests)
         self._member_commands = MemberCommands(
-            self._commands, self._registry, requests, controller, turns
+            self._commands, self._registry, requests, controller, turns, self._comparer
         )
         replacement = Replacement(self._commands, self._registry, paths, turns)
         worker = Worker(
@@ -239,7 +239,9 @@ class Daemon:
             self.supervisor, paths, lambda: self._registry.identity.cluster_id
         )
         self._keys = KeyCommands(self._commands, worker, self._revisions)
-        self._backups = BackupSchedule(self.supervisor, paths.data, worker, engine.await_login)
+        self._backups = BackupSchedule(
+            self.supervisor, paths.data, worker, engine.await_login, self._comparer
+        )
         self._register_maintenance(processes)
         self._seeding = Seeding(config, replacement, worker)
         reconfiguration = Reconfiguration(self._commands, self._registry, paths, requests, turns)

@@ -3,7 +3,9 @@
 Hashes cost each member a scan of its database, so they are rare:
 
     a comparison follows                                  with hashes    after at least
-    a member's start or return, or a CORRUPT alarm        yes            2 s, and 20 scans
+    a member's start or return, a CORRUPT alarm, or a     yes            2 s, and 20 scans
+      conflict that a backup has found
+    the same, if someone asks for the health              yes            2 scans
     one in which a voter's hash was missing or wrong      yes            twice the last pause
     any other with hashes                                 yes            5 minutes, and 1,000 scans
     polls that suggest a conflict, or a known conflict    no             5 s
@@ -15,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import combinations
 from math import inf
@@ -35,6 +37,7 @@ from conclave.node.metrics.status_page import AlarmFlag, ReportedStatus
 LOOK_S: Final = 0.5
 SOON_S: Final = 2.0
 SOON_FACTOR: Final = 20
+ASKED_FACTOR: Final = 2
 REGULAR_S: Final = 300.0
 REGULAR_FACTOR: Final = 1_000
 REPEATS_MAX: Final = 8
@@ -43,7 +46,8 @@ HEALTH_WAIT_S: Final = 3.0
 """How long a question about the health waits for a comparison that is due."""
 DISPUTE_HINT: Final = "start the missing members, or restore a backup from before the difference"
 REPLACE_HINT: Final = (
-    "stop it, remove it with etcdctl member remove, and add it again without its data"
+    "once all other members run, stop it, remove it with etcdctl member remove, and add it again "
+    "without its data"
 )
 
 
@@ -81,14 +85,14 @@ class Comparer:
         """The comparisons with hashes since the last news."""
         self._known: set[object] = set()
         """`_circumstances` at the start of the last comparison with hashes."""
-        self._has_returned = False
-        """Whether a member has begun to serve since then."""
+        self._has_occasion = False
+        """Whether a member has begun to serve since then, or a backup has suspected one."""
 
     async def run(self) -> None:
         """Compare whenever that is due, until cancelled."""
 
         def note(event: Event) -> None:
-            self._has_returned |= event["type"] == "node.serving"
+            self._has_occasion |= event["type"] == "node.serving"
 
         self._supervisor.events.follow(note)
         try:
@@ -102,7 +106,12 @@ class Comparer:
     async def refresh(self) -> None:
         """Wait a short time for a comparison that runs or is due."""
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._compare_if_due(), HEALTH_WAIT_S)
+            await asyncio.wait_for(self._compare_if_due(is_asked=True), HEALTH_WAIT_S)
+
+    def note_suspects(self, names: Iterable[str]) -> None:
+        """Compare soon if another comparison has found a conflict that is not known here."""
+        known = {each.name for each in self._candidates() if each.id in self._differing}
+        self._has_occasion |= not {*names} <= known | self._hashed.disputed
 
     async def compare(self, *, hashes: bool = True) -> Comparison:
         """Compare now, after a comparison that runs."""
@@ -111,12 +120,12 @@ class Comparer:
         self._running = asyncio.create_task(self._compare(hashes))
         return await asyncio.shield(self._running)
 
-    async def _compare_if_due(self) -> None:
+    async def _compare_if_due(self, *, is_asked: bool = False) -> None:
         if self._running is not None:
             await asyncio.wait([self._running])
-        elif self._supervisor.closing or not self._pages():
+        if self._supervisor.closing or not self._pages():
             return
-        elif self._are_hashes_due():
+        if self._are_hashes_due(is_asked):
             await self.compare()
         elif time.monotonic() - self._looked_s > SUSPICION_S and self._suspects_conflict():
             await self.compare(hashes=False)
@@ -140,15 +149,15 @@ class Comparer:
         return {*alarms, *processes, *(each for each in self._candidates() if each.endpoint)}
 
     def _has_news(self) -> bool:
-        return self._has_returned or not self._circumstances() <= self._known
+        return self._has_occasion or not self._circumstances() <= self._known
 
-    def _are_hashes_due(self) -> bool:
+    def _are_hashes_due(self, is_asked: bool) -> bool:
         waited_s, scan_s = time.monotonic() - self._hashed_s, self._hashed.scan_s
         soon_s = max(SOON_S, SOON_FACTOR * scan_s)
         if waited_s > max(REGULAR_S, REGULAR_FACTOR * scan_s):
             return True
         if self._has_news():
-            return waited_s > soon_s
+            return waited_s > (ASKED_FACTOR * scan_s if is_asked else soon_s)
         voters = {each.name for each in self._candidates() if each.endpoint and each.is_voter}
         return waited_s > soon_s * 2**self._repeats and not voters <= self._hashed.verified
 
@@ -168,7 +177,7 @@ class Comparer:
     async def _compare(self, hashes: bool) -> Comparison:
         if hashes:
             self._repeats = 0 if self._has_news() else min(self._repeats + 1, REPEATS_MAX)
-            self._known, self._has_returned = self._circumstances(), False
+            self._known, self._has_occasion = self._circumstances(), False
         candidates = self._candidates()
         try:
             found = await compare(candidates, self._tls, self._login, hashes=hashes)
@@ -181,18 +190,19 @@ class Comparer:
 
     def _take(self, candidates: Sequence[Candidate], found: Comparison) -> None:
         before, self._differing = self._differing, {}
-        reasons: list[HealthReason] = []
         for name, member, *_ in candidates:
             old = before.get(member)
             repaired = found.verified if old and old.aspect == "hash" else found.consistent
             if difference := found.differing.get(name) or (None if name in repaired else old):
                 self._differing[member] = difference
-                reasons.append(self._reason(name, difference))
                 if old is None:
                     self._supervisor.events.append("member.differs", name, reason=difference.text)
             elif old is not None:
                 self._supervisor.events.append("member.agrees", name)
-        if text := found.dispute or self._hashed.dispute:
+        known = {e.name: self._differing[e.id] for e in candidates if e.id in self._differing}
+        reasons = [self._reason(name, difference) for name, difference in known.items()]
+        # Without a majority now, an earlier one may have decided.
+        if text := next((e.dispute for e in (found, self._hashed) if e.is_open(known)), ""):
             reasons.append({"member": None, "code": "differs", "text": text, "hint": DISPUTE_HINT})
         self._is_disputed = bool(found.dispute)
         self._on_result(self._differing)

@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
+import msgspec
+
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.condition import (
     EventCondition,
@@ -148,6 +150,11 @@ class ClusterCommands:
         nodes = self._supervisor.nodes
         with reporting(nodes if params.condition == "ready" else (), nodes):  # for a second `up`
             await self._until(params)
+        if self._comparer is not None and params.condition.strip() == "healthy":
+            await self._comparer.refresh()  # a member that has just started may differ
+            left_ms = max(0, began_ms + params.timeout_ms - self._supervisor.events.now_ms())
+            if self._supervisor.health.has_differences:
+                await self._until(msgspec.structs.replace(params, timeout_ms=left_ms))
         waited_ms = round(self._supervisor.events.now_ms() - began_ms, 3)
         return {"condition": params.condition, "waited_ms": waited_ms}
 

@@ -83,6 +83,10 @@ class Comparison:
     scan_s: float = 0.0
     """The longest time that a member has taken for a hash."""
 
+    def is_open(self, decided: Collection[str]) -> bool:
+        """Whether a dispute remains without the members that are known to be wrong."""
+        return len(self.disputed.difference(decided)) > 1
+
     def objection(self, name: str) -> str:
         """A sentence that says why no data may be taken from a member; "" = it may."""
         if name in self.differing:

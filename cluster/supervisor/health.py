@@ -234,7 +234,7 @@ def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
         "none has succeeded yet" if age_ms is None else f"the last is {format_measured(age_ms)} old"
     )
     text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
-    hint = backups["hint"] or for_cluster(cluster.name, "conclave logs supervisor")
+    hint = backups["hint"] or for_cluster(cluster.name, "conclave status")
     yield {**_cluster_reason("backup-overdue", text), "hint": hint}
 
 

@@ -162,6 +162,10 @@ class HealthMonitor:
             )
         return health
 
+    @property
+    def has_differences(self) -> bool:
+        return bool(self._differences)
+
     def note_comparison(self, differences: Sequence[HealthReason], not_seen: Sequence[str]) -> None:
         """Use this result of comparing the members, until the next one."""
         self._differences, self._not_compared = differences, not_seen

@@ -4,16 +4,19 @@ import asyncio
 import json
 import shutil
 import threading
+import time
 from mmap import mmap
+from pathlib import Path
 
 import pytest
 
 from conclave import Cluster
+from conclave.cluster.engine.comparer import SOON_S
 from conclave.cluster.observe.comparison import Candidate, compare
 from conclave.cluster.observe.login import Login
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
-from tests.e2e.test_connect_lasting import ROOT, add_user, enable_auth
+from tests.e2e.test_connect_lasting import ROOT, add_user, enable_auth, succeeds
 from tests.support.connected import await_health, reasons_of
 from tests.support.divergence import (
     RIGHT,
@@ -25,7 +28,7 @@ from tests.support.divergence import (
     value_at,
 )
 from tests.support.etcd_choice import chosen_etcd
-from tests.support.etcd_cluster import EtcdCluster
+from tests.support.etcd_cluster import EtcdCluster, free_ports
 from tests.support.home import at_home
 from tests.support.polling import until
 
@@ -48,8 +51,8 @@ def home(tmp_path):
         yield made
 
 
-def connect(home, etcd):
-    home.done("connect", "prod", "--endpoints", ",".join(etcd.endpoints))
+def connect(home, etcd, *options):
+    home.done("connect", "prod", "--endpoints", ",".join(etcd.endpoints), *options)
     await_health(home, "healthy")
 
 
@@ -57,6 +60,18 @@ def looked(home, *endpoints):
     found = home("health", "--json", "--endpoints", ",".join(endpoints))
     assert found.returncode == 5, found.stdout + found.stderr
     return reasons_of(json.loads(found.stdout))
+
+
+def alter_while_it_runs(etcd, directory, member):
+    with EtcdClient([etcd.endpoints[member]]) as client:
+        list(client.snapshot())  # it commits the member's pending transaction
+        put(etcd, member, b"other", b"value")  # it replaces the member's cache of the last write
+        list(client.snapshot())  # a commit under way would write the right value again
+    database = directory / f"m{member}/member/snap/db"
+    with database.open("r+b") as file, mmap(file.fileno(), 0) as content:
+        while (at := content.find(RIGHT)) >= 0:
+            content[at : at + len(WRONG)] = WRONG
+    assert value_at(etcd, member) == WRONG
 
 
 def assert_only_right_data(home, etcd, directory):
@@ -92,15 +107,7 @@ def test_member_with_altered_data_is_named_until_it_is_repaired(home, etcd, tmp_
 
 def test_read_avoids_a_value_that_was_altered_after_the_last_comparison(home, etcd, tmp_path):
     connect(home, etcd)
-    with EtcdClient(etcd.endpoints[:1]) as client:
-        list(client.snapshot())  # it commits the member's pending transaction
-        put(etcd, 0, b"other", b"value")  # it replaces the member's cache of the last write
-        list(client.snapshot())  # a commit under way would write the right value again
-    with (tmp_path / "m0/member/snap/db").open("r+b") as file, mmap(file.fileno(), 0) as content:
-        while (at := content.find(RIGHT)) >= 0:
-            content[at : at + len(WRONG)] = WRONG
-    assert value_at(etcd, 0) == WRONG
-
+    alter_while_it_runs(etcd, tmp_path, 0)
     places = ("-c", "prod"), ("--endpoints", etcd.endpoints[0])
 
     for place in places:
@@ -144,6 +151,106 @@ def test_hashes_need_the_role_root_and_health_says_so(home, etcd, tmp_path):
 
     assert "same keys: that needs a user with the role root" in " ".join(health["not_seen"])
     assert "m0 differs from the majority" in as_root.stdout
+
+
+@pytest.mark.long
+def test_token_of_a_forced_member_does_not_silence_the_majority(home, etcd, tmp_path):
+    """The others would wait for the log index in its simple token, without a response."""
+    enable_auth(etcd.endpoints)
+    home.environment["ETCDCTL_USER"] = ":".join(ROOT)
+    home.done("connect", "prod", "--endpoints", etcd.endpoints[0])
+    await_health(home, "healthy")
+    home.done("down", "-c", "prod")
+    etcd.kill(0)
+    etcd.start(0, "--force-new-cluster", f"--listen-peer-urls=http://127.0.0.1:{free_ports(1)[0]}")
+    with EtcdClient(etcd.endpoints[:1], login=ROOT) as client:
+        until(lambda: succeeds(client.members), "its own cluster", 30)
+        for _ in range(200):
+            client.put(rpc.PutRequest(key=b"secret", value=WRONG))
+
+    home.done("up", "-c", "prod")
+
+    await_health(home, "degraded", "m0 foreign")
+    named = "--endpoints", ",".join(etcd.endpoints), "--user", ":".join(ROOT)
+    for place in (("-c", "prod"), named):
+        home.done("snapshot", "save", str(tmp_path / "s.db"), *place)
+        assert WRONG not in (tmp_path / "s.db").read_bytes()
+        assert RIGHT.decode() in home.done("kv", "get", "secret", *place)
+    assert looked(home, *etcd.endpoints) == {"m0 foreign"}
+
+
+@pytest.mark.long
+def test_difference_that_a_backup_finds_is_a_reason(home, etcd, tmp_path):
+    connect(home, etcd, "--backup-every", "1s", "--backup-to", str(tmp_path / "backups"))
+    time.sleep(2 * SOON_S)  # for the comparisons that follow a start
+
+    alter_while_it_runs(etcd, tmp_path, 0)
+
+    await_health(home, "degraded", "m0 differs")
+    etcd.kill(2)
+    home("diagnose", "--for", "1s", "-c", "prod")  # it compares m0 with m1 alone
+    await_health(home, "degraded", "m0 differs", "m2 down")
+
+
+@pytest.mark.long
+def test_disputed_backup_fails_and_replaces_no_confirmed_one(home, etcd, tmp_path):
+    backups = "--backup-every", "1s", "--backup-keep", "1", "--backup-to", str(tmp_path / "backups")
+    connect(home, etcd, *backups)
+    good = until(lambda: Cluster("prod").status()["backups"]["newest"], "a backup")["path"]
+    home.done("down", "-c", "prod")
+    alter(etcd, tmp_path, 0)
+    etcd.kill(2)
+    until(lambda: succeeds(lambda: put(etcd, 0, b"other", b"value")), "a leader", 30)
+
+    home.done("up", "-c", "prod")
+
+    until(lambda: Cluster("prod").status()["backups"]["failures"] > 1, "failed backups", 30)
+    assert "no majority shows which" in Cluster("prod").status()["backups"]["error"]
+    assert Path(good).exists()
+    place = "--endpoints", ",".join(etcd.endpoints)
+    assert home("snapshot", "save", str(tmp_path / "s.db"), *place).returncode == 5
+    refused = home("kv", "restore", "secret", "--rev", "2", "--yes", *place)
+    assert "no key was restored: m0 and m1 differ" in refused.stderr
+
+
+@pytest.mark.long
+def test_no_command_spreads_or_overlooks_an_altered_value(home, etcd, tmp_path):
+    connect(home, etcd)
+    place = "--endpoints", ",".join(etcd.endpoints)
+
+    alter(etcd, tmp_path, 0)
+
+    assert home("wait", "healthy", "--timeout", "3s", "-c", "prod").returncode != 0
+    assert reasons_of(json.loads(home("status", "--json", *place).stdout)["health"]) == {
+        "m0 differs"
+    }
+    with EtcdClient(etcd.endpoints[1:]) as client:
+        revision = client.delete_range(rpc.DeleteRangeRequest(key=b"secret")).header.revision
+    restored = home("kv", "restore", "secret", "--rev", str(revision - 1), "--yes", *place)
+    assert "m0 differs from the majority" in restored.stderr
+    assert until(lambda: value_at(etcd, 2), "the restored key") == RIGHT
+
+
+@pytest.mark.long
+def test_own_etcd_copies_no_disputed_data_to_a_new_node(home, tmp_path):
+    home.done("up", "3", "--engine", "etcd")
+    home.done("kv", "put", "secret", RIGHT.decode())
+    home.done("kv", "put", "other", "value")
+    directory = Path(home.document("status")["directory"])
+    home.done("down")
+    database = directory / "n1/db/member/snap/db"
+    database.write_bytes(database.read_bytes().replace(RIGHT, WRONG))
+    home.done("up")
+    assert RIGHT.decode() in home.done("kv", "get", "secret")
+    home.done("down")
+    shutil.rmtree(directory / "n3/db")
+
+    assert "no majority shows which is right" in home("recover", "--dry-run").stderr
+    home("up")
+    refused = home("replace", "n3")
+
+    assert refused.returncode != 0
+    assert "n1 and n2 differ" in refused.stderr
 
 
 @pytest.mark.long

@@ -40,7 +40,7 @@ NAME: Final = "etcd"
 ENDPOINTS_S: Final = 1.5
 """How long a silent endpoint is awaited while others respond. It may lead to another cluster."""
 HASHED_BYTES_MAX: Final = 64 * 2**20
-"""The largest database that `health` scans. Nothing limits how often a user takes a look."""
+"""The largest database that a look scans. Nothing limits how often a user takes a look."""
 MISTAKES: Final = {
     USER_NAME_EMPTY: "add --user NAME, and set ETCDCTL_PASSWORD",
     "permission denied": "use a user with the role root: this etcd reports its status to no other",
@@ -71,8 +71,10 @@ class Look:
         return self._monitor.login.token
 
     async def status(self) -> StatusDocument:
-        await self._await_details()
-        return self._status()
+        not_seen = await self._compare()
+        status = self._status()
+        status["health"]["not_seen"] += not_seen
+        return status
 
     def _status(self) -> StatusDocument:
         credentials, nowhere = self._monitor.cluster.credentials(), ClusterPaths(Path(), Path())
@@ -81,14 +83,20 @@ class Look:
         return self.tracker.status({**status, "directory": ""})
 
     async def health(self, limit_ms: float | None = None) -> HealthDocument:
+        not_seen = await self._compare()
+        health = await self.supervisor.measured_health(limit_ms, since_ns=0)
+        health["not_seen"] += not_seen
+        return health
+
+    async def _compare(self) -> list[str]:
+        """Compare the members, and return what that has left out."""
         await self._await_details()
-        seen = (each.observation for each in self._monitor.evidence.members.values())
+        members = self._monitor.evidence.members.values()
+        seen = (each.observation for each in members)
         is_small = all(each.in_use_bytes <= HASHED_BYTES_MAX for each in seen if each)
         await self.comparer.compare(hashes=is_small)
-        health = await self.supervisor.measured_health(limit_ms, since_ns=0)
-        if not is_small and len(health["members"]) > 1:
-            health["not_seen"].append("the members' hashes, which conclave diagnose compares")
-        return health
+        is_whole = is_small or len(members) == 1
+        return [] if is_whole else ["the members' hashes, which conclave diagnose compares"]
 
     async def _await_details(self) -> None:
         """Wait for the certificates, and for the metrics: before etcd 3.6, they have the quota."""
@@ -168,12 +176,14 @@ class Look:
 
     def _has_tried_all(self) -> bool:
         login, given = self._monitor.login, self._monitor.given()
-        has_waited = time.monotonic() - self._began_s > ENDPOINTS_S
+        # Silent endpoints may be the majority of a member under --force-new-cluster.
+        is_outnumbered = len(given) > len(self._monitor.evidence.members) > 0
+        has_waited = time.monotonic() - self._began_s > ENDPOINTS_S and not is_outnumbered
 
         def has_tried(route: Route) -> bool:
             if route.member_id:
                 return login.is_settled or has_waited
-            is_over = route.error is not None or has_waited
+            is_over = has_waited or (route.error is not None and not is_outnumbered)
             return route.has_failed or (is_over and bool(self._monitor.responding()))
 
         return bool(login.rejection) or (bool(given) and all(map(has_tried, given)))

@@ -21,6 +21,7 @@ from conclave.cluster.operations.worker import Worker
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 if TYPE_CHECKING:
+    from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.model.backup import ListedSnapshot
 
 LOOK_S: Final = 0.25
@@ -79,7 +80,9 @@ class BackupSchedule:
         data: Path,
         worker: Worker,
         await_login: Callable[[str], Awaitable[None]],
+        comparer: Comparer | None,
     ) -> None:
+        self._comparer = comparer
         self._supervisor = supervisor
         self._data = data
         self._worker = worker
@@ -183,6 +186,8 @@ class BackupSchedule:
             times.note(began_s, _now_s(), is_confirmed=False)
             self._fail(error if isinstance(error, ClusterError) else ClusterError(str(error)))
             return
+        if self._comparer is not None:
+            self._comparer.note_suspects(outcome["suspects"])
         times.note(began_s, _now_s(), is_confirmed=not outcome["doubt"])
         self._newest = newest = outcome["newest"]
         self._confirmed = outcome["confirmed"] or self._confirmed
@@ -218,7 +223,8 @@ class BackupSchedule:
         if error.hint == AS_ROOT:
             return f"conclave snapshot ls --user root -c {config.name}"
         hint = error.hint.replace(", then run the command again", "")
-        return "" if hint == "rerun the command" else for_cluster(config.name, hint)
+        is_useless = hint in ("rerun the command", "conclave health")  # health shows this hint
+        return "" if is_useless else for_cluster(config.name, hint)
 
 
 def _now_s() -> float:

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -36,6 +36,9 @@ from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
 from conclave.store.space import size_of_tree
 
+if TYPE_CHECKING:
+    from conclave.cluster.engine.comparer import Comparer
+
 COMPARE_MS: Final = 30_000
 LOGIN_MS: Final = 10_000
 Action = Callable[[str, Deadline], Awaitable[bool]]
@@ -52,8 +55,10 @@ class MemberCommands:
         requests: Requests,
         controller: Controller,
         turns: Turns,
+        comparer: Comparer | None,
     ) -> None:
-        """Register the commands."""
+        """Register the commands. `comparer` is that of a real etcd."""
+        self._comparer = comparer
         self._commands = commands
         self._supervisor = commands.supervisor
         self._registry = registry
@@ -131,6 +136,7 @@ class MemberCommands:
     async def _add(self, params: api.Add, deadline: Deadline) -> Result:
         name = self._registry.free_name()
         self._check_room_for_store(name)
+        await self._check_data_for(name)
         self._registry.prepare(name)
         actual = await self._controller.observe(name, deadline)
         await self._controller.perform(
@@ -189,6 +195,7 @@ class MemberCommands:
         if node is not None and leaves:
             self._check_removable(node)
             self._check_room_for_store(name)
+            await self._check_data_for(name)
         self._registry.prepare(name)
         change = Change("replace", name, actual.node_id if leaves else 0, learner)
         await self._controller.perform(change, actual, deadline, joins=joins)
@@ -263,6 +270,20 @@ class MemberCommands:
         if self._supervisor.config.engine == "etcd" and node.database is not None:
             _, needed = await self._requests.database_bytes(node)
             check_room("the defragmentation", node.database, needed)
+
+    async def _check_data_for(self, name: str) -> None:
+        """A new node copies the leader's data, which would then be that of the majority."""
+        if self._comparer is None:
+            return
+        await self._comparer.compare()
+        leader = self._supervisor.readiness.leadership.leader
+        for reason in self._supervisor.health.look()["reasons"]:
+            if reason["code"] == "differs" and reason["member"] in {None, leader} - {name}:
+                other_leader = reason["member"] and "conclave transfer, then run the command again"
+                raise Conflict(
+                    f"{name} could get wrong data from the leader: {reason['text']}",
+                    hint=other_leader or reason["hint"],
+                )
 
     def _check_room_for_store(self, name: str) -> None:
         """Check that a new node's copy of the data fits. The smallest store is the estimate."""

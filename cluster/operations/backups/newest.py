@@ -22,6 +22,7 @@ from conclave.cluster.model.node_choice import serving_first
 from conclave.cluster.observe.agreement import NO_MAJORITY
 from conclave.cluster.operations.access import Access
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
+from conclave.node.client.token import REJECTED
 from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
@@ -36,10 +37,12 @@ class Newest(NamedTuple):
 
     node: str
     doubt: str
-    """Why it may lack acknowledged writes; "" = a quorum has confirmed that it has all."""
+    """Why it may lack acknowledged writes, or is disputed; "" = a quorum has confirmed it."""
     pieces: Iterable[bytes]
     warnings: tuple[str, ...] = ()
     """The members that were avoided, and why the data of this one may be wrong."""
+    suspects: tuple[str, ...] = ()
+    """The members that were found in conflict with others."""
 
 
 @contextmanager
@@ -67,10 +70,12 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
         endpoints = serving_first(status, by_lag)
     avoided: list[str] = []
     doubts: dict[str, str] = {}
+    dispute, suspects = "", list[str]()
     if status is None or status["engine"] == "etcd":  # conclave's nodes compare their own states
         from conclave.cluster.operations.backups.trust import trusted
 
-        endpoints, avoided, doubts = trusted(access, endpoints, token)
+        found = trusted(access, endpoints, token, "no snapshot was taken")
+        endpoints, avoided, doubts, dispute, suspects = found
     running = [at for at in endpoints if at not in nodes or nodes[at]["state"] == "running"]
     chosen, revision, doubt = _most_current(running, connect)
     if stores and status and doubt and (stored := _newer_store(status, revision)):
@@ -79,13 +84,13 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
     chosen = chosen or endpoints[0]  # its error explains the failure
     name = nodes[chosen]["name"] if chosen in nodes else chosen
     unchecked = doubts.get(chosen, "")
-    is_said = doubt and unchecked.endswith(NO_MAJORITY)
+    is_said = dispute or (doubt and unchecked.endswith(NO_MAJORITY))
     warnings = tuple(filter(None, [*avoided, "" if is_said else unchecked]))
     with connect(chosen) as client:
         try:
             if status and "connection" in status:
                 _check_cluster(client, chosen, status)
-            yield Newest(name, doubt, client.snapshot(), warnings)
+            yield Newest(name, dispute or doubt, client.snapshot(), warnings, tuple(suspects))
         except CallFailed as error:
             if error.status != Status.DEADLINE_EXCEEDED:
                 raise
@@ -130,7 +135,8 @@ def _is_confirmed(client: EtcdClient) -> bool:
     except CallFailed as error:
         if error.status == Status.DATA_LOSS:
             raise
-        return error.status == Status.PERMISSION_DENIED or error.text.endswith(USER_NAME_EMPTY)
+        is_about_user = error.text.endswith((USER_NAME_EMPTY, REJECTED))
+        return is_about_user or error.status == Status.PERMISSION_DENIED
     except ClientError:
         return False
     return True

@@ -63,6 +63,8 @@ class Outcome(TypedDict):
     beyond_limit: int
     """The files with the cluster's name that exceed the number to keep."""
     warnings: list[str]
+    suspects: list[str]
+    """As in `Newest`."""
 
 
 def take(choose: Choose, cluster: str, data: Path, directory: Path, keep: int) -> Outcome:
@@ -89,6 +91,7 @@ def take(choose: Choose, cluster: str, data: Path, directory: Path, keep: int) -
         "deleted": deleted,
         "beyond_limit": max(0, named - keep),
         "warnings": [*member.warnings, *series.warnings][:WARNINGS_MAX],
+        "suspects": list(member.suspects),
     }
 
 

@@ -1,4 +1,4 @@
-"""Compares the members of a real etcd before one of them gives a snapshot."""
+"""Compares the members of a real etcd before one of them gives a snapshot, or keys to restore."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from conclave.cluster.engine.external.description import endpoint_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.node_choice import objections
-from conclave.cluster.observe.agreement import Comparison
+from conclave.cluster.observe.agreement import NO_MAJORITY, Comparison
 from conclave.cluster.observe.comparison import TIMEOUT_S, Candidate, compare
 from conclave.cluster.observe.login import Login
 from conclave.cluster.observe.tls import Tls
@@ -32,13 +32,17 @@ class Trusted(NamedTuple):
     """A sentence for each member that may not."""
     doubts: dict[str, str]
     """By endpoint, why its data may be wrong; "" = it is that of the majority."""
+    dispute: str
+    """A sentence if those that may give data differ from each other; else ""."""
+    suspects: list[str]
+    """The members that this comparison has found in conflict."""
 
 
-def trusted(access: Access, endpoints: Sequence[str], token: str) -> Trusted:
+def trusted(access: Access, endpoints: Sequence[str], token: str, undone: str) -> Trusted:
     """Sort out the endpoints of members that differ, or that a CORRUPT alarm names.
 
     Raises:
-        Conflict: none remains.
+        Conflict: none remains. Its message begins with `undone`.
     """
     status = access.status
     if status is None:
@@ -47,7 +51,9 @@ def trusted(access: Access, endpoints: Sequence[str], token: str) -> Trusted:
         candidates = _candidates(status)
         names = {each.endpoint: each.name for each in candidates}
     found = Comparison(obstacle="no member list was received")
-    if candidates:
+    if len(candidates) == 1 and status is None and not names.keys() >= {*endpoints}:
+        found = Comparison(obstacle=NO_MAJORITY)  # it may be under --force-new-cluster
+    elif candidates:
         files = access.tls or (files_of(status) if status else None) or ClientFiles()
         tls = Tls(files) if any(e.endpoint.startswith("https:") for e in candidates) else None
         user, password = access.login or access.cluster_login or ("", "")
@@ -63,11 +69,17 @@ def trusted(access: Access, endpoints: Sequence[str], token: str) -> Trusted:
         usable = [at for at in usable if at in names]  # any other may lead to an avoided member
     if endpoints and not usable:
         raise Conflict(
-            f"no snapshot was taken: {'; '.join(avoided.values())}",
+            f"{undone}: {'; '.join(avoided.values())}",
             hint="conclave health" if status else "add the endpoints of the other members",
         )
     doubts = {at: found.doubt(names.get(at, at)) for at in usable}
-    return Trusted(sorted(usable, key=lambda at: bool(doubts[at])), list(avoided.values()), doubts)
+    return Trusted(
+        sorted(usable, key=lambda at: bool(doubts[at])),
+        list(avoided.values()),
+        doubts,
+        found.dispute if found.is_open(avoided) else "",
+        sorted({*found.differing, *found.disputed}),
+    )
 
 
 def _candidates(status: StatusDocument) -> list[Candidate]:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Callable, Iterable
-from contextlib import AbstractContextManager, closing
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import replace
+from typing import Final
 
 import msgspec
 
 from conclave.cluster.client.etcd_access import serving_endpoints
 from conclave.cluster.client.interruption import add_response
 from conclave.cluster.client.permission import check_owned
-from conclave.cluster.model.errors import ClusterError, Interrupted
+from conclave.cluster.model.errors import ClusterError, Conflict, Interrupted
 from conclave.cluster.model.external import check_quorum
 from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys, RevisionAt
 from conclave.cluster.operations.access import Access
@@ -20,7 +21,10 @@ from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.restore import KeyRestore
 from conclave.cluster.operations.params import RestoreKeys
 from conclave.cluster.settings.tls import files_of
+from conclave.node.client.etcd_client import EtcdClient
 from conclave.transport.tls import ClientFiles
+
+UNDONE: Final = "no key was restored"
 
 
 def run(
@@ -51,8 +55,8 @@ def run(
     )
     endpoints = serving_endpoints(status) if status else access.endpoints
     with (
-        _as_asked(access, params).logged_in(endpoints) as client,
-        closing(KeyRestore(client, request, status, at)) as restore,
+        _trusted_client(_as_asked(access, params), endpoints, request) as (client, warnings),
+        closing(KeyRestore(client, request, status, at, warnings)) as restore,
     ):
         try:
             plan = restore.make_plan()
@@ -64,6 +68,27 @@ def run(
         if params.dry_run:
             return plan
         return restore.apply(uninterrupted)
+
+
+@contextmanager
+def _trusted_client(
+    access: Access, endpoints: Sequence[str], request: Request
+) -> Iterator[tuple[EtcdClient, list[str]]]:
+    """A client, and warnings. A restore would give the altered history of one member to all."""
+    with access.logged_in(endpoints) as client:
+        if access.status and access.status["engine"] != "etcd":  # nodes compare their own states
+            yield client, []
+            return
+    from conclave.cluster.operations.backups.trust import trusted  # few clusters need it
+
+    found = trusted(access, endpoints, client.token, UNDONE)
+    if found.dispute and not request.snapshot:
+        raise Conflict(
+            f"{UNDONE}: {found.dispute}",
+            hint="start the missing members, or take the keys from a backup with --from",
+        )
+    with access.open(found.endpoints, client.token) as client:
+        yield client, [*found.avoided, *filter(None, [found.doubts[found.endpoints[0]]])]
 
 
 def _as_asked(access: Access, params: RestoreKeys) -> Access:

@@ -8,7 +8,7 @@ with closing(KeyRestore(client, request, status)) as restore:
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from itertools import chain
 from typing import Any, Final, cast
@@ -65,16 +65,19 @@ class KeyRestore:
         request: Request,
         status: StatusDocument | None,
         at: RevisionAt | None = None,
+        warnings: Sequence[str] = (),
     ) -> None:
         """Resolve `latest`.
 
         Args:
             status: that of the cluster; None = the user has named the endpoints.
             at: the time from which the request's revision was derived.
+            warnings: about the members, for the report.
         """
-        self._warnings: list[str] = []
+        self._warnings = list(warnings)
         if request.snapshot == LATEST:
-            path, self._warnings = backup_choice.latest(status)
+            path, doubts = backup_choice.latest(status)
+            self._warnings += doubts
             request = msgspec.structs.replace(request, snapshot=path)
         client.keep_logged_in()  # a token may expire during a long restore
         self._request, self._status, self._at = request, status, at

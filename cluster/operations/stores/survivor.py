@@ -109,6 +109,8 @@ def plan(survey: Survey) -> RecoveryPlan:
             warnings = ["without a backup, restore the older data that conclave doctor lists"]
     else:
         instead = [command_for(survey.cluster, words) for words in _repairs(survey)]
+        intact = choose(survey.stores)
+        warnings = list(disputes(survey.stores, intact)) if intact else []
     return {
         "needed": needed,
         "reason": reason,
