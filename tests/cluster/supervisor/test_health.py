@@ -219,7 +219,7 @@ def test_alarm_means_that_writes_are_refused(alarm: str, runs_etcd: bool, refusa
     ("backups", "expected"),
     [
         ({"overdue": False, "error": "it failed once"}, []),
-        ({}, [("the last is 3h00m old", "conclave logs supervisor")]),
+        ({}, [("the last is 3h00m old", "conclave status")]),
         (
             {"age_ms": None, "error": "the disk is full", "hint": "free it"},
             [("none has succeeded yet; the disk is full", "free it")],
