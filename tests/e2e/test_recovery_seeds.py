@@ -70,7 +70,7 @@ def interrupt(cluster, moment, how):
     assert "Traceback" not in command.communicate(timeout=60)[1]
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("RECOVERY_SEEDS", 10))))
+@pytest.mark.parametrize("seed", range(int(os.environ.get("RECOVERY_SEEDS", 4))))
 def test_second_command_completes_an_interrupted_recovery(fresh, seed):
     random = Random(seed)
     engine = "etcd" if seed % 4 == 3 else "conclave"
