@@ -81,8 +81,10 @@ def _member_lists(
     client: EtcdClient, named: Sequence[str], advertised: Sequence[str] = ()
 ) -> Iterator[tuple[str, rpc.MemberListResponse]]:
     for endpoint in [*named, *advertised]:
+        may_log_in = endpoint in named and bool(client.token)  # a password hash takes its time
+        timeout_s = client.timeout_s if may_log_in else PROBE_S
         try:
-            with client.probe_of(endpoint, PROBE_S, gets_password=endpoint in named) as probe:
+            with client.probe_of(endpoint, timeout_s, gets_password=may_log_in) as probe:
                 found = probe.member_list(local=True)
         except ClientError:
             continue

@@ -600,7 +600,7 @@ class EtcdClient:
         return is_needed
 
     def _is_token_awaited(self) -> bool:
-        """Whether the member waits for the log index in a token that it has not issued."""
+        """Whether the member waits for the log index in a token of another, or refuses it."""
         if self._login is None or self.token == self._proven_token or not is_simple(self.token):
             return False
         self._proven_token, preferred = self.token, self._preferred
@@ -609,7 +609,9 @@ class EtcdClient:
             self._send("KV/Range", TOKEN_CHECK.SerializeToString(), deadline)
         except (ClientError, ConnectionLost) as error:
             self._preferred = preferred
-            return isinstance(error, CallFailed) and error.status == Status.DEADLINE_EXCEEDED
+            # At the deadline, the member may still send a refusal.
+            is_late = isinstance(error, CallFailed) and error.status == Status.DEADLINE_EXCEEDED
+            return is_late or self._can_renew(str(error))
         return False
 
     def _can_renew(self, error: str) -> bool:

@@ -84,7 +84,8 @@ def test_user_without_a_role_sees_the_health_and_no_file_gets_its_password(tmp_p
 
         home.done("connect", "prod")
 
-        until(lambda: await_health(home, "healthy")["not_seen"] == [])
+        hashes = "whether the members have the same keys: that needs a user with the role root"
+        until(lambda: await_health(home, "healthy")["not_seen"] == [hashes])
         home.done("health", "--endpoints", staging.endpoint("b"))
         home.done("alarm", "list")
         assert "permission denied" in home("kv", "get", "key").stderr

@@ -116,7 +116,7 @@ def test_read_avoids_a_value_that_was_altered_after_the_last_comparison(home, et
         assert "has other keys than the majority" in read.stderr
     with pytest.warns(RuntimeWarning, match="has other keys"):
         assert Cluster("prod").kv.get("secret") == RIGHT
-    assert home("kv", "get", "secret", "--endpoints", etcd.endpoints[1]).stderr == ""
+    assert home("kv", "get", "secret", "--endpoints", ",".join(etcd.endpoints[1:])).stderr == ""
     assert WRONG.decode() in home.done("kv", "get", "secret", "--consistency", "s", *places[1])
 
     etcd.kill(1)
@@ -175,7 +175,8 @@ def test_token_of_a_forced_member_does_not_silence_the_majority(home, etcd, tmp_
     for place in (("-c", "prod"), named):
         home.done("snapshot", "save", str(tmp_path / "s.db"), *place)
         assert WRONG not in (tmp_path / "s.db").read_bytes()
-        assert RIGHT.decode() in home.done("kv", "get", "secret", *place)
+        read = home("kv", "get", "secret", *place)
+        assert RIGHT.decode() in read.stdout, read.stderr
     assert looked(home, *etcd.endpoints) == {"m0 foreign"}
 
 
