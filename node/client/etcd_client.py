@@ -328,7 +328,7 @@ class EtcdClient:
         return list(self.member_list(local=local).members)
 
     def member_list(self, *, local: bool = False) -> rpc.MemberListResponse:
-        """As `members`, with the header that says who has responded."""
+        """Return the whole response of `members`. Its header has the member ID and cluster ID."""
         request = rpc.MemberListRequest(linearizable=not local)
         answer = self._read("Cluster/MemberList", request.SerializeToString())
         return rpc.MemberListResponse.FromString(answer)
