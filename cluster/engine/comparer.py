@@ -26,7 +26,7 @@ from typing import Final
 from conclave.cluster.model.document import Event, HealthReason
 from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.model.state import State
-from conclave.cluster.observe.agreement import NO_MAJORITY, Comparison, Difference
+from conclave.cluster.observe.agreement import Comparison, Difference
 from conclave.cluster.observe.comparison import Candidate, compare
 from conclave.cluster.observe.login import Login
 from conclave.cluster.observe.tls import Tls
@@ -206,13 +206,7 @@ class Comparer:
             reasons.append({"member": None, "code": "differs", "text": text, "hint": DISPUTE_HINT})
         self._is_disputed = bool(found.dispute)
         self._on_result(self._differing)
-        self._supervisor.health.note_comparison(reasons, self._not_seen())
-
-    def _not_seen(self) -> list[str]:
-        """Health already names the members that are missing for a majority, and a dispute."""
-        obstacle = self._hashed.obstacle
-        is_told = obstacle in ("", NO_MAJORITY) or self._hashed.dispute
-        return [] if is_told else [f"whether the members have the same keys: {obstacle}"]
+        self._supervisor.health.note_comparison(reasons, self._hashed.not_seen())
 
     def _reason(self, name: str, difference: Difference) -> HealthReason:
         config = self._supervisor.config

@@ -28,7 +28,7 @@ from conclave.cluster.measurement.members import basic_sample
 from conclave.cluster.measurement.observed import METRICS_S, OUTER_METRICS_S, ObservedMembers
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument
 from conclave.cluster.model.document import HealthDocument
-from conclave.cluster.observe.agreement import NO_MAJORITY, Comparison
+from conclave.cluster.observe.agreement import Comparison
 from conclave.cluster.observe.errors import NeedsUser
 from conclave.cluster.supervisor.supervisor import Supervisor
 
@@ -68,8 +68,7 @@ async def diagnose_live(
     if any(each["cause"] == "space" and "kind" not in each["details"] for each in causes):
         measured.keyspace = await members.keyspace()
         causes, not_seen = diagnose(measured)
-    if compared.obstacle not in ("", NO_MAJORITY) and not compared.dispute:
-        not_seen.append(f"whether the members have the same keys: {compared.obstacle}")
+    not_seen += compared.not_seen()
     return {
         "schema": DIAGNOSIS_SCHEMA,
         "cluster": supervisor.config.name,

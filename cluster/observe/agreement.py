@@ -87,6 +87,11 @@ class Comparison:
         """Whether a dispute remains without the members that are known to be wrong."""
         return len(self.disputed.difference(decided)) > 1
 
+    def not_seen(self) -> list[str]:
+        """What was left out. Health already names a dispute, and the members that are missing."""
+        is_told = self.obstacle in ("", NO_MAJORITY) or self.dispute
+        return [] if is_told else [f"whether the members have the same keys: {self.obstacle}"]
+
     def objection(self, name: str) -> str:
         """A sentence that says why no data may be taken from a member; "" = it may."""
         if name in self.differing:

@@ -187,7 +187,7 @@ class Connection:
                     case CallEnded(ended, status, text) if ended == call_id:
                         # grpc-go resets the stream at the deadline, without a status.
                         if status == Status.CANCELLED and time.monotonic() > deadline - _EARLY_S:
-                            status, text = Status.DEADLINE_EXCEEDED, "context deadline exceeded"
+                            raise _deadline_exceeded()
                         if isinstance(result := _result(answer, status, text), CallFailed):
                             raise result
                         return result
@@ -230,7 +230,7 @@ class Connection:
         while (left_s := time_left()) > 0:
             with suppress(CallFailed):
                 return self.exchange(time.monotonic() + min(left_s, _ASK_S))
-        raise CallFailed(Status.DEADLINE_EXCEEDED, "context deadline exceeded")
+        raise _deadline_exceeded()
 
     def ask_for_leader(self) -> int:
         """Start a call that a member without a leader refuses as unavailable. Returns its ID."""
@@ -261,14 +261,13 @@ class Connection:
         """
         left = None if deadline is None else deadline - time.monotonic()
         if left is not None and left <= 0:
-            raise CallFailed(Status.DEADLINE_EXCEEDED, "context deadline exceeded")
+            raise _deadline_exceeded()
         self._socket.settimeout(left)
         try:
             self._socket.sendall(self._grpc.data_to_send())
             return self._parse_received(self._socket.recv(_RECEIVE_BYTES))
         except TimeoutError as error:
-            text = "context deadline exceeded"
-            raise CallFailed(Status.DEADLINE_EXCEEDED, text) from error
+            raise _deadline_exceeded() from error
         except ssl.SSLError as error:
             if "ALERT" in (error.reason or ""):
                 # With TLS 1.3, the server rejects a client certificate after the handshake.
@@ -294,6 +293,10 @@ class Connection:
             if isinstance(event, Draining):
                 self._going_away = True
         return events
+
+
+def _deadline_exceeded() -> CallFailed:
+    return CallFailed(Status.DEADLINE_EXCEEDED, "context deadline exceeded")
 
 
 def _result(answer: bytes | None, status: int, text: str) -> bytes | CallFailed:
