@@ -1,6 +1,6 @@
-"""Copies a snapshot from a stream or a gzip file to a temporary file, without compression.
+"""Copies a snapshot from a stream, gzip or ZIP to a temporary file, without compression.
 
-A small gzip file can unpack to any size. A database begins with its size, so other content, and a
+A small file can unpack to any size. A database begins with its size, so other content, and a
 database that does not fit on the disk, are refused before the first byte is written.
 """
 
@@ -10,7 +10,7 @@ import errno
 import gzip
 import zlib
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
 from typing import IO, Final
@@ -24,6 +24,8 @@ from conclave.wording import format_needed
 
 GZIP: Final = b"\x1f\x8b"
 GZIP_ERRORS: Final = (gzip.BadGzipFile, EOFError, zlib.error)
+ZIP: Final = b"PK\x03\x04"
+AGE: Final = b"age-encr"
 OTHER_COMPRESSIONS: Final = {b"\x28\xb5\x2f\xfd": "zstd", b"\xfd7zXZ": "xz", b"BZh": "bzip2"}
 MAGIC_BYTES: Final = 8
 PIECE_BYTES: Final = 1 << 20
@@ -36,11 +38,17 @@ COPYING: Final = "reading the snapshot"
 
 
 class Compressed(ConfigError):
-    """The file is compressed by another program than gzip."""
+    """The file is compressed by another program than gzip or zip."""
 
     def __init__(self, name: str, program: str) -> None:
-        super().__init__(f"{name} is compressed with {program}, but only gzip is supported")
+        super().__init__(
+            f"{name} is compressed with {program}, but only gzip and ZIP are supported"
+        )
         self.program = program
+
+
+class Encrypted(ConfigError):
+    """The file is encrypted with age."""
 
 
 class NoCopy(ConfigError):
@@ -51,12 +59,18 @@ class NoCopy(ConfigError):
         self.error = error
 
 
-def is_gzip(start: bytes, name: str) -> bool:
-    """Whether a file with these first `MAGIC_BYTES` is compressed. Raises `Compressed`."""
+def is_packed(start: bytes, name: str) -> bool:
+    """Whether a file with these first `MAGIC_BYTES` has to be unpacked.
+
+    Raises:
+        Compressed, Encrypted: another program has to do that.
+    """
     for magic, program in OTHER_COMPRESSIONS.items():
         if start.startswith(magic):
             raise Compressed(name, program)
-    return start.startswith(GZIP)
+    if start.startswith(AGE):
+        raise Encrypted(f"{name} is encrypted")
+    return start.startswith((GZIP, ZIP))
 
 
 @contextmanager
@@ -119,13 +133,44 @@ class _Rewound:
 
 def _unpacked(stream: IO[bytes], name: str) -> Iterator[bytes]:
     start = stream.read(MAGIC_BYTES)
+    if start.startswith(ZIP):
+        yield from _unzipped(stream, name)
+        return
     whole = _Rewound(start, stream)
-    plain = gzip.GzipFile(fileobj=whole, mode="rb") if is_gzip(start, name) else whole
+    plain = gzip.GzipFile(fileobj=whole, mode="rb") if is_packed(start, name) else whole
     try:
         while piece := plain.read(PIECE_BYTES):
             yield piece
     except GZIP_ERRORS as error:
         raise ConfigError(f"{name} is corrupt: gzip: {error}") from error
+
+
+def _unzipped(file: IO[bytes], name: str) -> Iterator[bytes]:
+    """k3s and RKE2 pack only the snapshot. RKE adds the state of its cluster."""
+    from zipfile import BadZipFile, ZipFile  # few files need it
+
+    if not file.seekable():
+        raise ConfigError(f"{name} is a ZIP file, which cannot be read from a pipe; name the file")
+    try:
+        with ZipFile(file) as archive:
+            members = [each for each in archive.infolist() if _is_database(archive.open(each))]
+            if len(members) != 1:
+                count = len(members) or "no"
+                raise ConfigError(
+                    f"{name} is a ZIP file with {count} etcd snapshots; unzip it first"
+                )
+            with archive.open(members[0]) as plain:
+                while piece := plain.read(PIECE_BYTES):
+                    yield piece
+    except (BadZipFile, EOFError, zlib.error, RuntimeError) as error:  # the last for a password
+        raise ConfigError(f"cannot unpack the ZIP file {name}: {error}") from error
+
+
+def _is_database(content: IO[bytes]) -> bool:
+    with content, suppress(Damaged):
+        newest_meta(content.read(PIECE_BYTES))
+        return True
+    return False
 
 
 def _database_bytes(first_piece: bytes, name: str) -> int:

@@ -2,7 +2,7 @@
 
 A snapshot is a bbolt database, followed by its SHA-256. A copy of a stopped etcd's database has no
 checksum, and is accepted too. A database consists of whole pages, so the size tells the two apart.
-Any other size means that the file was cut or extended. Both kinds may be compressed with gzip.
+Any other size means that the file was cut or extended. Both kinds may be in a gzip or ZIP file.
 
 Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, modifyLatestRevision).
 """
@@ -29,7 +29,7 @@ from conclave.node.machine.versions import (
     ending_at,
     main_at,
 )
-from conclave.node.storage.snapshot_copy import MAGIC_BYTES, PIECE_BYTES, is_gzip, plain_copy
+from conclave.node.storage.snapshot_copy import MAGIC_BYTES, PIECE_BYTES, is_packed, plain_copy
 from conclave.store.bolt import BoltReader, BoltWriter
 from conclave.store.bolt.page import PAGE_BYTES_MIN
 from conclave.store.errors import Damaged
@@ -74,6 +74,7 @@ class _Hashed:
         def add_rest() -> None:
             for start in range(self.size, len(content), HASH_STEP_BYTES):
                 self.add(content[start : start + HASH_STEP_BYTES])
+                _release(content)
 
         thread = Thread(target=add_rest, name="snapshot-hasher", daemon=True)
         thread.start()
@@ -231,13 +232,18 @@ class SnapshotFile:
         return self.database.items(bucket, self._reporter(activity))
 
     def _reporter(self, activity: str) -> Callable[[int], None]:
-        return lambda done: progress.report(activity, done, self.database.used_bytes)
+        def report(done: int) -> None:
+            _release(self._content)
+            progress.report(activity, done, self.database.used_bytes)
+
+        return report
 
     def pieces(self) -> Iterator[bytes]:
         """The bytes of the file, without compression."""
         for start in range(0, len(self._content), PIECE_BYTES):
             progress.report(progress.RECEIVING, start, len(self._content))
             yield bytes(self._content[start : start + PIECE_BYTES])
+            _release(self._content)
 
     @contextmanager
     def decoding(self) -> Iterator[None]:
@@ -256,19 +262,32 @@ def position_of(database: BoltReader) -> tuple[int, int]:
 
 
 def write_snapshot(path: Path, buckets: Buckets) -> None:
-    """Write a snapshot with its checksum. The buckets and their keys must be in order."""
+    """Write a snapshot with its checksum. The keys of each bucket must be in order."""
     with open(path, "w+b", PIECE_BYTES) as file:
-        writer = BoltWriter(file)
-        for name, items in buckets:
-            writer.begin(name)
-            writer.take(items)
-        writer.close()
-        file.seek(0)
-        digest = sha256()
-        while piece := file.read(PIECE_BYTES):
-            digest.update(piece)
-            progress.report("computing the checksum", file.tell(), writer.size)
-        file.write(digest.digest())
+        write_buckets(file, buckets)
+
+
+def write_buckets(file: IO[bytes], buckets: Buckets) -> None:
+    """As `write_snapshot`, to an empty file that is also open for reading."""
+    writer = BoltWriter(file)
+    for name, items in buckets:
+        writer.begin(name)
+        writer.take(items)
+    writer.close()
+    file.seek(0)
+    digest = sha256()
+    while piece := file.read(PIECE_BYTES):
+        digest.update(piece)
+        progress.report("computing the checksum", file.tell(), writer.size)
+    file.write(digest.digest())
+    file.flush()
+
+
+def _release(content: memoryview) -> None:
+    """Let go of the pages that were read. They stay cached, but no longer count as the memory of
+    this process."""
+    assert isinstance(content.obj, mmap.mmap)
+    content.obj.madvise(mmap.MADV_DONTNEED)
 
 
 def _database_in(content: memoryview, name: str) -> BoltReader:
@@ -297,7 +316,7 @@ def _padded_checksum_at(content: memoryview) -> int:
 def _map(file: IO[bytes], name: str, directory: Path | None) -> memoryview:
     """Map the content of a file into memory, without compression."""
     file.seek(0)
-    if not is_gzip(file.read(MAGIC_BYTES), name):
+    if not is_packed(file.read(MAGIC_BYTES), name):
         return _map_plain(file, name)
     file.seek(0)
     with plain_copy(file, name, directory) as plain:

@@ -54,8 +54,8 @@ class _Branch:
 
 
 class BoltWriter:
-    """Writes one file: `begin`, then `add` or `take`, for each bucket; then `close`. Buckets
-    and their items come in ascending order."""
+    """Writes one file: `begin`, then `add` or `take`, for each bucket; then `close`. The
+    items of a bucket come in ascending order."""
 
     def __init__(self, file: Output) -> None:
         """Write to `file`, which must be empty and seekable. It is not closed."""
@@ -74,7 +74,7 @@ class BoltWriter:
     def begin(self, name: bytes) -> None:
         """End the current bucket and begin the next one."""
         self._end_bucket()
-        check(not self._buckets or name > self._buckets[-1][0], "buckets must be in order", name)
+        check(name not in dict(self._buckets), "a bucket must be written once", name)
         self._name = name
 
     def add(self, key: bytes, value: bytes) -> None:
@@ -98,7 +98,7 @@ class BoltWriter:
         """End the last bucket and complete the file. Returns its size in bytes."""
         self._end_bucket()
         self._flags = IS_BUCKET
-        self._fill_leaves((name, BUCKET.pack(root, 0)) for name, root in self._buckets)
+        self._fill_leaves((name, BUCKET.pack(root, 0)) for name, root in sorted(self._buckets))
         root = self._end_tree()
         freelist = self._write_page(FREELIST, 0, b"")
         for page in range(_META_PAGES):

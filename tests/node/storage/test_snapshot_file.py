@@ -4,6 +4,7 @@ import gzip
 import lzma
 import tempfile
 from io import BytesIO
+from zipfile import ZIP_DEFLATED, ZipFile
 
 import pytest
 
@@ -29,9 +30,18 @@ def file(tmp_path):
     return tmp_path / "saved.db"
 
 
+def zipped(*contents):
+    """As RKE writes it, with a second file."""
+    with ZipFile(archive := BytesIO(), "w", ZIP_DEFLATED) as made:
+        made.writestr("cluster.rkestate", "{}")
+        for number, content in enumerate(contents):
+            made.writestr(f"backup/{number}", content)
+    return archive.getvalue()
+
+
 @pytest.mark.parametrize(
     ("change", "has_checksum"),
-    [(bytes, True), (gzip.compress, True), (lambda content: content[:-32], False)],
+    [(bytes, True), (gzip.compress, True), (zipped, True), (lambda content: content[:-32], False)],
 )
 def test_summary_counts_the_keys_that_exist(file, change, has_checksum):
     file.write_bytes(change(file.read_bytes()))
@@ -53,6 +63,11 @@ def test_summary_counts_the_keys_that_exist(file, change, has_checksum):
         (lambda content: gzip.compress(content[:-1]), "bytes are missing"),
         (lambda content: gzip.compress(content)[:-1], "corrupt: gzip"),
         (lambda _: gzip.compress(b""), "is empty"),
+        (zipped, "checksum mismatch"),
+        (lambda content: zipped(content)[:-30], "cannot unpack the ZIP file"),
+        (lambda content: zipped(content, content), "ZIP file with 2 etcd snapshots"),
+        (lambda _: zipped(), "ZIP file with no etcd snapshots"),
+        (lambda _: b"age-encryption.org/v1", "is encrypted"),
         (lzma.compress, "compressed with xz"),
     ],
 )
