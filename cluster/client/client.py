@@ -51,6 +51,7 @@ if TYPE_CHECKING:
         SavedSnapshot,
         SnapshotList,
         SnapshotStatus,
+        Verification,
     )
     from conclave.cluster.model.diagnosis import DiagnosisDocument
     from conclave.cluster.model.document import (
@@ -110,6 +111,7 @@ OWN_LIMITS_MS = {
     "restore": RESTORE_MS,
     **dict.fromkeys(("recover", "install", "reconfigure", "kv.restore"), OPERATION_MS),
     **dict.fromkeys(("snapshot.save", "snapshot.status", "snapshot.restore"), OPERATION_MS),
+    **dict.fromkeys(("snapshot.list", "snapshot.verify"), OPERATION_MS),
 }
 """For commands without `timeout_ms`. Each limits the time without progress."""
 
@@ -328,17 +330,23 @@ class ClusterClient:
             "restore", name=name, keep_revisions=keep_revisions, disable_auth=disable_auth
         )
 
-    def save_snapshot(self, path: str, *, compress: bool = False) -> SavedSnapshot:
-        """Save a snapshot at an absolute path."""
-        return cast("SavedSnapshot", self.call("snapshot.save", path=path, compress=compress))
+    def save_snapshot(self, path: str, *, compress: bool = False, **state: Any) -> SavedSnapshot:
+        """Save a snapshot at an absolute path. `state` has the other parameters of the method."""
+        saved = self.call("snapshot.save", path=path, compress=compress, **state)
+        return cast("SavedSnapshot", saved)
 
     def snapshots(self, directory: str | None = None) -> SnapshotList:
         """List the scheduled backups, by default those in the cluster's own directory."""
         return cast("SnapshotList", self.call("snapshot.list", directory=directory))
 
-    def snapshot_status(self, path: str) -> SnapshotStatus:
-        """Check the snapshot at an absolute path."""
-        return cast("SnapshotStatus", self.call("snapshot.status", path=path))
+    def snapshot_status(self, path: str, **state: Any) -> SnapshotStatus:
+        """Check the snapshot at an absolute path. `state` is as for `save_snapshot`."""
+        return cast("SnapshotStatus", self.call("snapshot.status", path=path, **state))
+
+    def verify_snapshots(self, directory: str | None, identity: str | None) -> Verification:
+        """Verify the scheduled backups, by default those in the cluster's own directory."""
+        found = self.call("snapshot.verify", directory=directory, identity=identity)
+        return cast("Verification", found)
 
     def recover(self, *, dry_run: bool = False) -> Recovery:
         """Bring back a cluster that has lost its majority for good, or only plan that."""

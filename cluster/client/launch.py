@@ -42,6 +42,7 @@ from conclave.cluster.host.ownership import make_folder, open_log, private_folde
 from conclave.cluster.host.places import HOMELESS, data_root, read_json
 from conclave.cluster.host.refusal import explained, usable
 from conclave.cluster.host.store_watch import StoreWatch
+from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.errors import (
     ClusterError,
     Conflict,
@@ -189,8 +190,10 @@ def with_absolute_directory(config: ClusterConfig) -> ClusterConfig:
     Raises:
         Conflict: the cluster's data is missing.
     """
-    if config.backup_to:
-        config = replace(config, backup_to=str(Path(config.backup_to).absolute()))
+    for name in ("backup_to", "seed_path", "seed_identity"):
+        if (path := getattr(config, name)) and not is_s3(path):
+            absolute: dict[str, Any] = {name: str(Path(path).absolute())}
+            config = replace(config, **absolute)
     if not config.ephemeral:
         check_location(config.name, Path(config.directory) if config.directory else None)
     directory = config.directory or (None if config.ephemeral else custom_directory(config.name))

@@ -65,6 +65,7 @@ from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.management.trace_commands import TraceCommands
+from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.document import (
     HISTORY_SCHEMA,
     HealthDocument,
@@ -232,18 +233,18 @@ class Daemon:
             self._forker.fork, paths.supervisor_log, self._job_access, caller_interrupts
         )
         SavedStates(self._commands, self._registry, replacement, requests)
-        RecoveryCommands(self._commands, replacement, worker)
-        SnapshotCommands(self._commands, worker)
+        self._backups = backups = BackupSchedule(
+            self.supervisor, paths, worker, engine.await_login, self.status, self._comparer
+        )
+        RecoveryCommands(self._commands, replacement, worker, backups)
+        SnapshotCommands(self._commands, worker, backups)
         AlarmCommands(self._commands, worker, self.status)
         self._revisions = RevisionRecorder(
             self.supervisor, paths, lambda: self._registry.identity.cluster_id
         )
-        self._keys = KeyCommands(self._commands, worker, self._revisions)
-        self._backups = BackupSchedule(
-            self.supervisor, paths.data, worker, engine.await_login, self._comparer
-        )
+        self._keys = KeyCommands(self._commands, worker, self._revisions, backups)
         self._register_maintenance(processes)
-        self._seeding = Seeding(config, replacement, worker)
+        self._seeding = Seeding(config, replacement, worker, self.events)
         reconfiguration = Reconfiguration(self._commands, self._registry, paths, requests, turns)
         self._reconciliation = Reconciliation(turns, [replacement, controller, reconfiguration])
         self._certificates: ConnectionCheck | None = None
@@ -394,7 +395,7 @@ class Daemon:
     async def _seed(self) -> None:
         try:
             await self._seeding.complete()
-        except StartFailed as error:
+        except (StartFailed, BadRequest) as error:
             if "snapshot" in error.data:  # the file is the cause, not the disk
                 self._trial.refuse_snapshot()
             raise
@@ -496,6 +497,7 @@ class Daemon:
         nodes = self._own_nodes()
         await self._keys.close()
         await self._services.close(timeout_ms)
+        await self._backups.flush()
         try:
             if self._engine.leader_leaves_last:
                 await self._stop_followers(timeout_ms)
@@ -908,21 +910,25 @@ def _resolve_config(
 
 def _seed_digest(config: ClusterConfig) -> str:
     """The digest of the snapshot that a new cluster starts with. The file must not change
-    afterwards.
+    afterwards. A state from scheduled backups has none until it is built.
 
     Raises:
         BadRequest: the file is not a valid snapshot.
         DiskLow: it is compressed, and $TMPDIR has no room to unpack it.
     """
     from conclave.cluster.operations.backups.read import check_checksum, open_regular
-    from conclave.node.storage.snapshot_copy import Compressed, NoCopy
+    from conclave.node.storage.snapshot_copy import Compressed, Encrypted, NoCopy
 
     path = config.seed_path
+    if is_s3(path) or os.path.isdir(path):
+        return ""
     try:
         snapshot = open_regular(Path(path))
     except Compressed as error:
         hint = f"{error.program} -dk {quote(path)}, then use the file without its extension"
         raise BadRequest(str(error), hint=hint) from error
+    except Encrypted:
+        return ""
     except NoCopy as error:
         raise BadRequest(str(error), hint="export TMPDIR=DIR") from error
     except ConfigError as error:

@@ -68,6 +68,8 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "snapshot.save": Method(ALL, data.SaveSnapshot, backup.SavedSnapshot),
         "snapshot.status": Method(ALL, data.CheckSnapshot, backup.SnapshotStatus),
         "snapshot.list": Method(ALL, data.ListSnapshots, backup.SnapshotList),
+        "snapshot.verify": Method(ALL, data.VerifySnapshots, backup.Verification),
+        "snapshot.flush": Method(ALL, data.FlushChanges, "saved"),
         "snapshot.restore": Method(LOCAL, data.RestoreSnapshot, backup.RestoredSnapshot),
         "kv.restore": Method(MAINTENANCE, data.RestoreKeys, RestoredKeys),
         "kv.revision": Method(ALL, data.FindRevision, RevisionAt),

@@ -1,13 +1,30 @@
-"""The JSON documents about snapshot files."""
+"""The JSON documents about snapshot files and scheduled backups."""
 
 from __future__ import annotations
 
 from typing import Final, TypedDict
 
+from conclave.cluster.model.errors import PartlyDone
 from conclave.cluster.model.recovery import Replaced
+from conclave.wording import counted
 
 LATEST: Final = "latest"
-"""In place of a path: the newest scheduled backup."""
+"""In place of a path: the cluster's scheduled backups."""
+S3_SCHEME: Final = "s3://"
+DAMAGE_HINT: Final = (
+    "put back a good copy, or delete the damaged snapshot, or the folder of the changes; then "
+    "conclave snapshot verify"
+)
+
+
+def is_s3(location: object) -> bool:
+    """Whether a value is the URL of a place in an object store, instead of a path."""
+    return isinstance(location, str) and location.startswith(S3_SCHEME)
+
+
+def recipients_in(text: str) -> list[str]:
+    """The public keys in the value of `--backup-encrypt-to`."""
+    return text.replace(",", " ").split()
 
 
 class SnapshotFacts(TypedDict):
@@ -22,11 +39,33 @@ class SnapshotFacts(TypedDict):
     warnings: list[str]
 
 
+class BackupState(TypedDict):
+    """A state that was taken from scheduled backups."""
+
+    path: str
+    """The snapshot with which it begins."""
+    revision: int
+    changes: int
+    """The recorded revisions that were added to that snapshot."""
+    time: str | None
+    """When the cluster had this state, RFC 3339 UTC; null = unknown."""
+
+
+class Seeded(TypedDict):
+    """The data with which `up --from-snapshot` has created a cluster."""
+
+    backup: BackupState | None
+    """null = it is that of a file."""
+    warnings: list[str]
+
+
 class SavedSnapshot(SnapshotFacts):
     """The result of a save."""
 
+    backup: BackupState | None
+    """null = it is from a member."""
     node: str
-    """The member that has sent the snapshot."""
+    """The member that has sent the snapshot; "" = it is from a `backup`."""
     quorum: bool
     """A quorum has confirmed that it has every acknowledged write."""
 
@@ -34,6 +73,8 @@ class SavedSnapshot(SnapshotFacts):
 class SnapshotStatus(SnapshotFacts):
     """A file whose pages are all intact."""
 
+    backup: BackupState | None
+    """null = it is one file."""
     checksum: bool
     """It has a checksum, so its values are verified too."""
 
@@ -42,6 +83,8 @@ class RestoredSnapshot(Replaced):
     """The result of a restore. After a dry run, `nodes` and `set_aside` are empty."""
 
     path: str
+    backup: BackupState | None
+    """null = it is one file, or stores that were set aside."""
     ms: float
 
 
@@ -65,10 +108,61 @@ class ListedSnapshot(TypedDict):
     """Why it does not count toward `backup_keep`, and is not deleted; "" = it counts."""
 
 
+class Period(TypedDict):
+    """A time of which each revision can be restored, because its changes were recorded."""
+
+    cluster: str
+    first_revision: int
+    first_time: str
+    last_revision: int
+    last_time: str
+    """That of the last change."""
+    snapshots: list[str]
+    """The paths of those that were taken in it."""
+    file_bytes: int
+    """Of the changes."""
+
+
+class Problem(TypedDict):
+    """Something that a restore may need, and that is damaged or missing."""
+
+    path: str
+    text: str
+
+
+class Verification(TypedDict):
+    """The result of a check of all backups in a directory."""
+
+    directory: str
+    time: str
+    """When it began, RFC 3339 UTC."""
+    problems: list[Problem]
+    """At most the first 100."""
+    snapshots: int
+    change_files: int
+    replays: int
+    """The snapshots that were compared with the previous one and its changes."""
+    started: list[BackupState]
+    """For each cluster, the newest state. A temporary cluster has served all of its keys."""
+    encrypted: int
+    """The files of which only the checksum was verified, because there was no key."""
+    ms: float
+
+
+def check_verified(result: Verification) -> None:
+    """Raise `PartlyDone` if a verification has found a problem. Its data is the result."""
+    if problems := result["problems"]:
+        more = f" (and {counted(len(problems) - 1, 'more problem')})" * (len(problems) > 1)
+        raise PartlyDone(problems[0]["text"] + more, hint=DAMAGE_HINT, data={**result})
+
+
 class SnapshotList(TypedDict):
     """The scheduled backups in a directory."""
 
     snapshots: list[ListedSnapshot]
     """The newest is last."""
+    periods: list[Period]
     directory: str
     """Empty if the cluster has none."""
+    verified: Verification | None
+    """The last verification of the cluster's own directory."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
-from conclave.cluster.model.backup import ListedSnapshot
+from conclave.cluster.model.backup import ListedSnapshot, Verification
 from conclave.cluster.model.diagnosis import Cause
 
 STATUS_SCHEMA = "conclave/status.v1"
@@ -53,6 +53,7 @@ ReasonCode: TypeAlias = Literal[
     "no-commit",
     "alarm",
     "backup-overdue",
+    "backup-damaged",
     "unseen",
     "unfinished",
     "certificate",
@@ -475,7 +476,11 @@ class BackupsDocument(TypedDict):
 
     every_ms: int
     keep: int
+    """0 = older backups are thinned out."""
+    lag_max_ms: int
+    """How long a write may stay unsaved."""
     directory: str
+    encrypted: bool
     newest: ListedSnapshot | None
     """null = this cluster has no backup in the directory yet."""
     confirmed: str | None
@@ -483,15 +488,21 @@ class BackupsDocument(TypedDict):
     cluster gets no new file, so this may be later than the time of `newest`."""
     age_ms: float | None
     """Time since `confirmed`."""
+    lag_ms: float
+    """The backups have all writes that are older than this."""
+    revision: int
+    """The last one that they have; 0 = none."""
+    verified: Verification | None
+    """The last verification; null = there was none."""
     error: str
-    """Why the last attempt failed; "" = it succeeded."""
+    """Why the last attempt failed, or why changes are not saved; "" = all is well."""
     hint: str
     """How to repair `error`."""
     failures: int
     """Failed attempts since the supervisor started."""
     overdue: bool
     """No backup was confirmed for two intervals, and for at least 10 s. Or none was confirmed
-    yet, and an attempt has failed."""
+    yet, and an attempt has failed. Or the lag exceeds twice its limit, and 10 s."""
 
 
 class StatusDocument(TypedDict):

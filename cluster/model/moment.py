@@ -1,4 +1,4 @@
-"""Parses a time in the past, as `kv restore --at` takes it."""
+"""Parses a time in the past, as `--at` takes it."""
 
 from __future__ import annotations
 
@@ -24,12 +24,17 @@ def parse_moment(text: str) -> float | datetime:
         if re.fullmatch(DURATION, text):
             return parse_duration(text) / 1e3
         if re.match(r"\d\d:", text):
-            return _with_zone(datetime.combine(date.today(), time.fromisoformat(text)))  # noqa: DTZ011
+            return _in_utc(datetime.combine(date.today(), time.fromisoformat(text)))  # noqa: DTZ011
         if not re.fullmatch(BARE, text):
-            return _with_zone(datetime.fromisoformat(text))
+            return _in_utc(datetime.fromisoformat(text))
     raise BadRequest(f"{text!r} is not a valid time", hint=FORMS)
 
 
-def _with_zone(moment: datetime) -> datetime:
+def with_zone(text: str) -> str:
+    """The same moment for a process in another time zone. Raises like `parse_moment`."""
+    return moment.isoformat() if isinstance(moment := parse_moment(text), datetime) else text
+
+
+def _in_utc(moment: datetime) -> datetime:
     """A local time may have two meanings when summer time begins or ends. Take the earlier one."""
     return min(moment.replace(fold=fold).astimezone(UTC) for fold in (0, 1))

@@ -7,6 +7,9 @@
     members/   `add`, `remove` and `replace`
     stores/    the protocol that replaces the stores of all nodes
     backups/   snapshot files: the choice of the node, the save, and the plan of a restore
+    changes/   the changes between two scheduled backups: their recording and their replay
+    destination/   a directory or S3, and encryption
+    verification/  the proof that the backups can be restored
     keys/      `kv restore`, and the record of revisions by time
 
 A change of members or stores records its intent, and the supervisor completes it (docs/adr/0047).

@@ -21,7 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.model.backup import LATEST, RestoredSnapshot
+from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     Held,
@@ -37,6 +37,7 @@ from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.operations.params import RestoreKeys, RestoreSnapshot
 
 if TYPE_CHECKING:
+    from conclave.cluster.operations.backups.state import State, Wanted
     from conclave.cluster.operations.stopped import Stopped
 
 # The methods import most modules themselves, because a call of the supervisor needs none of them.
@@ -55,6 +56,7 @@ class Operations:
         self._files = ExitStack()
         self._copies: dict[object, str] = {}
         """The copies for the worker, by their original. A pipe can be read only once."""
+        self._built: tuple[Path, State] | None = None
         self._readings: dict[str, Any] = {}
         """Of the last dry run of a recovery without a supervisor."""
 
@@ -78,25 +80,45 @@ class Operations:
         self, params: RestoreSnapshot, stream: IO[bytes] | None = None
     ) -> RestoredSnapshot:
         """Replace the data of all nodes. `stream` has the snapshot instead of `params.path`."""
+        from conclave.cluster.operations.backups.state import Wanted
+
         began_s, cluster = time.monotonic(), self._find()
         status = cluster if isinstance(cluster, dict) else None
         command = f"conclave snapshot restore - {params.options()} -c {self._client.name}"
-        if copy := self._copy_for(cluster, stream or params.path, command):
+        wanted = Wanted(
+            params.path, params.at, params.revision, params.identity, params.skip_hash_check
+        )
+        state = None
+        if not stream and wanted.needs_building:
+            built, state = self._state(cluster, wanted)
+            path = _printable(state.facts["path"])
+            params = replace(params, copy=built, path=path, at=None, revision=None)
+        elif copy := self._copy_for(cluster, stream or params.path, command):
             params = replace(params, copy=copy, path="stdin" if stream else _printable(params.path))
         if not isinstance(cluster, dict) and (done := cluster.restore(params)):
-            return {**done, "ms": round((time.monotonic() - began_s) * 1e3, 3)}
-        return cast("RestoredSnapshot", self._call("snapshot.restore", params, status))
+            done["ms"] = round((time.monotonic() - began_s) * 1e3, 3)
+        else:
+            done = cast("RestoredSnapshot", self._call("snapshot.restore", params, status))
+        if state is None:
+            return done
+        return {**done, "backup": state.facts, "warnings": [*state.warnings, *done["warnings"]]}
 
     def restore_keys(self, params: RestoreKeys) -> RestoredKeys:
         """Write keys again as they were."""
-        status = self._client.status()
-        command = "conclave kv restore KEY --from - --dry-run"
-        if params.snapshot and (copy := self._copy_for(status, params.snapshot, command)):
-            params = replace(params, copy=copy, snapshot=_printable(params.snapshot))
+        status, state = self._client.status(), None
+        if source := params.snapshot:
+            from conclave.cluster.operations.keys import backup_choice
+
+            command = "conclave kv restore KEY --from - --dry-run"
+            if wanted := backup_choice.wanted_by(params):
+                built, state = self._state(status, wanted)
+                params = replace(params, copy=built, at=None, revision=state.facts["revision"])
+            elif copy := self._copy_for(status, source, command):
+                params = replace(params, copy=copy, snapshot=_printable(source))
         if (tmpdir := os.environ.get("TMPDIR")) and self._can_read(os.path.abspath(tmpdir)):
             params = replace(params, tmpdir=os.path.abspath(tmpdir))
         try:
-            return cast("RestoredKeys", self._call("kv.restore", params, status))
+            done = cast("RestoredKeys", self._call("kv.restore", params, status))
         except NotRunning as error:
             if params.dry_run:
                 raise
@@ -104,6 +126,16 @@ class Operations:
                 "the supervisor has exited during the restore, and may have written some keys",
                 hint=f"{command_for(self._client.name, 'up')}, then run the command again",
             ) from error
+        if state is not None:
+            done["snapshot"] = backup_choice.source_name(state)
+            done["at"] = backup_choice.revision_at(state)
+            done["warnings"][:0] = state.warnings
+        return done
+
+    def flush_changes(self) -> None:
+        """Have the recorded changes saved, before this process reads the backups."""
+        with suppress(NotRunning, Outdated):
+            self._client.call("snapshot.flush")
 
     def directory(self) -> Path:
         """A temporary directory in which the worker can write for this process."""
@@ -139,20 +171,30 @@ class Operations:
             error.hint = (status and hint_before_restart(status)) or error.hint
             raise
 
+    def _state(self, cluster: StatusDocument | Stopped, wanted: Wanted) -> tuple[str, State]:
+        """A state from scheduled backups, and the path of its copy. One object builds one state, so
+        that a plan and its application agree although time passes."""
+        from conclave.cluster.operations.handover import state_in
+
+        if self._built is None:
+            self.flush_changes()
+            built = state_in(_data_of(cluster), self._client.name, wanted)
+            self._built = self._files.enter_context(built)
+        return str(self._built[0]), self._built[1]
+
     def _copy_for(
         self, cluster: StatusDocument | Stopped, source: str | IO[bytes], command: str
     ) -> str | None:
         """The path of a copy for the job; None = it can read the source itself."""
         if isinstance(source, str):
-            if source == LATEST or os.path.isdir(source) or not os.path.exists(source):
+            if os.path.isdir(source) or not os.path.exists(source):
                 return None
             if self._can_read(source) if isinstance(cluster, dict) else os.path.isfile(source):
                 return None
         if source not in self._copies:
             from conclave.cluster.operations.handover import copy_in
 
-            data = Path(cluster["directory"]) if isinstance(cluster, dict) else cluster.data
-            file = Path(source) if isinstance(source, str) else source
+            data, file = _data_of(cluster), Path(source) if isinstance(source, str) else source
             self._copies[source] = str(self._files.enter_context(copy_in(data, file, command)))
         return self._copies[source]
 
@@ -165,6 +207,10 @@ class Operations:
             is_mine = os.stat(process).st_uid == os.geteuid()
             return is_mine and os.path.samefile(f"{process}/root{path}", path)
         return False
+
+
+def _data_of(cluster: StatusDocument | Stopped) -> Path:
+    return Path(cluster["directory"]) if isinstance(cluster, dict) else cluster.data
 
 
 def _printable(path: str) -> str:

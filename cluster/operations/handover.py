@@ -1,7 +1,8 @@
 """Gives the supervisor's worker the snapshot that its caller has named.
 
 The worker cannot read the caller's pipes, nor the files of another account or container. For those,
-the caller writes a copy into the cluster's directory.
+the caller writes a copy into the cluster's directory. It does the same for a state from scheduled
+backups. It has the credentials and the key, and its plan and the application share that copy.
 """
 
 from __future__ import annotations
@@ -11,8 +12,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
-from conclave.cluster.directories.space import stopping_at_reserve
+from conclave.cluster.directories.space import check_room, stopping_at_reserve
+from conclave.cluster.operations.backups.files import writing
 from conclave.cluster.operations.backups.read import name_of, opened, reading
+from conclave.cluster.operations.backups.state import State, Wanted, build
 from conclave.cluster.operations.stores.scratch import Scratch, disk_refusal, give_to_owner
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.node.storage.snapshot_copy import COPYING, NoCopy, unpack
@@ -48,3 +51,16 @@ def copy_in(data: Path, file: Path | IO[bytes], command: str) -> Iterator[Path]:
                 raise disk_refusal(error.error, paths) from error
         give_to_owner(paths, copy)
         yield copy
+
+
+@contextmanager
+def state_in(data: Path, cluster: str, wanted: Wanted) -> Iterator[tuple[Path, State]]:
+    """As `copy_in`, for a state that has to be built. Raises like `build`."""
+    paths = ClusterPaths(data, Path())
+    with shared_directory(data) as directory:
+        state, copy = build(wanted, cluster, data, directory), directory / "snapshot.db"
+        with writing(copy, ""), open(copy, "xb") as target:
+            check_room("a copy of the snapshot", data, state.snapshot.database.used_bytes)
+            target.writelines(state.snapshot.pieces())
+        give_to_owner(paths, copy)
+        yield copy, state

@@ -7,22 +7,27 @@ returns a JSON document. It may raise `ClusterError`, or `ClientError` if a memb
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Generator, Iterable
 from contextlib import AbstractContextManager, nullcontext
+from errno import EACCES, EINVAL, ENXIO
 from functools import partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, NamedTuple, TypedDict
+from tempfile import TemporaryFile, gettempdir
+from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple, TypedDict
 
 import msgspec
 
 from conclave.cluster.model.backup import (
+    LATEST,
+    BackupState,
     RestoredSnapshot,
     SavedSnapshot,
+    Seeded,
     SnapshotList,
     SnapshotStatus,
+    Verification,
 )
 from conclave.cluster.model.document import Alarm
-from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.model.recovery import RecoveryPlan
 from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
 from conclave.cluster.operations import params as api
@@ -30,8 +35,13 @@ from conclave.cluster.operations.access import Access
 
 if TYPE_CHECKING:
     from conclave.cluster.operations.backups.scheduled import Outcome
+    from conclave.cluster.operations.backups.state import State
+    from conclave.cluster.operations.changes.recorder import Report
     from conclave.cluster.operations.stores.site import Site
     from conclave.node.storage.snapshot_file import SnapshotFile, Summary
+
+NICENESS: Final = 5
+"""Of backups and verifications. The nodes come first, but a busy machine must not starve them."""
 
 
 class Surveyed(TypedDict):
@@ -52,6 +62,8 @@ class Held(NamedTuple):
     summary: Summary
     warnings: tuple[str, ...] = ()
     """As in `Newest`."""
+    backup: BackupState | None = None
+    """Instead of a member."""
 
     def pieces(self, *, compress: bool) -> Iterable[bytes]:
         """The bytes of the file."""
@@ -98,37 +110,107 @@ def disarm_alarms(access: Access, params: api.Disarm) -> list[Alarm]:
 # Snapshot files.
 
 
-def save_snapshot(access: Access, path: Path, *, compress: bool) -> SavedSnapshot:
-    from conclave.cluster.operations.backups.files import save
+def save_snapshot(access: Access, params: api.SaveSnapshot, cluster: str = "") -> SavedSnapshot:
+    """`cluster` is the name for `latest`, if there is no supervisor."""
+    from conclave.cluster.operations.backups.files import export, save, writing
     from conclave.cluster.operations.backups.newest import newest
 
+    path = Path(params.path)
+    if params.from_backups:
+        with writing(path, "rerun with a different FILE"):
+            TemporaryFile(dir=path.parent).close()  # so that no error blames the backups
+        state = _state(access, cluster, params.source or LATEST, params, path.parent)
+        return export(state.snapshot, state.facts, state.warnings, path, compress=params.compress)
     with newest(access) as member:
-        return save(member, path, compress=compress)
+        return save(member, path, compress=params.compress)
 
 
-def take_backup(access: Access, directory: Path, keep: int) -> Outcome:
+def take_backup(access: Access, location: str, keep: int, encrypt_to: str) -> Outcome:
     """It reads no stores, because the user may be starting or repairing their nodes."""
     from conclave.cluster.operations.backups import scheduled
     from conclave.cluster.operations.backups.newest import newest
 
-    os.nice(scheduled.NICENESS)
-    choose = partial(newest, access, stores=False)
-    return scheduled.take(choose, access.running["cluster"], access.data, directory, keep)
+    os.nice(NICENESS)
+    settings = scheduled.Settings(
+        access.running["cluster"], access.data, location, keep, encrypt_to
+    )
+    return scheduled.take(partial(newest, access, stores=False), settings)
 
 
-def hold_snapshot(access: Access) -> Held:
-    """Take a snapshot into a file without a name in $TMPDIR. Not for the worker."""
+def record_changes(
+    access: Access, location: str, encrypt_to: str, lag_ms: int
+) -> Generator[Report | None, bool, str]:
+    """For `Worker.follow`. Returns why the recording has ended."""
+    from conclave.cluster.operations.backups.recording import record
+
+    return record(access, location, encrypt_to, lag_ms)
+
+
+def verify_backups(
+    access: Access, params: api.VerifySnapshots, directory: Path, cluster: str = ""
+) -> Verification:
+    """`directory` is an empty one. `cluster` is as for `save_snapshot`."""
+    from conclave.cluster.directories.known_clusters import describe
+    from conclave.cluster.operations.verification.check import verify
+
+    if access.status:  # this is a worker
+        os.nice(NICENESS)
+        os.environ["TMPDIR"] = str(directory)  # for the temporary cluster; /tmp is often small
+    name, data = _cluster_of(access, cluster)
+    data = data or describe(name).directory
+    return verify(name, data, params.directory, params.identity, directory)
+
+
+def probe_destination(location: str) -> None:
+    """Raise `BadRequest` if an object store refuses a list. Not if it is only away."""
+    from conclave.cluster.operations.backups.catalogue import reading_backups
+    from conclave.cluster.operations.destination.interface import destination_at
+
+    with reading_backups(location):
+        try:
+            destination_at(location).folders("changes")
+        except OSError as error:
+            if error.errno in (EACCES, EINVAL, ENXIO):
+                raise
+
+
+def hold_snapshot(access: Access, params: api.SaveSnapshot, cluster: str = "") -> Held:
+    """As `save_snapshot`, into a file without a name in $TMPDIR. Not for the worker."""
     from conclave.cluster.operations.backups.files import hold
     from conclave.cluster.operations.backups.newest import newest
 
+    if params.from_backups:
+        state = _state(access, cluster, params.source or LATEST, params, Path(gettempdir()))
+        summary = state.snapshot.summary()
+        return Held("", "", state.snapshot, summary, tuple(state.warnings), state.facts)
     with newest(access) as member:
         return Held(member.node, member.doubt, *hold(member.pieces), member.warnings)
 
 
-def check_snapshot(_: Access, file: Path | IO[bytes]) -> SnapshotStatus:
-    from conclave.cluster.operations.backups.read import status
+def check_snapshot(
+    access: Access, params: api.CheckSnapshot, stream: IO[bytes] | None = None, cluster: str = ""
+) -> SnapshotStatus:
+    """`stream` has the snapshot instead of `params.path`. `cluster` is as for `save_snapshot`."""
+    from conclave.cluster.operations.backups.read import status, status_of
+    from conclave.cluster.operations.backups.state import Wanted
 
-    return status(file)
+    if stream or not Wanted(params.path, params.at, params.revision).needs_building:
+        return status(stream or Path(params.path))
+    state = _state(access, cluster, params.path, params, Path(gettempdir()))
+    return {**status_of(state.snapshot, state.warnings), "backup": state.facts}
+
+
+def _state(
+    access: Access, cluster: str, source: str, params: api.OnState, directory: Path
+) -> State:
+    from conclave.cluster.operations.backups.state import Wanted, build
+
+    wanted = Wanted(source, params.at, params.revision, params.identity)
+    return build(wanted, *_cluster_of(access, cluster), directory)
+
+
+def _cluster_of(access: Access, name: str) -> tuple[str, Path | None]:
+    return (access.status["cluster"], access.data) if access.status else (name, None)
 
 
 def digest_of(path: Path) -> str:
@@ -148,8 +230,7 @@ def lacks_root(access: Access) -> bool:
 def list_backups(access: Access, params: api.ListSnapshots) -> SnapshotList:
     from conclave.cluster.operations.backups.catalogue import listing
 
-    directory = Path(params.directory) if params.directory else None
-    return listing(access.running["cluster"], directory, access.data)
+    return listing(access.running["cluster"], params.directory, access.data)
 
 
 # New stores for all nodes. The caller commits `folder` afterwards.
@@ -187,25 +268,11 @@ def build_recovery(access: Access, readings: dict[str, Any], folder: Path) -> Su
     return _surveying(access, readings, partial(prepare_recovery, folder=folder))
 
 
-def build_first_stores(access: Access, folder: Path) -> None:
-    """From the snapshot of `up --from-snapshot`."""
-    from conclave.cluster.directories.missing import unused_name
-    from conclave.cluster.operations.backups.restore import copy_for
-    from conclave.cluster.operations.stores.prepare import prepare_first
-    from conclave.node.errors import ConfigError
+def build_first_stores(access: Access, folder: Path) -> Seeded:
+    """From the source of `up --from-snapshot`."""
+    from conclave.cluster.operations.backups.restore import seed
 
-    site = _site(access)
-    path = site.config.seed_path
-    with site.explaining():
-        try:
-            snapshot = copy_for(site, Path(path))
-            if snapshot.digest != site.config.seed_digest:
-                text = f"{path} is not the snapshot file that this cluster was created from"
-                raise ConfigError(text)
-            prepare_first(site, snapshot, folder)
-        except ConfigError as error:
-            hint = f"conclave up -c {unused_name()} --from-snapshot FILE, with another backup"
-            raise StartFailed(str(error), hint=hint, data={"snapshot": path}) from error
+    return seed(_site(access), folder)
 
 
 def _site(access: Access) -> Site:

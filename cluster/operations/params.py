@@ -12,7 +12,7 @@ from typing import Annotated
 
 import msgspec
 
-from conclave.cluster.model.backup import LATEST
+from conclave.cluster.model.backup import LATEST, is_s3
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.params import Milliseconds, Params
 from conclave.cluster.model.recovery import Bump
@@ -34,14 +34,18 @@ class Install(Params, frozen=True):
     """Complete an unfinished recovery or restore, and return the result of the latest one."""
 
 
-class OnSnapshot(Params, frozen=True):
-    """Base class of commands for a snapshot file."""
+class OnState(Params, frozen=True):
+    """Base class of commands that read a snapshot, or a state from scheduled backups."""
 
-    path: str
-    """An absolute path, as the supervisor sees it."""
+    at: str | None = None
+    """The state at this time: RFC 3339, or a duration such as `10m` for ten minutes ago."""
+    revision: Revision | None = None
+    """The state at this revision."""
+    identity: str | None = None
+    """The absolute path of the file with the private key, for encrypted backups."""
 
     def __post_init__(self) -> None:
-        _check_absolute(self, "path")
+        _check_absolute(self, "identity")
 
 
 def _check_absolute(params: Params, *names: str) -> None:
@@ -51,38 +55,82 @@ def _check_absolute(params: Params, *names: str) -> None:
             raise ValueError(f"{name!r} must be an absolute path, not {path!r}")
 
 
-class SaveSnapshot(OnSnapshot, frozen=True):
-    """Save a snapshot of the most current node, as `conclave snapshot save` does. The save goes on
-    if the client disconnects."""
+def _check_location(params: Params, name: str, *, accepts_latest: bool = True) -> None:
+    value = getattr(params, name)
+    if not (is_s3(value) or (accepts_latest and value == LATEST)):
+        _check_absolute(params, name)
 
+
+class SaveSnapshot(OnState, frozen=True, kw_only=True):
+    """Save a snapshot of the most current node, as `conclave snapshot save` does. With `source`,
+    `at` or `revision`, it is a state from the scheduled backups instead. The save goes on if the
+    client disconnects."""
+
+    path: str
+    """An absolute path, as the supervisor sees it."""
     compress: bool = False
     """Compress the file with gzip."""
+    source: str | None = None
+    """`latest`, or the absolute path or S3 URL of a directory with backups, or of one of them."""
 
     def __post_init__(self) -> None:
-        OnSnapshot.__post_init__(self)
+        _check_absolute(self, "path", "identity")
+        _check_location(self, "source")
         if self.path.endswith("/"):
             raise ValueError(f"'path' must name a file, not the directory {self.path!r}")
 
+    @property
+    def from_backups(self) -> bool:
+        """Whether no member is asked."""
+        return (self.source, self.at, self.revision) != (None, None, None)
 
-class CheckSnapshot(OnSnapshot, frozen=True):
+
+class CheckSnapshot(OnState, frozen=True, kw_only=True):
     """Check the checksum and all pages of a snapshot, as `conclave snapshot status` does."""
+
+    path: str
+    """As for `snapshot.restore`."""
+
+    def __post_init__(self) -> None:
+        OnState.__post_init__(self)
+        _check_location(self, "path")
 
 
 class ListSnapshots(Params, frozen=True):
     """List the scheduled backups, as `conclave snapshot ls` does."""
 
     directory: str | None = None
-    """An absolute path. Default: the directory of the cluster's backups."""
+    """An absolute path, or an S3 URL. Default: the directory of the cluster's backups."""
 
     def __post_init__(self) -> None:
-        _check_absolute(self, "directory")
+        _check_location(self, "directory", accepts_latest=False)
 
 
-class RestoreSnapshot(OnSnapshot, frozen=True):
-    """Replace the data of all nodes, as `conclave snapshot restore --yes` does. `path` may be a
-    directory that was set aside, or `latest` for the newest scheduled backup. The restore goes on
+class VerifySnapshots(ListSnapshots, frozen=True):
+    """Verify the scheduled backups, as `conclave snapshot verify` does. If it finds a problem, the
+    error's `data` has the fields of the result."""
+
+    identity: str | None = None
+    """The absolute path of the file with the private key. Without it, encrypted files are checked
+    only against their checksums."""
+
+    def __post_init__(self) -> None:
+        ListSnapshots.__post_init__(self)
+        _check_absolute(self, "identity")
+
+
+class FlushChanges(Params, frozen=True):
+    """Save the recorded changes now, instead of within `--backup-lag`. `saved` is true if the
+    backups have all writes that were acknowledged before the call. It waits at most 3 s."""
+
+
+class RestoreSnapshot(OnState, frozen=True, kw_only=True):
+    """Replace the data of all nodes, as `conclave snapshot restore --yes` does. The restore goes on
     if the client disconnects."""
 
+    path: str
+    """A snapshot, a directory with scheduled backups, or stores that were set aside: an absolute
+    path as the supervisor sees it, or an S3 URL. `latest` is the cluster's scheduled backups."""
     bump_revision: bool | Annotated[int, msgspec.Meta(ge=0, le=2**61)] = True
     """Add at least this many revisions, and mark the history as compacted. `true` = pass every
     revision that clients may have seen. `false` is the same as `keep_revisions`."""
@@ -100,9 +148,9 @@ class RestoreSnapshot(OnSnapshot, frozen=True):
     """The absolute path of a copy to read instead. `path` then only names the snapshot."""
 
     def __post_init__(self) -> None:
-        _check_absolute(self, "copy")
-        if self.path != LATEST and self.copy is None:
-            OnSnapshot.__post_init__(self)
+        _check_absolute(self, "copy", "identity")
+        if self.copy is None:
+            _check_location(self, "path")
 
     @property
     def bump(self) -> Bump:
@@ -136,11 +184,14 @@ class RestoreKeys(Params, frozen=True):
     prefix: bool = False
     """Restore all keys that begin with `key`."""
     revision: Revision | None = None
-    """As they were at this revision. With `snapshot`, it is a revision in that file's history."""
+    """As they were at this revision. With `snapshot`, it is a revision of that source."""
     at: str | None = None
     """As they were at this time: RFC 3339, or a duration such as `10m` for ten minutes ago."""
     snapshot: str | None = None
-    """As they are in the snapshot at this absolute path, or in the `latest` scheduled backup."""
+    """As they are in a snapshot or in scheduled backups, which `path` of `snapshot.restore` would
+    name. Without it, the cluster's backups are read if its history is compacted."""
+    identity: str | None = None
+    """The absolute path of the file with the private key, for encrypted backups."""
     until: Revision | None = None
     """Keep the keys that have changed after this revision."""
     delete_extras: bool = False
@@ -168,16 +219,15 @@ class RestoreKeys(Params, frozen=True):
 
     def __post_init__(self) -> None:
         _check_absolute(self, "list_to", "copy", "tmpdir", "cacert", "cert", "cert_key")
-        if self.snapshot != LATEST:
-            _check_absolute(self, "snapshot")
+        _check_absolute(self, "identity")
+        _check_location(self, "snapshot")
 
     def for_plan(self, plan: RestoredKeys) -> RestoreKeys:
         """The parameters that apply the plan of a dry run. `at` and `latest` would move on."""
-        source = {"at": None, "revision": plan["source_revision"]}
-        snapshot = plan["snapshot"] if self.snapshot == LATEST else self.snapshot
-        return msgspec.structs.replace(
-            self, **source, snapshot=snapshot, planned_at=plan["revision"]
-        )
+        fixed = msgspec.structs.replace(self, planned_at=plan["revision"])
+        if plan["snapshot"] and plan["at"]:  # two histories in the backups may share a revision
+            return msgspec.structs.replace(fixed, at=plan["at"]["time"])
+        return msgspec.structs.replace(fixed, at=None, revision=plan["source_revision"])
 
     def checked_key(self) -> bytes:
         """The key. Raises `BadRequest` unless the parameters name some keys and one source."""
@@ -197,11 +247,6 @@ class RestoreKeys(Params, frozen=True):
         if self.at is not None and self.revision is not None:
             raise BadRequest(
                 "a time and a revision are mutually exclusive", hint="omit --at or --rev"
-            )
-        if self.at is not None and self.snapshot is not None:
-            raise BadRequest(
-                "a time and a snapshot are mutually exclusive",
-                hint="omit --from; after a compaction, the error names the backup for that time",
             )
         return key
 

@@ -6,6 +6,9 @@ Neither may affect the supervisor.
 The child sends its progress, and then its result or its error. If the caller interrupts the
 command, the child's next report of progress raises KeyboardInterrupt. So a job stops between two
 of its steps, and knows what it has done.
+
+A job that goes on in the background is a generator. The child sends what it yields, and tells it
+whether the supervisor has *nudged* it since.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ import os
 import pickle
 import signal
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -38,8 +41,10 @@ RESULT_BYTES_MAX: Final = 16 << 20
 """A list of 50,000 backups."""
 LOOK_S: Final = 0.05
 """Time between two checks for an interruption."""
+NUDGES_MAX: Final = 4096
 P = ParamSpec("P")
 R = TypeVar("R")
+Y = TypeVar("Y")
 
 
 class WorkerExited(ClusterError):
@@ -59,6 +64,7 @@ class Worker:
         """Both functions concern the command of the current task."""
         self._fork = fork
         self._log = log
+        self._hint = f"see {log}, then run the command again"
         self._access = access
         self._is_interrupted = is_interrupted
 
@@ -77,40 +83,67 @@ class Worker:
             ClusterError: the job has failed.
             Interrupted: the caller has interrupted it.
         """
+        what, child = await self._start(job, *args, **kwargs)
+        deadline = Deadline(IDLE_MS)
+        try:
+            async with deadline.enforced():
+                return cast("R", await self._result_of(what, child))
+        except TimeoutError:
+            raise WaitTimeout(f"{what}: {deadline.expiry}", hint=self._hint) from None
+
+    async def follow(
+        self,
+        on_report: Callable[[Y, Callable[[], None]], None],
+        job: Callable[Concatenate[Access, P], Generator[Y | None, bool, R]],
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> R:
+        """As `run`, for a generator, and without a time limit. `on_report` gets each value besides
+        None, and a function that nudges the job."""
+        what, child = await self._start(job, *args, **kwargs)
+        return cast("R", await self._result_of(what, child, lambda e: on_report(e, child.notify)))
+
+    async def _start(
+        self, job: Callable[Concatenate[Access, P], object], *args: P.args, **kwargs: P.kwargs
+    ) -> tuple[str, ChildProcess]:
         self.check_not_interrupted()
         what = job.__name__.replace("_", " ")
         order = pickle.dumps((what, partial(job, self._access(), *args, **kwargs), self._log))
-        child = ChildProcess(await self._fork("worker", order, enter), RESULT_BYTES_MAX)
-        deadline = Deadline(IDLE_MS)
-        hint = f"see {self._log}, then run the command again"
+        return what, ChildProcess(await self._fork("worker", order, enter), RESULT_BYTES_MAX)
+
+    async def _result_of(
+        self, what: str, child: ChildProcess, on_report: Callable[[Any], None] = lambda _: None
+    ) -> object:
         try:
-            async with deadline.enforced():
-                outcome = await self._await_outcome(child)
-        except TimeoutError:
-            raise WaitTimeout(f"{what}: {deadline.expiry}", hint=hint) from None
+            outcome = await self._await_outcome(child, on_report)
         finally:
             child.signal(signal.SIGKILL)
             await child.status()
             child.close()
         if outcome is None:
             text = f"the process that should {what} has exited, and no store was changed"
-            raise WorkerExited(text, hint=hint)
+            raise WorkerExited(text, hint=self._hint)
         if "error" in outcome:
             raise error_from(outcome["error"])
-        return cast("R", outcome["result"])
+        return outcome["result"]
 
     def check_not_interrupted(self) -> None:
         """Raise `Interrupted` if the caller has interrupted its command."""
         if self._is_interrupted():
             raise Interrupted
 
-    async def _await_outcome(self, child: ChildProcess) -> dict[str, Any] | None:
+    async def _await_outcome(
+        self, child: ChildProcess, on_report: Callable[[Any], None]
+    ) -> dict[str, Any] | None:
         """Pass the child's progress on, until its last report; None = it has exited without it."""
         while (reports := child.read_reports()) is not None:
             for each in reports:
                 if each["event"] == "done":
                     return each
-                progress.report(*each["step"])
+                if each["event"] == "yielded":
+                    on_report(each["value"])
+                else:
+                    progress.report(*each["step"])
             if self._is_interrupted():
                 child.close_lifeline()
             with suppress(TimeoutError):
@@ -131,13 +164,29 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
             raise KeyboardInterrupt
         send_step(step)
 
+    def perform(work: Callable[[], object]) -> object:
+        if not isinstance(result := work(), Generator):
+            return result
+        with progress.listening(lambda _: None):  # the lifeline carries the nudges
+            try:
+                value = next(result)
+                while True:
+                    if value is not None:
+                        send("yielded", value=value)
+                    is_nudged = readable(lifeline.fileno(), timeout_s=0)
+                    if is_nudged and not os.read(lifeline.fileno(), NUDGES_MAX):
+                        raise KeyboardInterrupt
+                    value = result.send(is_nudged)
+            except StopIteration as end:
+                return end.value
+
     try:
         what, work, log = pickle.loads(payload)  # noqa: S301  from the supervisor
         leave_parents("conclave-worker", str(log), lifeline, report)
         syscalls.die_with_parent()
         os.set_blocking(report.fileno(), True)
         with progress.listening(on_step):
-            outcome = _outcome_of(what, work)
+            outcome = _outcome_of(what, partial(perform, work))
         send("done", **outcome)
         os._exit(0)
     except BaseException:

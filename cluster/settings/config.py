@@ -14,6 +14,8 @@ The data directory:
     incidents.jsonl    elections and periods of trouble, with their causes and measurements
     started.json       nodes that have served
     backups.json       the result of the last scheduled backup
+    recording.json     how far the changes are saved
+    verified.json      the last verification of the backups
     sockets/           the members' sockets, and a second management socket
     tls/               generated certificates
     n1/db, n1/log …    the files of each node
@@ -63,6 +65,7 @@ from conclave.cluster.model.document import OpenTo
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import NAME, NODE_NAME, node_number
 from conclave.cluster.model.state import RestartPolicy
+from conclave.cluster.settings import backups
 from conclave.cluster.settings.limits import ClusterLimits, check_types, require_text
 from conclave.cluster.settings.limits import require as _require
 from conclave.cluster.settings.metrics_listen import check_new_metrics_port, read_metrics_listen
@@ -82,13 +85,12 @@ ANY_PORTS = -1
 """Value of `port_base`: any free block, whatever ports the cluster had before."""
 OF_THE_DATA = frozenset(
     {"name", "nodes", "engine", "target", "directory", "ephemeral", "unsafe_no_fsync"}
-    | {"first_leader", "seed_path", "seed_digest", "keep_revisions", "skip_hash_check"}
+    | {"first_leader", "seed_path", "seed_digest", "seed_identity"}
+    | {"keep_revisions", "skip_hash_check"}
 )
 """The fields that say which data a cluster has, and where. A failed start does not undo them."""
-OF_BACKUPS = ("backup_every_ms", "backup_keep", "backup_to")
+OF_BACKUPS = ("backup_every_ms", "backup_keep", "backup_to", "backup_lag_ms", "backup_encrypt_to")
 """The fields of scheduled backups. Only the supervisor reads them."""
-BACKUP_EVERY_MS_MAX = 366 * 86_400_000
-BACKUP_KEEP_MAX = 10_000
 LOCK = "supervisor.lock"
 EngineName = Literal["conclave", "etcd"]
 LeaderLoss = Literal["fast", "etcd"]
@@ -138,9 +140,12 @@ class ClusterConfig(ClusterLimits):
     first_leader: str = "n1"
     """Campaigns at once at the first start, which saves an election timeout."""
     seed_path: str = ""
-    """An etcd snapshot to start the cluster with; "" = start with an empty keyspace."""
+    """An etcd snapshot to start the cluster with, or a directory or an S3 URL with scheduled
+    backups; "" = start with an empty keyspace."""
     seed_digest: str = ""
     """SHA-256 of that file, stored when the cluster is created."""
+    seed_identity: str = ""
+    """The file with the private key, if that snapshot is encrypted."""
     keep_revisions: bool = False
     """Keep that snapshot's revisions and history, instead of a jump past all earlier revisions."""
     skip_hash_check: bool = False
@@ -157,10 +162,15 @@ class ClusterConfig(ClusterLimits):
     election_ticks: int = 50
     backup_every_ms: int = 0
     """Time between scheduled backups; 0 = there are none."""
-    backup_keep: int = 24
-    """Number of scheduled backups to keep. Those from before a restore or a wipe do not count."""
+    backup_keep: int = 0
+    """Number of scheduled backups to keep; 0 = thin out the older ones. Those from before a restore
+    or a wipe do not count."""
     backup_to: str = ""
-    """Directory of the scheduled backups, outside of the data directory."""
+    """Directory of the scheduled backups, outside of the data directory, or `s3://BUCKET/PREFIX`."""
+    backup_lag_ms: int = 0
+    """How long a write may stay unsaved; 0 = 1 s for a directory, and 10 s for S3."""
+    backup_encrypt_to: str = ""
+    """Public keys of age, separated by commas; "" = the backups are not encrypted."""
     metrics_listen: str = ""
     """PORT on loopback, or HOST:PORT, at which the supervisor serves /metrics and /health."""
 
@@ -217,6 +227,7 @@ class ClusterConfig(ClusterLimits):
         self._check_backups()
         read_metrics_listen(self.metrics_listen)
         require_text("snapshot", self.seed_path)
+        require_text("--identity", self.seed_identity)
         require_text("etcd", self.etcd_path)
         self.check_limits()
 
@@ -232,21 +243,9 @@ class ClusterConfig(ClusterLimits):
         )
 
     def _check_backups(self) -> None:
-        _require(
-            not self.backup_every_ms or 1_000 <= self.backup_every_ms <= BACKUP_EVERY_MS_MAX,
-            f"--backup-every {self.backup_every_ms}ms: use 1s to 366 days, or 0 for never",
-        )
-        _require(
-            1 <= self.backup_keep <= BACKUP_KEEP_MAX,
-            f"--backup-keep {self.backup_keep}: use 1 to {BACKUP_KEEP_MAX}",
-        )
         require_text("--backup-to", self.backup_to)
-        _require("\0" not in self.backup_to, f"--backup-to {self.backup_to!r} is not a valid path")
-        if self.backup_every_ms and not self.backup_to:
-            raise BadRequest(
-                "--backup-every requires --backup-to",
-                hint="add --backup-to DIR, preferably on another disk than the data",
-            )
+        backups.check_schedule(self.backup_every_ms, self.backup_keep, self.backup_lag_ms)
+        backups.check_location(self.backup_to, is_required=bool(self.backup_every_ms))
 
     @property
     def is_connected(self) -> bool:
@@ -512,37 +511,17 @@ def paths_of(config: ClusterConfig, environment: Mapping[str, str] = os.environ)
     return ClusterPaths(data, runtime_root(environment) / config.name)
 
 
-def check_backup_directory(directory: str, data: Path) -> None:
-    """Check that the backups would survive the loss of a data directory.
+def check_new_backups(wanted: ClusterConfig, stored: ClusterConfig | None) -> None:
+    """Check the settings that the user has just chosen. A remembered directory is not touched,
+    because a cluster must start while the disk of its backups is away.
 
     Raises:
-        BadRequest: they would not.
+        BadRequest: backups cannot be written with them.
     """
-    _require(os.path.isabs(directory), f"backup_to must be an absolute path, not {directory!r}")
-    if Path(os.path.realpath(directory)).is_relative_to(os.path.realpath(data)):
-        raise BadRequest(
-            f"--backup-to {directory} is inside the data directory {data}",
-            hint="use a directory outside of it, preferably on another disk",
-        )
-
-
-def check_new_backup_directory(wanted: ClusterConfig, stored: ClusterConfig | None) -> None:
-    """Check a directory that the user has just chosen. A remembered one is not touched, because
-    a cluster must start while the disk of its backups is away.
-
-    Raises:
-        BadRequest: backups cannot go there.
-    """
-    if not wanted.backup_to or (stored and stored.backup_to == wanted.backup_to):
-        return
-    check_backup_directory(wanted.backup_to, paths_of(wanted).data)
-    directory = Path(wanted.backup_to)
-    existing = next(each for each in (directory, *directory.parents) if os.path.lexists(each))
-    if not (os.path.isdir(existing) and os.access(existing, os.W_OK | os.X_OK)):
-        raise BadRequest(
-            f"--backup-to {directory}: {existing} is not a writable directory",
-            hint="mount its disk or change its permissions, or use another directory",
-        )
+    if wanted.backup_encrypt_to != (stored.backup_encrypt_to if stored else ""):
+        backups.check_recipients(wanted.backup_encrypt_to)
+    if wanted.backup_to and wanted.backup_to != (stored.backup_to if stored else ""):
+        backups.check_writable(wanted.backup_to, paths_of(wanted).data)
 
 
 class Fallback(NamedTuple):
@@ -667,7 +646,7 @@ def settle(wanted: ClusterConfig, stored: ClusterConfig | None) -> ClusterConfig
     Raises:
         Conflict: the directory holds a cluster of another size, engine or origin.
     """
-    check_new_backup_directory(wanted, stored)
+    check_new_backups(wanted, stored)
     check_new_metrics_port(wanted.metrics_listen, stored.metrics_listen if stored else "")
     if stored is None:
         return wanted

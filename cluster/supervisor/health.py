@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from itertools import combinations
 
 from conclave.cluster.diagnosis.sample import FullPort
+from conclave.cluster.model.backup import DAMAGE_HINT
 from conclave.cluster.model.document import (
     HEALTH_SCHEMA,
     BackupsDocument,
@@ -41,6 +42,7 @@ STILL_SERVING: frozenset[ReasonCode] = frozenset(
         "unseen",
         "unfinished",
         "backup-overdue",
+        "backup-damaged",
         "certificate-expired",
         "differs",
     }
@@ -217,8 +219,8 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
 
 
 def of_members(health: HealthDocument) -> list[HealthReason]:
-    """The reasons that concern the members. An overdue backup must not hold up their repair."""
-    return [each for each in health["reasons"] if each["code"] != "backup-overdue"]
+    """The reasons that concern the members. The backups must not hold up their repair."""
+    return [each for each in health["reasons"] if not each["code"].startswith("backup-")]
 
 
 def obstacles(health: HealthDocument) -> list[HealthReason]:
@@ -227,15 +229,23 @@ def obstacles(health: HealthDocument) -> list[HealthReason]:
 
 
 def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
-    if (backups := cluster.backups) is None or not backups["overdue"]:
+    if (backups := cluster.backups) is None:
         return
-    age_ms, error = backups["age_ms"], backups["error"]
-    last = (
-        "none has succeeded yet" if age_ms is None else f"the last is {format_measured(age_ms)} old"
-    )
-    text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
-    hint = backups["hint"] or for_cluster(cluster.name, "conclave status")
-    yield {**_cluster_reason("backup-overdue", text), "hint": hint}
+    if backups["overdue"]:
+        age_ms, lag_ms, error = backups["age_ms"], backups["lag_ms"], backups["error"]
+        if age_ms is None:
+            last = "none has succeeded yet"
+        elif age_ms > 2 * backups["every_ms"]:
+            last = f"the last is {format_measured(age_ms)} old"
+        else:
+            last = f"the changes of the last {format_measured(lag_ms)} are not saved"
+        text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
+        hint = backups["hint"] or for_cluster(cluster.name, "conclave status")
+        yield {**_cluster_reason("backup-overdue", text), "hint": hint}
+    if problems := backups["verified"] and backups["verified"]["problems"]:
+        text = f"the verification of the backups has failed: {problems[0]['text']}"
+        hint = for_cluster(cluster.name, DAMAGE_HINT)
+        yield {**_cluster_reason("backup-damaged", text), "hint": hint}
 
 
 def _connection_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:

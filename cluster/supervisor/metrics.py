@@ -286,10 +286,24 @@ def _backups(backups: BackupsDocument | None) -> Iterable[Metric]:
     failing = GaugeMetricFamily("conclave_backup_failing", "Whether the last attempt has failed.")
     overdue = GaugeMetricFamily(
         "conclave_backup_overdue",
-        "Whether the first backup failed, or none succeeded for two intervals.",
+        "Whether the first backup failed, none succeeded for two intervals, or changes lag.",
     )
     failures = CounterMetricFamily("conclave_backup_failures", "Number of failed attempts.")
+    lag = GaugeMetricFamily(
+        "conclave_backup_lag_seconds", "The backups have all writes that are older than this."
+    )
+    verified = GaugeMetricFamily(
+        "conclave_backup_last_verification_timestamp_seconds",
+        "When the backups were last verified.",
+    )
+    problems = GaugeMetricFamily(
+        "conclave_backup_verification_problems", "Number of problems that it has found."
+    )
     if backups is not None:
+        lag.add_metric([], backups["lag_ms"] / 1e3)
+        if result := backups["verified"]:
+            verified.add_metric([], datetime.fromisoformat(result["time"]).timestamp())
+            problems.add_metric([], len(result["problems"]))
         if backups["confirmed"]:
             confirmed.add_metric([], datetime.fromisoformat(backups["confirmed"]).timestamp())
         if backups["newest"]:
@@ -297,7 +311,7 @@ def _backups(backups: BackupsDocument | None) -> Iterable[Metric]:
         failing.add_metric([], float(bool(backups["error"])))
         overdue.add_metric([], float(backups["overdue"]))
         failures.add_metric([], backups["failures"])
-    yield from (confirmed, size, failing, overdue, failures)
+    yield from (confirmed, size, failing, overdue, failures, lag, verified, problems)
 
 
 def _transport(frames: Mapping[Via, int]) -> Metric:

@@ -146,14 +146,21 @@ class Connection:
 
     def usable(self) -> bool:
         """Return whether the connection can take another call after it was idle."""
-        self._socket.settimeout(0)
         try:
-            self._parse_received(self._socket.recv(_RECEIVE_BYTES))
-        except (BlockingIOError, ssl.SSLWantReadError):
-            pass
-        except (OSError, ConnectionLost, Unreachable):
+            self.arrived()
+        except (ConnectionLost, Unreachable):
             return False
         return not self._going_away
+
+    def arrived(self) -> list[ClientEvent] | None:
+        """As `exchange`, without sending or waiting; None = not a byte has arrived."""
+        self._socket.settimeout(0)
+        try:
+            return self._parse_received(self._socket.recv(_RECEIVE_BYTES))
+        except (BlockingIOError, ssl.SSLWantReadError):
+            return None
+        except OSError as error:
+            raise ConnectionLost from error
 
     def call(
         self,

@@ -1,7 +1,7 @@
 """A small blocking client of the etcd v3 API, for the command line and the supervisor's probes.
 
-It has no threads. Only `txns` makes several calls at a time. Requests and responses are the
-protobuf messages of `node.proto.rpc`.
+It has no threads. Only `txns` and `granted_ttls` make several calls at a time. Requests and
+responses are the protobuf messages of `node.proto.rpc`.
 
 - **Endpoints** are tried in order until one accepts the connection, which is then kept. For
   https:// endpoints, the server's certificate must match the host name and be trusted.
@@ -58,6 +58,7 @@ __all__ = ["Address", "AnswerLost", "CallFailed", "ClientError", "EtcdClient", "
 _PAUSE_S: Final = 0.02
 """Pause between two attempts."""
 _REPORT_BYTES: Final = 1 << 20
+_CALLS_AT_ONCE: Final = 64
 _MEMBER_IS_STUCK: Final = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE)
 
 
@@ -229,11 +230,17 @@ class EtcdClient:
             self._check_write("KV/Txn", encoded := request.SerializeToString())
             return encoded
 
+        results, decode = (
+            self._call_all("KV/Txn", map(encode, requests)),
+            rpc.TxnResponse.FromString,
+        )
+        return [each if isinstance(each, ClientError) else decode(each) for each in results]
+
+    def _call_all(self, method: str, requests: Iterable[bytes]) -> list[bytes | ClientError]:
         if self._connection is None or not self._connection.usable():
             return []
         try:
-            path = "/etcdserverpb.KV/Txn"
-            results = self._connection.call_all(path, map(encode, requests), self._timeout)
+            results = self._connection.call_all(f"/etcdserverpb.{method}", requests, self._timeout)
         except BaseException:
             self.close()
             raise
@@ -243,8 +250,7 @@ class EtcdClient:
                 for each in errors
             )
             self.close()
-        decode = rpc.TxnResponse.FromString
-        return [each if isinstance(each, ClientError) else decode(each) for each in results]
+        return results
 
     def compact(self, revision: int, *, physical: bool = False) -> rpc.CompactionResponse:
         """Remove the history before a revision. `physical`: wait until it is removed from disk."""
@@ -277,6 +283,21 @@ class EtcdClient:
         answer = self._read("Lease/LeaseTimeToLive", request.SerializeToString())
         return rpc.LeaseTimeToLiveResponse.FromString(answer)
 
+    def granted_ttls(self, lease_ids: Sequence[int]) -> dict[int, int]:
+        """Return the TTLs with which leases were granted, except for those that do not exist."""
+        found: list[rpc.LeaseTimeToLiveResponse] = []
+        while some := lease_ids[len(found) : len(found) + _CALLS_AT_ONCE]:
+            requests = (rpc.LeaseTimeToLiveRequest(ID=each).SerializeToString() for each in some)
+            results = self._call_all("Lease/LeaseTimeToLive", requests) or [ClientError()]
+            found += [
+                self.lease_time_to_live(lease_id)  # it connects or logs in again, or tells why not
+                if isinstance(result, ClientError)
+                else rpc.LeaseTimeToLiveResponse.FromString(result)
+                for lease_id, result in zip(some, results, strict=False)
+            ]
+        pairs = zip(lease_ids, found, strict=True)
+        return {lease_id: each.grantedTTL for lease_id, each in pairs if each.grantedTTL > 0}
+
     def leases(self) -> list[int]:
         """List the IDs of all leases."""
         answer = self._read("Lease/LeaseLeases", rpc.LeaseLeasesRequest().SerializeToString())
@@ -298,6 +319,13 @@ class EtcdClient:
             if "authentication failed" not in error.text:
                 raise
         return True
+
+    def auth_version(self) -> tuple[int, bool]:
+        """Return the revision of the users and roles, and whether authentication is enabled. See
+        `has_auth` for the cost."""
+        answer = self._read("Auth/AuthStatus", rpc.AuthStatusRequest().SerializeToString())
+        found = rpc.AuthStatusResponse.FromString(answer)
+        return found.authRevision, found.enabled
 
     def alarms(self) -> list[rpc.AlarmMember]:
         """List the raised alarms."""
@@ -421,6 +449,10 @@ class EtcdClient:
             finally:
                 connection.close()
 
+    def new_connection(self) -> Connection:
+        """Open a connection with the token of the last call. The caller closes it."""
+        return self._connect(time.monotonic() + self._timeout)
+
     def snapshot(self) -> Iterator[bytes]:
         """Yield the parts of a snapshot file in etcd's format; its last 32 bytes are its SHA-256.
 
@@ -519,7 +551,7 @@ class EtcdClient:
     def _send_stream(
         self, method: str, request: bytes, metadata: Headers, bytes_max: int
     ) -> Generator[bytes, None, None]:
-        connection = self._connect(time.monotonic() + self._timeout)
+        connection = self.new_connection()
         try:
             connection.open_stream(method, request, metadata, bytes_max)
             while True:

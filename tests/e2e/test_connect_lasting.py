@@ -11,6 +11,7 @@ from conclave import Cluster
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.jobs import save_snapshot
+from conclave.cluster.operations.params import SaveSnapshot
 from conclave.cluster.settings.certificate import key_pem
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.client.http import http_get
@@ -108,7 +109,7 @@ def test_schedule_outlives_the_first_endpoint_and_a_new_cluster_id(home, tmp_pat
         last = backups(home)["newest"]["path"]
         assert backups(home)["newest"]["revision"] == before["backups"]["newest"]["revision"]
         with pytest.raises(Conflict):  # a job that began before the change
-            save_snapshot(Access(before), tmp_path / "late.db", compress=False)
+            save_snapshot(Access(before), SaveSnapshot(path=str(tmp_path / "late.db")))
 
         accepted = home.document("connect", "prod", "--backup-keep", "1")
         assert "now names cluster" in accepted["warnings"][0]

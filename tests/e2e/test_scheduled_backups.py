@@ -62,8 +62,9 @@ def test_latest_brings_the_data_back_after_a_wipe(home, monkeypatch):
     assert "settings: backup every\n" in home("up", "--backup-every", "2h").stderr
 
     home.done("down", "--wipe", "--yes")
-    assert newest["path"] in home.document("up", "--from-snapshot", "latest")["hint"]
-    assert newest["path"] in home.document("snapshot", "restore", "latest")["hint"]
+    creation = f"--from-snapshot {Path(newest['path']).parent}"
+    assert creation in home.document("up", "--from-snapshot", "latest")["hint"]
+    assert creation in home.document("snapshot", "restore", "latest")["hint"]
     home.done(*UP, *SCHEDULE)
     await_backup(cluster, 0)
     restored = cluster.restore_snapshot("latest")

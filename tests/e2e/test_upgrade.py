@@ -16,6 +16,7 @@ import pytest
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome
 from tests.support.home import at_home
 from tests.support.installation import PACKAGE, PREVIOUS, RELEASES, Installation, package_of
+from tests.support.polling import until
 from tests.support.ports import free_block
 
 pytestmark = pytest.mark.e2e
@@ -85,6 +86,29 @@ def test_scripts_work_on_a_running_cluster_of_the_previous_release(
     home.done("down", "--wipe", "--yes")
     home.done("up", "1", "--from-snapshot", "backup.db", "--ports", str(free_block(1)))
     assert home.done("kv", "get", "key", "--print-value-only") == "kept\n"
+
+
+def test_backups_of_the_previous_release_stay_listed_and_restorable(
+    home: ConclaveHome, tmp_path: Path
+) -> None:
+    schedule = "--backup-every", "1s", "--backup-to", str(tmp_path / "backups")
+    old = start(home, package_of(PREVIOUS, tmp_path), "1", *schedule)
+    for value in ("first", "second"):
+        home.done("kv", "put", "key", value)
+    until(lambda: (home.client().status()["backups"]["newest"] or {}).get("revision") == 3)
+    assert "revision 3" in home.done("status")
+    home.done("down")
+    old.install()
+    earlier = home.document("snapshot", "ls")["snapshots"]
+    home.done("snapshot", "verify")
+
+    home.done("up")
+    until(lambda: home.client().call("snapshot.flush")["saved"])
+
+    listed = home.document("snapshot", "ls")["snapshots"]
+    assert (listed[: len(earlier)], listed[-1]["kept"]) == (earlier, "")
+    home.done("snapshot", "restore", earlier[-1]["path"], "--rev", "2", "--yes")
+    assert home.done("kv", "get", "key", "--print-value-only") == "first\n"
 
 
 def test_hints_save_an_ephemeral_cluster_before_a_restart(

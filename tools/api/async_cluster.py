@@ -139,6 +139,8 @@ class AsyncCluster:
     snapshot_status = _async_method(Cluster.snapshot_status)
     restore_snapshot = _async_method(Cluster.restore_snapshot)
     snapshots = _async_method(Cluster.snapshots)
+    backup_periods = _async_method(Cluster.backup_periods)
+    verify_snapshots = _async_method(Cluster.verify_snapshots)
     restore_keys = _async_method(Cluster.restore_keys)
     reconfigure = _async_method(Cluster.reconfigure)
     recover = _async_method(Cluster.recover)

@@ -32,9 +32,12 @@ from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.backup import (
     LATEST,
     ListedSnapshot,
+    Period,
     RestoredSnapshot,
     SavedSnapshot,
     SnapshotStatus,
+    Verification,
+    is_s3,
 )
 from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.document import (
@@ -53,6 +56,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, NoSuchNode, NotRunning, WaitTimeout
 from conclave.cluster.model.external import known_endpoints
 from conclave.cluster.model.link_selector import is_link
+from conclave.cluster.model.moment import with_zone
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
@@ -495,35 +499,68 @@ class Cluster(Nodes):
         return self
 
     def save_snapshot(
-        self, path: str | os.PathLike[str], *, compress: bool = False
+        self,
+        path: str | os.PathLike[str],
+        *,
+        compress: bool = False,
+        source: str | os.PathLike[str] | None = None,
+        at: str | None = None,
+        revision: int | None = None,
+        identity: str | os.PathLike[str] | None = None,
     ) -> SavedSnapshot:
         """Save a backup in etcd's format, as `conclave snapshot save`.
 
         Returns its `revision`, `keys`, `sha256` and `warnings`. A previous file that it does not
         supersede is kept under another name. With `compress`, the file has gzip's format.
 
+        With `source`, `at` or `revision`, it has a state from the scheduled backups, which they
+        name as for `restore_snapshot`.
+
         Raises:
             Degraded: there is no quorum. The file is written, and `data` has the result.
         """
-        return self.client.save_snapshot(_absolute(path), compress=compress)
+        state = _state(at, revision, identity) | ({"source": _backup(source)} if source else {})
+        return self.client.save_snapshot(_absolute(path), compress=compress, **state)
 
     def snapshots(self, directory: str | os.PathLike[str] | None = None) -> list[ListedSnapshot]:
         """The scheduled backups, as `conclave snapshot ls`. The newest is last."""
-        path = None if directory is None else _absolute(directory)
-        return self.client.snapshots(path)["snapshots"]
+        return self.client.snapshots(_directory(directory))["snapshots"]
 
-    def snapshot_status(self, path: str | os.PathLike[str]) -> SnapshotStatus:
+    def backup_periods(self, directory: str | os.PathLike[str] | None = None) -> list[Period]:
+        """The periods of which each revision can be restored, as `conclave snapshot ls`."""
+        return self.client.snapshots(_directory(directory))["periods"]
+
+    def verify_snapshots(
+        self,
+        directory: str | os.PathLike[str] | None = None,
+        *,
+        identity: str | os.PathLike[str] | None = None,
+    ) -> Verification:
+        """Prove that the scheduled backups can be restored, as `conclave snapshot verify`.
+
+        Raises:
+            PartlyDone: a file is damaged or missing. `data` has the result, with its `problems`.
+        """
+        key = _absolute(identity) if identity else None
+        return self.client.verify_snapshots(_directory(directory), key)
+
+    def snapshot_status(
+        self, path: str | os.PathLike[str], *, identity: str | os.PathLike[str] | None = None
+    ) -> SnapshotStatus:
         """Check a backup, as `conclave snapshot status`. Returns its `revision` and `keys`.
 
         Raises:
             BadRequest: it is damaged, or not a snapshot.
         """
-        return self.client.snapshot_status(_absolute(path))
+        return self.client.snapshot_status(_backup(path), **_state(None, None, identity))
 
     def restore_snapshot(
         self,
         path: str | os.PathLike[str],
         *,
+        at: str | None = None,
+        revision: int | None = None,
+        identity: str | os.PathLike[str] | None = None,
         bump_revision: bool | int = True,
         keep_revisions: bool = False,
         skip_hash_check: bool = False,
@@ -533,10 +570,13 @@ class Cluster(Nodes):
         """Replace all data with a backup, as `conclave snapshot restore --yes`.
 
         Returns the `warnings`, and in `set_aside` the directory with the old data. To get that data
-        back, restore this directory. `"latest"` is the newest scheduled backup, unless a file has
-        that name.
+        back, restore this directory. `path` is a snapshot, or a directory or an S3 URL with
+        scheduled backups. `"latest"` is the cluster's own, unless a file has that name.
 
         Args:
+            at: the state at this time, such as `"10m"` for ten minutes ago, instead of the newest.
+            revision: the state at this revision.
+            identity: the file with the private key, for encrypted backups.
             bump_revision: the revision jumps ahead by at least this number, so that watchers list
                 again. `True` passes every revision that clients may have seen.
             keep_revisions: keep the snapshot's revisions and history instead.
@@ -546,6 +586,7 @@ class Cluster(Nodes):
         """
         given = {
             "path": _backup(path),
+            **_state(at, revision, identity),
             "bump_revision": bump_revision,
             "keep_revisions": keep_revisions,
             "skip_hash_check": skip_hash_check,
@@ -564,6 +605,7 @@ class Cluster(Nodes):
         revision: int | None = None,
         at: str | None = None,
         snapshot: str | os.PathLike[str] | None = None,
+        identity: str | os.PathLike[str] | None = None,
         until: int | None = None,
         delete_extras: bool = False,
         skip_hash_check: bool = False,
@@ -574,7 +616,9 @@ class Cluster(Nodes):
         Args:
             revision: as they were at this revision, of the cluster or of `snapshot`.
             at: as they were at this time, such as `"10m"` for ten minutes ago.
-            snapshot: as they are in this file, or in the `"latest"` scheduled backup.
+            snapshot: as they are in a source of `restore_snapshot`. Without it, the scheduled
+                backups are read if the history is compacted.
+            identity: the file with the private key, for encrypted backups.
             until: keep the keys that have changed after this revision.
             delete_extras: delete the keys that were created since.
             skip_hash_check: accept a `snapshot` without a checksum.
@@ -586,8 +630,7 @@ class Cluster(Nodes):
         given = {
             **key_params(key),
             "prefix": prefix,
-            "revision": revision,
-            "at": at,
+            **_state(at, revision, identity),
             "snapshot": None if snapshot is None else _backup(snapshot),
             "until": until,
             "delete_extras": delete_extras,
@@ -606,7 +649,7 @@ class Cluster(Nodes):
         """
         for name, value in settings.items():
             is_directory = name == "backup_to" and isinstance(value, str) and value
-            if is_directory or isinstance(value, os.PathLike):
+            if (is_directory and not is_s3(value)) or isinstance(value, os.PathLike):
                 settings[name] = _absolute(value)
         return self.client.reconfigure(settings)
 
@@ -762,7 +805,25 @@ class Cluster(Nodes):
 
 
 def _backup(path: str | os.PathLike[str]) -> str:
-    return LATEST if path == LATEST and not os.path.lexists(path) else _absolute(path)
+    is_latest = path == LATEST and not os.path.lexists(path)
+    return str(path) if is_latest or is_s3(path) else _absolute(path)
+
+
+def _directory(path: str | os.PathLike[str] | None) -> str | None:
+    return None if path is None else str(path) if is_s3(path) else _absolute(path)
+
+
+def _state(
+    at: str | None, revision: int | None, identity: str | os.PathLike[str] | None
+) -> dict[str, Any]:
+    """The parameters that were given. The supervisor may be in another time zone."""
+    key = _absolute(identity) if identity else None
+    given = {
+        "at": with_zone(at) if isinstance(at, str) else at,
+        "revision": revision,
+        "identity": key,
+    }
+    return {name: value for name, value in given.items() if value is not None}
 
 
 def _absolute(path: str | os.PathLike[str]) -> str:

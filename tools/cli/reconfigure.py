@@ -35,7 +35,10 @@ from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.colour import Paint
 
-SETTLED = ("directory", "ephemeral", "first_leader", "nodes", "seed_digest", "unsafe_no_fsync")
+SETTLED = (
+    *("directory", "ephemeral", "first_leader", "nodes"),
+    *("seed_digest", "seed_identity", "unsafe_no_fsync"),
+)
 """Settings that apply only when a cluster is created, and are not compared."""
 GOES_ON = "a change that has begun goes on"
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Callable
 from typing import TypeVar
 
 import click
 
-from conclave.cluster.model.backup import LATEST
+from conclave.cluster.model.backup import LATEST, is_s3
+from conclave.cluster.settings.backups import check_s3_url
 from conclave.duration import parse_duration
 from conclave.tools.settings.quantity import parse_offset, parse_share, parse_size, parse_throughput
 
@@ -40,8 +42,28 @@ class PathType(click.Path):
         return super().convert(value, param, ctx)
 
 
-class SnapshotPath(PathType):
-    """A path, or `latest`."""
+class Location(PathType):
+    """A path, or an S3 URL."""
+
+    def convert(
+        self,
+        value: str | os.PathLike[str],
+        param: click.Parameter | None,
+        ctx: click.Context | None,
+    ) -> str | bytes | os.PathLike[str]:
+        """Check a path as click does. The message for a bad URL does not repeat it."""
+        if is_s3(value):
+            check_s3_url(url := str(value))
+            return url.rstrip("/")
+        if isinstance(value, str) and (scheme := re.match(r"(\w+)://", value)):
+            self.fail(
+                f"{scheme[0]} is not supported; use a path, or s3://BUCKET/PREFIX", param, ctx
+            )
+        return super().convert(value, param, ctx)
+
+
+class SnapshotPath(Location):
+    """A `Location`, or `latest`."""
 
     def convert(
         self,
@@ -54,7 +76,7 @@ class SnapshotPath(PathType):
 
 
 def means_latest(file: object) -> bool:
-    """Whether an argument stands for the newest scheduled backup."""
+    """Whether an argument stands for the cluster's scheduled backups."""
     return file == LATEST and not os.path.lexists(LATEST)
 
 

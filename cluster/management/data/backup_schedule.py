@@ -1,5 +1,7 @@
 """Decides when a scheduled backup is due or overdue, and runs it in the worker.
 
+A backup is due after each interval, and when a new recording of changes needs its first snapshot.
+
 The supervisor never touches the directory of the backups, because its disk may hang. The backups
 are in no queue of operations, for the same reason. The wall clock only tells a new supervisor the
 age of the last backup.
@@ -8,24 +10,27 @@ age of the last backup.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from conclave.cluster.model.document import BackupsDocument
+from conclave.cluster.host import boot_clock
+from conclave.cluster.management.data.backup_verifier import BackupVerifier
+from conclave.cluster.management.data.change_recording import FLUSH_S, ChangeRecording
+from conclave.cluster.model.document import BackupsDocument, StatusDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.hints import AS_ROOT, for_cluster
 from conclave.cluster.operations import jobs
 from conclave.cluster.operations.worker import Worker
+from conclave.cluster.settings.backups import lag_max_ms
+from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 if TYPE_CHECKING:
     from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.model.backup import ListedSnapshot
 
-LOOK_S: Final = 0.25
-IDLE_LOOK_S: Final = 1.0
+LOOK_S: Final = 0.1
+IDLE_LOOK_S: Final = 0.5
 OVERDUE_S_MIN: Final = 10.0
 QUORUM_WAIT_S: Final = 10.0
 """How long a due backup waits for a cluster that starts, elects or restores."""
@@ -33,6 +38,10 @@ FIRST_ATTEMPT_S: Final = 60.0
 """How long a new supervisor may work on its first backup before an old one counts as overdue."""
 RETRY_S: Final = (5.0, 15.0, 60.0, 300.0)
 """The pauses after failures in a row. The last value repeats."""
+EARLY_PAUSE_S_MAX: Final = 300.0
+"""The pause before an early backup doubles with each one in a row, up to this."""
+RECORDER_WAIT_S: Final = 3.0
+"""How long a due backup waits for the recorder to begin, so that its changes continue it."""
 KILL_S: Final = 2.0
 
 
@@ -45,21 +54,32 @@ class Timetable:
         self.confirmed_s = None if age_s is None else now_s - age_s
         self._ended_s: float | None = None
         self._failures = 0
+        self._early_pause_s = 0.0
 
     def note(self, began_s: float, ended_s: float, *, is_confirmed: bool) -> None:
         """Count an attempt."""
+        is_soon = (
+            self._ended_s is not None and began_s < self._ended_s + 2 * self._early_pause_s + 1
+        )
+        doubled_s = min(2 * self._early_pause_s, EARLY_PAUSE_S_MAX) if is_soon else 0.0
+        self._early_pause_s = max(doubled_s, ended_s - began_s)
         self._ended_s, self._failures = ended_s, 0 if is_confirmed else self._failures + 1
         if is_confirmed:
             self.confirmed_s = began_s
 
-    def due_s(self, every_s: float) -> float:
-        """When the next attempt begins. Slow backups leave a pause between them."""
+    def due_s(self, every_s: float, *, is_needed: bool = False) -> float:
+        """When the next attempt begins. Slow backups leave a pause between them.
+
+        Args:
+            is_needed: it should not wait for the end of the interval.
+        """
         if self._ended_s is not None and self._failures:
             return self._ended_s + min(every_s, RETRY_S[min(self._failures, len(RETRY_S)) - 1])
         if self.confirmed_s is None:
             return self._created_s
         earliest_s = self._created_s if self._ended_s is None else self._ended_s + every_s / 4
-        return max(self.confirmed_s + every_s, earliest_s)
+        due_s = max(self.confirmed_s + every_s, earliest_s)
+        return min(due_s, (self._ended_s or 0.0) + self._early_pause_s) if is_needed else due_s
 
     def is_overdue(self, now_s: float, every_s: float) -> bool:
         """See `BackupsDocument.overdue`."""
@@ -77,20 +97,30 @@ class BackupSchedule:
     def __init__(
         self,
         supervisor: Supervisor,
-        data: Path,
+        paths: ClusterPaths,
         worker: Worker,
         await_login: Callable[[str], Awaitable[None]],
+        status: Callable[[], StatusDocument],
         comparer: Comparer | None,
     ) -> None:
         self._comparer = comparer
         self._supervisor = supervisor
-        self._data = data
+        self._data = paths.data
         self._worker = worker
         self._await_login = await_login
+        self._changes = ChangeRecording(supervisor, paths.data, worker, await_login, status)
+        self.verifier = BackupVerifier(
+            supervisor, paths, worker, lambda: self._changes.end("a backup is damaged")
+        )
         self._directory = ""
         """The fields below are about this directory; "" = there is no schedule."""
         self._times = Timetable(0.0, None)
         self._newest: ListedSnapshot | None = None
+        self._recording = ""
+        """The one that continues the newest backup."""
+        self._saved_s = 0.0
+        """The backups have all writes up to this time. At first, it is when the schedule began."""
+        self._revision = 0
         self._confirmed: str | None = None
         self._error = self._hint = ""
         self._failures = 0
@@ -104,35 +134,84 @@ class BackupSchedule:
         self._follow_settings()
         if not self._directory:
             return None
-        config, now_s, confirmed_s = self._supervisor.config, _now_s(), self._times.confirmed_s
+        config, now_s, confirmed_s = (
+            self._supervisor.config,
+            boot_clock.now_s(),
+            self._times.confirmed_s,
+        )
+        report, lag_limit_ms = (
+            self._changes.report,
+            lag_max_ms(config.backup_lag_ms, self._directory),
+        )
+        if report and report["recording"] == self._recording:
+            self._saved_s = max(self._saved_s, report["saved_s"] or 0.0)
+            self._revision = max(self._revision, report["revision"])
+        lag_s, (error, hint) = now_s - self._saved_s, self._trouble()
+        # A large snapshot takes long. Until it is overdue itself, the changes may wait for it.
+        is_beginning = self._attempt is not None and self._lacks_snapshot() and not error
+        is_late = lag_s > max(2 * lag_limit_ms / 1e3, OVERDUE_S_MIN) and not is_beginning
         return {
             "every_ms": config.backup_every_ms,
             "keep": config.backup_keep,
+            "lag_max_ms": lag_limit_ms,
             "directory": self._directory,
+            "encrypted": bool(config.backup_encrypt_to),
             "newest": self._newest,
             "confirmed": self._confirmed,
             "age_ms": None if confirmed_s is None else round((now_s - confirmed_s) * 1e3, 3),
-            "error": self._error,
-            "hint": self._hint,
+            "lag_ms": round(lag_s * 1e3, 3),
+            "revision": self._revision,
+            "verified": self.verifier.last(self._directory),
+            "error": error,
+            "hint": hint,
             "failures": self._failures,
-            "overdue": self._times.is_overdue(now_s, config.backup_every_ms / 1e3),
+            "overdue": is_late or self._times.is_overdue(now_s, config.backup_every_ms / 1e3),
         }
+
+    async def flush(self) -> bool:
+        """Save the changes now, and return whether the backups have all acknowledged writes."""
+        asked_s = boot_clock.now_s()
+        await self._changes.flush()
+        while self._lacks_snapshot() and not self._error and boot_clock.now_s() < asked_s + FLUSH_S:
+            await asyncio.sleep(LOOK_S / 4)
+        return self.document() is not None and self._saved_s >= asked_s
 
     async def run(self) -> None:
         """Take the backups until the task is cancelled."""
         try:
             while True:
+                self._changes.look()
                 if found := self.document():
                     self._look(found)
                 await asyncio.sleep(LOOK_S if found else IDLE_LOOK_S)
         finally:
-            if self._attempt is not None:  # a process that waits for a disk may outlive SIGKILL
-                self._attempt.cancel()
-                await asyncio.wait([self._attempt], timeout=KILL_S)
+            tasks = [*filter(None, [self._attempt]), *self._changes.tasks(), *self.verifier.tasks()]
+            for each in tasks:
+                each.cancel()
+            if tasks:  # a process that waits for a disk may outlive SIGKILL
+                await asyncio.wait(tasks, timeout=KILL_S)
+
+    def _lacks_snapshot(self) -> bool:
+        """Whether changes are recorded that no snapshot begins."""
+        return (report := self._changes.report) is not None and report[
+            "recording"
+        ] != self._recording
+
+    def _trouble(self) -> tuple[str, str]:
+        """`BackupsDocument.error`, and its hint."""
+        report, failure = self._changes.report, self._changes.failure
+        if self._error:
+            return self._error, self._hint
+        if failure is not None:
+            return _text_of(failure), self._hint_for(failure)
+        if report and report["error"]:
+            text = f"cannot write the changes to {self._directory}: {report['error']}"
+            return text, "they are saved when it can be written again"
+        return "", ""
 
     def _follow_settings(self) -> None:
         config = self._supervisor.config
-        directory = config.backup_to if config.backup_every_ms else ""
+        directory = config.backup_to.rstrip("/") if config.backup_every_ms else ""
         if directory == self._directory:
             return
         from conclave.cluster.operations.backups.catalogue import age_ms  # few clusters need these
@@ -143,53 +222,62 @@ class BackupSchedule:
         record = read_record(self._data).about(directory)
         age = age_ms(record.confirmed) if record.confirmed else None
         self._directory, self._attempt = directory, None
-        self._times = Timetable(_now_s(), None if age is None else age / 1e3)
+        self._times = Timetable(boot_clock.now_s(), None if age is None else age / 1e3)
         self._newest, self._confirmed = record.newest, None if age is None else record.confirmed
+        self._recording, self._saved_s = record.recording, boot_clock.now_s()
+        self._revision = record.newest["revision"] if record.newest else 0
         self._error = self._hint = ""
 
     def _look(self, found: BackupsDocument) -> None:
-        supervisor = self._supervisor
-        if supervisor.closing:
-            return
-        if found["overdue"] and not self._was_overdue:
+        supervisor, changes = self._supervisor, self._changes
+        if found["overdue"] and not self._was_overdue and not supervisor.closing:
             facts = {"directory": self._directory, "confirmed": self._confirmed}
-            supervisor.events.append("backup.overdue", **facts, reason=self._error)
+            supervisor.events.append("backup.overdue", **facts, reason=found["error"])
         self._was_overdue = found["overdue"]
         if self._attempt is not None:
             if not self._attempt.done():
                 return
             attempt, self._attempt = self._attempt, None
             attempt.result()
-        now_s, health = _now_s(), supervisor.health
-        if now_s < self._times.due_s(found["every_ms"] / 1e3) or supervisor.stores_in_use:
+        now_s, health = boot_clock.now_s(), supervisor.health
+        due_s = self._times.due_s(found["every_ms"] / 1e3, is_needed=self._lacks_snapshot())
+        if now_s < due_s or supervisor.stores_in_use or supervisor.closing:
             self._due_since_s = None
+            if self._newest and supervisor.readiness.ready and not supervisor.closing:
+                self.verifier.look()
             return
         self._due_since_s = self._due_since_s or now_s
-        if now_s - self._due_since_s > QUORUM_WAIT_S or health.ready(health.look()):
+        waited_s = now_s - self._due_since_s
+        is_recorded = changes.report or changes.failure or waited_s > RECORDER_WAIT_S
+        if waited_s > QUORUM_WAIT_S or (is_recorded and health.ready(health.look())):
             self._due_since_s = None
-            self._attempt = asyncio.create_task(self._take(found["keep"]))
+            self._attempt = asyncio.create_task(self._take())
 
     def _processes(self) -> list[object]:
         return [(node.pid, node.state) for node in self._supervisor.nodes]
 
-    async def _take(self, keep: int) -> None:
+    async def _take(self) -> None:
         """An attempt that a restart of nodes has interrupted is repeated once before it counts."""
-        began_s, times, processes = _now_s(), self._times, self._processes()
+        began_s, times, processes = boot_clock.now_s(), self._times, self._processes()
         may_repeat, self._may_repeat = self._may_repeat, True
         try:
             await self._await_login("backup")
-            outcome = await self._worker.run(jobs.take_backup, Path(self._directory), keep)
+            config = self._supervisor.config
+            settings = self._directory, config.backup_keep, config.backup_encrypt_to
+            outcome = await self._worker.run(jobs.take_backup, *settings)
         except (ClusterError, OSError) as error:
             if may_repeat and self._processes() != processes:
                 self._may_repeat = False
                 return
-            times.note(began_s, _now_s(), is_confirmed=False)
+            times.note(began_s, boot_clock.now_s(), is_confirmed=False)
             self._fail(error if isinstance(error, ClusterError) else ClusterError(str(error)))
             return
         if self._comparer is not None:
             self._comparer.note_suspects(outcome["suspects"])
-        times.note(began_s, _now_s(), is_confirmed=not outcome["doubt"])
+        times.note(began_s, boot_clock.now_s(), is_confirmed=not outcome["doubt"])
         self._newest = newest = outcome["newest"]
+        self._recording, self._revision = outcome["recording"], newest["revision"]
+        self._saved_s = self._saved_s if outcome["doubt"] else max(self._saved_s, began_s)
         self._confirmed = outcome["confirmed"] or self._confirmed
         if outcome["is_new"]:
             self._supervisor.events.append(
@@ -198,7 +286,7 @@ class BackupSchedule:
                 revision=newest["revision"],
                 keys=newest["keys"],
                 file_bytes=newest["file_bytes"],
-                ms=round((_now_s() - began_s) * 1e3, 3),
+                ms=round((boot_clock.now_s() - began_s) * 1e3, 3),
                 deleted=outcome["deleted"],
                 beyond_limit=outcome["beyond_limit"],
                 warning="; ".join(outcome["warnings"]),
@@ -211,8 +299,7 @@ class BackupSchedule:
         if self._supervisor.closing:
             return
         self._failures += 1
-        self._error = ": ".join(filter(None, (error.message, error.data.get("cause"))))
-        self._hint = self._hint_for(error)
+        self._error, self._hint = _text_of(error), self._hint_for(error)
         self._supervisor.events.append("backup.failed", reason=self._error, hint=self._hint)
 
     def _hint_for(self, error: ClusterError) -> str:
@@ -227,6 +314,5 @@ class BackupSchedule:
         return "" if is_useless else for_cluster(config.name, hint)
 
 
-def _now_s() -> float:
-    """Unlike the monotonic clock, this one counts while the machine is suspended."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
+def _text_of(error: ClusterError) -> str:
+    return ": ".join(filter(None, (error.message, error.data.get("cause"))))

@@ -14,8 +14,9 @@ from typing import Any, Final
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.data.revision_recorder import RevisionRecorder
-from conclave.cluster.model.errors import ClusterError, OutcomeUnknown, WaitTimeout
+from conclave.cluster.model.errors import ClusterError, Conflict, OutcomeUnknown, WaitTimeout
 from conclave.cluster.model.restored_keys import WRITTEN, RevisionAt
 from conclave.cluster.operations import jobs
 from conclave.cluster.operations.params import Compact, FindRevision, RestoreKeys
@@ -29,11 +30,18 @@ STOP_MS: Final = 3_000
 class KeyCommands:
     """The commands of one cluster."""
 
-    def __init__(self, commands: Commands, worker: Worker, revisions: RevisionRecorder) -> None:
+    def __init__(
+        self,
+        commands: Commands,
+        worker: Worker,
+        revisions: RevisionRecorder,
+        backups: BackupSchedule,
+    ) -> None:
         """Register the commands."""
         self._supervisor = supervisor = commands.supervisor
         self._worker = worker.also_interrupted(lambda: supervisor.closing)
         self._revisions = revisions
+        self._backups = backups
         self._turns = Turns()
         commands.register(
             kv_restore=self._restore, kv_revision=self._revision, compact=self._compact
@@ -54,7 +62,15 @@ class KeyCommands:
 
     async def _restore(self, params: RestoreKeys) -> Result:
         params.checked_key()  # a mistake does not wait in the queue
-        at = None if params.at is None else self._revisions.revision_at(params.at)
+        at = None
+        try:
+            if params.at is not None and params.snapshot is None:
+                at = self._revisions.revision_at(params.at)
+        except Conflict:
+            if self._backups.document() is None:
+                raise  # else the job looks for the time in the backups
+        if not params.copy:
+            await self._backups.flush()
         return await self._turns.run("kv restore", partial(self._run, params, at))
 
     async def _run(self, params: RestoreKeys, at: RevisionAt | None) -> Result:

@@ -10,6 +10,7 @@ import asyncio
 from typing import Any
 
 from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.errors import ClusterError
@@ -24,11 +25,14 @@ from conclave.cluster.operations.worker import Worker
 class RecoveryCommands:
     """The commands of one cluster."""
 
-    def __init__(self, commands: Commands, replacement: Replacement, worker: Worker) -> None:
+    def __init__(
+        self, commands: Commands, replacement: Replacement, worker: Worker, backups: BackupSchedule
+    ) -> None:
         """Register the commands."""
         self._supervisor = commands.supervisor
         self._replacement = replacement
         self._worker = worker
+        self._backups = backups
         self._readings: dict[str, Any] = {}
         """The `Readings` of the last dry run. Only the next recovery may use them."""
         commands.register(
@@ -98,6 +102,7 @@ class RecoveryCommands:
         is_unfinished = bool(replacement.unfinished())
 
         async def restore() -> RestoredSnapshot:
+            await self._backups.flush()
             if params.dry_run:
                 return await worker.run(jobs.plan_restore, params)
             await replacement.complete()

@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from conclave.cluster.host import boot_clock
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.moment import parse_moment
 from conclave.cluster.model.restored_keys import RevisionAt
@@ -78,8 +79,7 @@ class RevisionRecorder:
             self._save()
 
     def _now_s(self) -> float:
-        uptime_s = time.clock_gettime(time.CLOCK_BOOTTIME)  # it counts a suspension too
-        return self._timeline.clock.now_s(self._boot_id, uptime_s, time.time())
+        return self._timeline.clock.now_s(self._boot_id, boot_clock.now_s(), time.time())
 
     def _save(self) -> None:
         self._saved_s = self._now_s()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 
+from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.refusal import usable
 from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.operations import jobs
@@ -22,7 +23,10 @@ from conclave.store.directory import DataDirectory
 class Seeding:
     """The first stores of one cluster."""
 
-    def __init__(self, config: ClusterConfig, replacement: Replacement, worker: Worker) -> None:
+    def __init__(
+        self, config: ClusterConfig, replacement: Replacement, worker: Worker, events: EventLog
+    ) -> None:
+        self._events = events
         self._replacement = replacement
         self._worker = worker
         self._names = config.names if config.seed_path else ()
@@ -55,6 +59,9 @@ class Seeding:
             if replacement.intent is None:
                 with Scratch(replacement.paths) as scratch:
                     report("reading the snapshot", 0)
-                    await self._worker.run(jobs.build_first_stores, scratch.path)
+                    seeded = await self._worker.run(jobs.build_first_stores, scratch.path)
                     replacement.commit(scratch.path)
+                if backup := seeded["backup"]:
+                    warning = "\n".join(seeded["warnings"])
+                    self._events.append("backup.loaded", backup=backup, warning=warning)
             await replacement.install_first()

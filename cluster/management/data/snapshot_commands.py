@@ -1,4 +1,4 @@
-"""The commands that save, check and list snapshots.
+"""The commands that save, check, list and verify snapshots.
 
 They have queues of their own: a backup to a disk that hangs must not delay a recovery.
 """
@@ -6,12 +6,19 @@ They have queues of their own: a backup to a disk that hangs must not delay a re
 from __future__ import annotations
 
 from functools import partial
-from pathlib import Path
 
 from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.data.backup_schedule import BackupSchedule
+from conclave.cluster.model.backup import LATEST, check_verified
 from conclave.cluster.model.errors import Degraded
 from conclave.cluster.operations import jobs
-from conclave.cluster.operations.params import CheckSnapshot, ListSnapshots, SaveSnapshot
+from conclave.cluster.operations.params import (
+    CheckSnapshot,
+    FlushChanges,
+    ListSnapshots,
+    SaveSnapshot,
+    VerifySnapshots,
+)
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
 
@@ -19,18 +26,32 @@ from conclave.cluster.operations.worker import Worker
 class SnapshotCommands:
     """The commands of one cluster."""
 
-    def __init__(self, commands: Commands, worker: Worker) -> None:
+    def __init__(self, commands: Commands, worker: Worker, backups: BackupSchedule) -> None:
         """Register the commands."""
         self._worker = worker
+        self._backups = backups
         self._turns = Turns()
         self._lists = Turns()
         commands.register(
-            snapshot_save=self._save, snapshot_status=self._check, snapshot_list=self._list
+            snapshot_save=self._save,
+            snapshot_status=self._check,
+            snapshot_list=self._list,
+            snapshot_verify=self._verify,
+            snapshot_flush=self._flush,
         )
 
+    async def _flush(self, _: FlushChanges) -> Result:
+        return {"saved": await self._backups.flush()}
+
+    async def _verify(self, params: VerifySnapshots) -> Result:
+        await self._backups.flush()
+        check_verified(result := await self._backups.verifier.verify(params))
+        return result
+
     async def _save(self, params: SaveSnapshot) -> Result:
-        path, compress = Path(params.path), params.compress
-        save = partial(self._worker.run, jobs.save_snapshot, path, compress=compress)
+        if params.from_backups:
+            await self._backups.flush()
+        save = partial(self._worker.run, jobs.save_snapshot, params)
         saved = await self._turns.run("snapshot save", save)
         if not saved["quorum"]:
             raise Degraded(
@@ -41,7 +62,9 @@ class SnapshotCommands:
         return saved
 
     async def _check(self, params: CheckSnapshot) -> Result:
-        check = partial(self._worker.run, jobs.check_snapshot, Path(params.path))
+        if params.path == LATEST:
+            await self._backups.flush()
+        check = partial(self._worker.run, jobs.check_snapshot, params)
         return await self._turns.run("snapshot status", check)
 
     async def _list(self, params: ListSnapshots) -> Result:

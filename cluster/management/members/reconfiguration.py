@@ -40,7 +40,7 @@ from conclave.cluster.model.state import State
 from conclave.cluster.operations.members.settings_change import SettingsChange
 from conclave.cluster.operations.reconciliation import Unfinished
 from conclave.cluster.operations.turns import Turns
-from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, check_new_backup_directory
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, check_new_backups
 from conclave.cluster.settings.live_change import differences, needs_restart, refusal
 from conclave.cluster.settings.metrics_listen import check_new_metrics_port
 from conclave.cluster.supervisor.table import Node
@@ -137,7 +137,7 @@ class Reconfiguration:
     async def _check(self, old: ClusterConfig, new: ClusterConfig) -> None:
         if error := refusal(old, new):
             raise error
-        await asyncio.to_thread(check_new_backup_directory, new, old)
+        await asyncio.to_thread(check_new_backups, new, old)
         await asyncio.to_thread(check_new_metrics_port, new.metrics_listen, old.metrics_listen)
         if not needs_restart(old, new):
             return

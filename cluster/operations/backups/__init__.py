@@ -5,5 +5,7 @@ status    `read` checks all pages
 restore   `restore` copies and checks the file, and warns. `stores` then replaces the data.
 schedule  `scheduled` takes one backup, `retention` tells which ones go, and `record` remembers it
           `rights` tells beforehand whether an etcd user may take them
-ls        `catalogue` reads the `label` of each file, and chooses `latest`
+          `recording` runs the recorder of the `changes` between them
+ls        `shelf` reads the files and their `label`s; `catalogue` lists them, and chooses `latest`
+a moment  `state` builds a snapshot from a backup and its changes
 """

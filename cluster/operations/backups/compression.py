@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 from conclave import progress
 from conclave.cluster.operations.backups.label import PLAIN_HEADER
@@ -35,14 +35,19 @@ def compressed(pieces: Iterable[bytes], header: bytes = PLAIN_HEADER) -> Iterato
 
 def has_content(path: Path, digest: str) -> bool:
     """Whether a gzip file on disk has the content with this SHA-256. Raises `OSError`."""
-    found = sha256()
     with open(path, "rb") as file, gzip.GzipFile(fileobj=file) as content:
         with suppress(OSError):  # drop the cached pages, so that the disk is read
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         try:
-            while piece := content.read(PIECE_BYTES):
-                found.update(piece)
-                progress.report("verifying the file", content.tell())
+            return sha256_of(content) == digest
         except GZIP_ERRORS:
             return False
-    return found.hexdigest() == digest
+
+
+def sha256_of(stream: IO[bytes] | gzip.GzipFile) -> str:
+    """The SHA-256 of the rest of a stream."""
+    found = sha256()
+    while piece := stream.read(PIECE_BYTES):
+        found.update(piece)
+        progress.report("verifying the file", stream.tell())
+    return found.hexdigest()

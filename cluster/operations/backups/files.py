@@ -10,22 +10,37 @@ import glob
 import os
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import chain, count
 from pathlib import Path
 from typing import IO, Final
 
-from conclave.atomic_file import sync_path
-from conclave.cluster.directories.space import DiskLow, stopping_at_reserve
-from conclave.cluster.model.backup import SavedSnapshot
+import msgspec
+
+from conclave.cluster.directories.space import DiskLow, check_room, stopping_at_reserve
+from conclave.cluster.model.backup import BackupState, SavedSnapshot
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.operations.backups.compression import COMPRESSING, compressed, has_content
-from conclave.cluster.operations.backups.label import PLAIN_HEADER
+from conclave.cluster.operations.backups.compression import (
+    COMPRESSING,
+    compressed,
+    has_content,
+    sha256_of,
+)
+from conclave.cluster.operations.backups.label import (
+    ENVELOPE_SUFFIX,
+    PLAIN_HEADER,
+    Backup,
+    Envelope,
+    Label,
+)
 from conclave.cluster.operations.backups.lineage import reason_to_keep
 from conclave.cluster.operations.backups.newest import Newest
 from conclave.cluster.operations.backups.read import facts, open_snapshot
+from conclave.cluster.operations.destination.directory import sync_names
+from conclave.cluster.operations.destination.encryption import encrypt
+from conclave.cluster.operations.destination.interface import Destination
 from conclave.node.errors import ConfigError
-from conclave.node.storage.snapshot_copy import Compressed, NoCopy
+from conclave.node.storage.snapshot_copy import Compressed, Encrypted, NoCopy
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.progress import RECEIVING
 
@@ -41,7 +56,16 @@ def save(member: Newest, path: Path, *, compress: bool = False) -> SavedSnapshot
     warnings = [*filter(None, [member.doubt]), *member.warnings, *kept]
     if path.suffix == ".gz" and not compress:
         warnings.append(f"{path} is not compressed; to compress it, add --compress")
-    return {**facts(str(path), summary, warnings), "node": member.node, "quorum": not member.doubt}
+    found = facts(str(path), summary, warnings)
+    return {**found, "backup": None, "node": member.node, "quorum": not member.doubt}
+
+
+def export(
+    snapshot: SnapshotFile, state: BackupState, warnings: list[str], path: Path, *, compress: bool
+) -> SavedSnapshot:
+    """Save a state from the scheduled backups."""
+    saved = save(Newest("", "", snapshot.pieces(), tuple(warnings)), path, compress=compress)
+    return {**saved, "backup": state}
 
 
 def write(
@@ -73,7 +97,7 @@ def write(
                 if _stamp(path) in (compared, None):
                     break
             os.replace(unfinished, path)
-            _sync_names(path.parent)
+            sync_names(path.parent)
     return summary, warnings
 
 
@@ -89,16 +113,38 @@ def receive_in(pieces: Iterable[bytes], directory: Path) -> tuple[SnapshotFile, 
         return _receive(pieces, file, directory)  # the snapshot is mapped, so it outlasts the file
 
 
-def add(snapshot: SnapshotFile, header: bytes, path: Path, prefix: str) -> None:
-    """Write a compressed snapshot to an unused path, in a block of `writing`.
+def add(
+    snapshot: SnapshotFile, label: Label, destination: Destination, data: Path, encrypt_to: str
+) -> Backup:
+    """Write a scheduled backup under an unused name, in a block of `writing`.
 
-    Args:
-        prefix: of the unfinished file. Abandoned files with this prefix are deleted.
+    It is compressed and read back, and only then encrypted. Drafts that the destination must not or
+    cannot hold are in the data directory.
     """
-    with _unfinished(path.parent, prefix) as (file, unfinished):
-        _compress(snapshot, header, file, Path(unfinished))
-        os.rename(unfinished, path)
-        _sync_names(path.parent)
+    prefix, name, file_sha256 = f"{label.cluster}-{label.home}.", label.name, ""
+    with ExitStack() as drafts:
+        file, path = drafts.enter_context(
+            _unfinished(plain_directory(destination, data, encrypt_to), prefix)
+        )
+        _compress(snapshot, label.header(), file, Path(path))
+        if encrypt_to:
+            check_room("the backup", directory := destination.path or data, file.tell())
+            plain, (file, path) = file, drafts.enter_context(_unfinished(directory, prefix))
+            plain.seek(0)
+            encrypt(plain, file, encrypt_to)
+            file.seek(0)
+            os.fsync(file.fileno())
+            file_sha256 = sha256_of(file)
+            envelope = Envelope(label, os.path.getsize(path), file_sha256)
+            destination.write(name + ENVELOPE_SUFFIX, msgspec.json.encode(envelope) + b"\n")
+        size = os.path.getsize(path)
+        destination.adopt(Path(path), name)
+    return Backup(f"{destination.location}/{name}", label, size, file_sha256=file_sha256)
+
+
+def plain_directory(destination: Destination, data: Path, encrypt_to: str) -> Path:
+    """Where a scheduled backup has its temporary files that are not encrypted."""
+    return data if encrypt_to or destination.path is None else destination.path
 
 
 def _compress(snapshot: SnapshotFile, header: bytes, file: IO[bytes], path: Path) -> None:
@@ -133,7 +179,9 @@ def _keep_previous(path: Path, new: SnapshotFile) -> Iterator[str]:
         old = open_snapshot(path)
         reason, suffix = reason_to_keep(old, new), f"revision-{old.revision()}"
     except (ConfigError, DiskLow) as error:
-        if not isinstance(error, Compressed | NoCopy | DiskLow) and os.access(path, os.R_OK):
+        if not isinstance(error, Compressed | Encrypted | NoCopy | DiskLow) and os.access(
+            path, os.R_OK
+        ):
             return  # it is damaged, or not a snapshot
         reason, suffix = "could not be compared", "previous"
     if not reason:
@@ -145,7 +193,7 @@ def _keep_previous(path: Path, new: SnapshotFile) -> Iterator[str]:
         os.link(path, kept, follow_symlinks=False)
     except OSError:  # the file system has no hard links, or the file is another user's
         os.rename(path, kept)
-    _sync_names(path.parent)
+    sync_names(path.parent)
     yield f"the previous file {reason}, and was kept as {kept}"
 
 
@@ -180,7 +228,8 @@ def writing(what: object, elsewhere: str) -> Iterator[None]:
         hint = f"{error.hint}; or {elsewhere} on another disk" if elsewhere else error.hint
         raise ClusterError(error.message, hint=hint, data=error.data) from error
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
+        reason = error.strerror or str(error)
+        reason = reason[:1].lower() + reason[1:]
         raise ClusterError(f"cannot write {what}: {reason}", hint=elsewhere) from error
 
 
@@ -205,8 +254,3 @@ def _remove_abandoned(directory: Path, prefix: str) -> None:
                 with open(path, "rb") as file:
                     fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                     path.unlink()
-
-
-def _sync_names(directory: Path) -> None:
-    with suppress(OSError):  # a directory may be writable, and not readable
-        sync_path(directory)

@@ -2,21 +2,29 @@
 
 So a backup is one file, which one rename completes, and a list needs only its first and last bytes.
 Other programs skip the label. Source: RFC 1952, 2.3.1.1 (extra field).
+
+The host cannot read that header in an encrypted backup. Such a backup has an `Envelope` beside it,
+which is written first and deleted last.
 """
 
 from __future__ import annotations
 
-import os
+import re
 import struct
-from pathlib import Path
-from stat import S_ISREG
 from typing import Final, NamedTuple
 
 import msgspec
 
 from conclave.cluster.model.names import NAME
+from conclave.cluster.operations.changes.layout import RECORDING
+from conclave.cluster.operations.destination import encryption
+from conclave.cluster.operations.destination.interface import Destination
 
 SUFFIX: Final = ".db.gz"
+SUFFIXES: Final = (SUFFIX, SUFFIX + encryption.SUFFIX)
+BACKUP_NAME: Final = re.compile(r"(.+)-\d{6,}-\d{8}T\d{6}Z-[0-9a-f]{6}\.db\.gz(\.age)?")
+"""The cluster, the sequence number, the time and the writer."""
+ENVELOPE_SUFFIX: Final = ".json"
 PLAIN_HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03"
 """Deflate, no flags, no time, Unix."""
 LABELLED_HEADER: Final = PLAIN_HEADER[:3] + b"\x04" + PLAIN_HEADER[4:]
@@ -41,6 +49,7 @@ class Label(msgspec.Struct, frozen=True, kw_only=True):
     history: int
     """The `sequence` of the writer's first backup that this one continues (`lineage`)."""
     time: str
+    """When the snapshot had arrived. It has no later write."""
     revision: int
     compacted: int
     keys: int
@@ -48,6 +57,8 @@ class Label(msgspec.Struct, frozen=True, kw_only=True):
     sha256: str
     """Like the size, without compression."""
     quorum: bool
+    recording: str = ""
+    """The one that was running when the snapshot was taken; "" = none."""
 
     def header(self) -> bytes:
         """The beginning of the gzip file."""
@@ -55,35 +66,57 @@ class Label(msgspec.Struct, frozen=True, kw_only=True):
         return LABELLED_HEADER + FIELD.pack(len(content) + 4, FIELD_ID, len(content)) + content
 
 
+class Envelope(msgspec.Struct, frozen=True):
+    """The content of NAME.db.gz.age.json."""
+
+    label: Label
+    file_bytes: int
+    file_sha256: str
+    """Both are of the encrypted file."""
+
+
 class Backup(NamedTuple):
     """A file with a label."""
 
-    path: Path
+    path: str
     label: Label
     file_bytes: int
     is_damaged: bool = False
     """As far as is known without reading all of it."""
+    file_sha256: str = ""
+    """Empty unless it is encrypted."""
+
+    @property
+    def names(self) -> list[str]:
+        """Its files, in the order in which they are deleted."""
+        name = self.label.name
+        return [name, name + ENVELOPE_SUFFIX] if self.file_sha256 else [name]
 
 
-def read_backup(path: Path) -> Backup | None:
-    """None = the path is not a scheduled backup, or cannot be read."""
+def read_backup(destination: Destination, name: str, size: int) -> Backup | None:
+    """None = the file is not a scheduled backup. Raises `OSError`."""
+    path = f"{destination.location}/{name}"
     try:
-        if not S_ISREG(path.lstat().st_mode):
-            return None
-        with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
-            start = file.read(HEADER_BYTES_MAX)
-            size = file.seek(-4, os.SEEK_END) + 4
-            plain_size = int.from_bytes(file.read(4), "little")  # modulo 2^32
-        _, field, length = FIELD.unpack_from(start, len(LABELLED_HEADER))
-        if not start.startswith(LABELLED_HEADER) or field != FIELD_ID:
-            return None
-        content = start[len(LABELLED_HEADER) + FIELD.size :][:length]
-        label = msgspec.json.decode(content, type=Label)
-    except (OSError, ValueError, struct.error, msgspec.DecodeError, RecursionError):
+        if name.endswith(encryption.SUFFIX):
+            content = destination.read(name + ENVELOPE_SUFFIX, 0, HEADER_BYTES_MAX)
+            envelope = msgspec.json.decode(content, type=Envelope)
+            is_damaged = envelope.file_bytes != size
+            backup = Backup(path, envelope.label, size, is_damaged, envelope.file_sha256)
+        else:
+            label = _label_in(destination.read(name, 0, HEADER_BYTES_MAX) if size else b"")
+            plain_size = int.from_bytes(destination.read(name, size - 4, 4), "little")
+            backup = Backup(path, label, size, plain_size != label.size_bytes % (1 << 32))
+    except (FileNotFoundError, ValueError, struct.error, msgspec.DecodeError, RecursionError):
         return None
-    is_damaged = plain_size != label.size_bytes % (1 << 32)
-    return (
-        Backup(path, label, size, is_damaged)
-        if label.name == path.name and NAME.fullmatch(label.cluster)
-        else None
+    label = backup.label
+    is_valid = NAME.fullmatch(label.cluster) and (
+        not label.recording or RECORDING.fullmatch(label.recording)
     )
+    return backup if label.name == name and is_valid else None
+
+
+def _label_in(start: bytes) -> Label:
+    _, field, length = FIELD.unpack_from(start, len(LABELLED_HEADER))
+    if not start.startswith(LABELLED_HEADER) or field != FIELD_ID:
+        raise ValueError("it has no label")
+    return msgspec.json.decode(start[len(LABELLED_HEADER) + FIELD.size :][:length], type=Label)

@@ -13,8 +13,9 @@ from typing import IO, Final, NamedTuple
 from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.model.backup import SnapshotFacts, SnapshotStatus
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.operations.destination.encryption import IDENTITY_HINT
 from conclave.node.errors import ConfigError
-from conclave.node.storage.snapshot_copy import COPYING, Compressed, NoCopy
+from conclave.node.storage.snapshot_copy import COPYING, Compressed, Encrypted, NoCopy
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.transport.readable import readable
 
@@ -44,9 +45,15 @@ def status(file: Input) -> SnapshotStatus:
         ClusterError: it is not a whole snapshot.
     """
     with reading(file, "conclave snapshot status -"):
-        summary = open_snapshot(file, summarize=True).summary()
-    warnings = [] if summary.has_checksum else [NO_CHECKSUM]
-    return {**facts(name_of(file), summary, warnings), "checksum": summary.has_checksum}
+        snapshot = open_snapshot(file, summarize=True)
+        return status_of(snapshot, [] if snapshot.has_checksum else [NO_CHECKSUM])
+
+
+def status_of(snapshot: SnapshotFile, warnings: list[str]) -> SnapshotStatus:
+    """As `status`, for an open snapshot. Raises `ConfigError`."""
+    summary = snapshot.summary()
+    found = facts(snapshot.name, summary, warnings)
+    return {**found, "backup": None, "checksum": summary.has_checksum}
 
 
 def check_checksum(snapshot: SnapshotFile, *, skip: bool) -> list[str]:
@@ -153,6 +160,8 @@ def reading(file: Input, command: str) -> Iterator[None]:
     except Compressed as error:
         shown = quote(str(file)) if isinstance(file, Path) else "FILE"
         raise BadRequest(str(error), hint=f"{error.program} -dc {shown} | {command}") from error
+    except Encrypted as error:
+        raise BadRequest(str(error), hint=f"name the file, and {IDENTITY_HINT}") from error
     except NoCopy as error:
         raise BadRequest(str(error), hint="export TMPDIR=DIR") from error
     except ConfigError as error:

@@ -1,6 +1,7 @@
 """The records about a cluster's scheduled backups, outside of their directory.
 
 DATA/backups.json            `Record`. A supervisor continues its schedule from it.
+DATA/verified.json           the last `Verification` of their directory
 conclave/NAME.backups.json   the directory. It is beside the default data directories, so that
                              the backups are found after a wipe.
 """
@@ -11,12 +12,36 @@ import os
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
 from conclave.cluster.host.ownership import make_folder, read_own
-from conclave.cluster.host.places import backups_location_file, data_root, parse_json, write_json
-from conclave.cluster.model.backup import ListedSnapshot
+from conclave.cluster.host.places import (
+    backups_location_file,
+    data_root,
+    is_mount_point,
+    parse_json,
+    write_json,
+)
+from conclave.cluster.model.backup import ListedSnapshot, Verification
+from conclave.cluster.model.errors import ClusterError
+
+VERIFIED: Final = "verified.json"
+ELSEWHERE: Final = "choose another --backup-to"
+
+
+class Outline(msgspec.Struct, frozen=True, kw_only=True):
+    """The facts of a snapshot that `lineage` needs if it cannot read the file. They stay on this
+    machine, because a hash can reveal a short value."""
+
+    revision: int
+    auth_revision: int
+    members: list[str]
+    content: str
+    """A hash of the users, roles, leases and members."""
+    versions: list[tuple[bytes, str]]
+    """The places and hashes of the first versions, and of the last one."""
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -29,6 +54,9 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     mount: str = ""
     """The mount point of its file system."""
     newest: ListedSnapshot | None = None
+    outline: Outline | None = None
+    recording: str = ""
+    """Both are of `newest`."""
     confirmed: str | None = None
     damaged: list[str] = []
     """The names of the files that have changed since they were written."""
@@ -49,6 +77,44 @@ def read_record(data: Path) -> Record:
 def write_record(data: Path, record: Record) -> None:
     """Raises `OSError`."""
     write_json(data / "backups.json", msgspec.to_builtins(record))
+
+
+def record_with_token(data: Path) -> Record:
+    """The record, which gets its token if it has none. Raises `OSError`."""
+    if not (record := read_record(data)).token:
+        write_record(data, record := msgspec.structs.replace(record, token=os.urandom(16).hex()))
+    return record
+
+
+def read_verification(data: Path, directory: str) -> Verification | None:
+    """The last verification of a directory."""
+    with suppress(OSError, ValueError):
+        found = msgspec.convert(parse_json(read_own(data / VERIFIED)), Verification)
+        return found if found["directory"] == directory else None
+    return None
+
+
+def write_verification(data: Path, verification: Verification) -> None:
+    """Raises `OSError`."""
+    write_json(data / VERIFIED, verification)
+
+
+def damaged_paths(data: Path, directory: str) -> set[str]:
+    """The files that a backup or a verification has found to be damaged."""
+    names, verified = read_record(data).about(directory).damaged, read_verification(data, directory)
+    problems = verified["problems"] if verified else ()
+    return {*(f"{directory}/{name}" for name in names), *(each["path"] for each in problems)}
+
+
+def check_mounted(record: Record) -> None:
+    """Without its disk, the path of the directory leads to the disk that has the mount point.
+
+    Raises:
+        ClusterError: that is so.
+    """
+    if record.mount and not is_mount_point(Path(record.mount)):
+        text = f"the disk of {record.directory} is no longer mounted at {record.mount}"
+        raise ClusterError(text, hint=f"mount it, or {ELSEWHERE}")
 
 
 def home_id() -> str:

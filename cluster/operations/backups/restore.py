@@ -8,16 +8,23 @@ the disk of the data, because $TMPDIR is often small.
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from conclave.cluster.client.etcd_access import connect
+from conclave.cluster.directories.missing import unused_name
 from conclave.cluster.directories.space import check_room, stopping_at_reserve
-from conclave.cluster.model.backup import RestoredSnapshot
-from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Conflict
+from conclave.cluster.model.backup import RestoredSnapshot, Seeded
+from conclave.cluster.model.errors import (
+    USER_NAME_EMPTY,
+    BadRequest,
+    ClusterError,
+    Conflict,
+    StartFailed,
+)
 from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, for_cluster
-from conclave.cluster.operations.backups import catalogue
 from conclave.cluster.operations.backups.read import (
     Copy,
     Input,
@@ -25,12 +32,14 @@ from conclave.cluster.operations.backups.read import (
     private_copy,
     reading,
 )
+from conclave.cluster.operations.backups.state import State, Wanted, build
 from conclave.cluster.operations.params import RestoreSnapshot
 from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.stores.prepare import (
     Source,
     bytes_for,
     plan_restore,
+    prepare_first,
     prepare_restore,
     source_in,
 )
@@ -38,8 +47,10 @@ from conclave.cluster.operations.stores.scratch import disk_refusal
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survey import survey
 from conclave.cluster.operations.stores.survivor import Survey, choose
+from conclave.cluster.settings.config import ClusterConfig
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.config import QUOTA_BYTES
+from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_copy import COPYING, NoCopy
 from conclave.node.storage.snapshot_file import SnapshotFile
 
@@ -60,12 +71,24 @@ def restore(site: Site, params: RestoreSnapshot, folder: Path | None) -> Restore
     Raises:
         ClusterError: the snapshot cannot be restored.
     """
-    bump = params.bump
-    path, doubts = catalogue.resolve(params.path, site.config.name, site.paths.data)
-    source = _read_source(
-        site, Copy(Path(params.copy), params.path) if params.copy else path, params
+    bump, path, backup = params.bump, Path(params.path), None
+    wanted = Wanted(
+        params.path, params.at, params.revision, params.identity, params.skip_hash_check
     )
-    source = replace(source, warnings=[*doubts, *source.warnings])
+    if params.copy or not wanted.needs_building:
+        source = _read_source(
+            site, Copy(Path(params.copy), params.path) if params.copy else path, params
+        )
+    else:
+        snapshot, backup, warnings, *_ = build(
+            wanted, site.config.name, site.paths.data, site.paths.data
+        )
+        source = Source(snapshot.name, snapshot, snapshot.summary(), warnings)
+    if params.sha256 not in (None, source.summary.sha256) and (backup or not path.is_dir()):
+        raise Conflict(
+            f"{source.name} has changed after the plan was made, so nothing was restored",
+            hint="run the command again",
+        )
     with site.explaining():
         is_moving = intent.pending(site.paths) is not None
         found = Survey(cluster=site.config.name, nodes=()) if is_moving else survey(site)
@@ -73,7 +96,48 @@ def restore(site: Site, params: RestoreSnapshot, folder: Path | None) -> Restore
         result = plan_restore(site, source, bump, found)
         if folder is not None:
             result = prepare_restore(site, found, source, result, folder)
-    return {"path": str(path), "ms": 0.0, **result}
+    name = backup["path"] if backup else params.path
+    return {"path": name, "backup": backup, "ms": 0.0, **result}
+
+
+def seed(site: Site, folder: Path) -> Seeded:
+    """Build the first stores of a cluster in a scratch directory.
+
+    Raises:
+        ClusterError: its source cannot be used.
+    """
+    config, seeded = site.config, Seeded(backup=None, warnings=[])
+    path, wanted = config.seed_path, seed_of(site.config)
+    with site.explaining():
+        try:
+            if wanted.needs_building or os.path.isdir(path):
+                state = _first_state(wanted, config.name, site.paths.data)
+                snapshot, seeded = (
+                    state.snapshot,
+                    Seeded(backup=state.facts, warnings=state.warnings),
+                )
+            elif (snapshot := copy_for(site, Path(path))).digest != config.seed_digest:
+                text = f"{path} is not the snapshot file that this cluster was created from"
+                raise ConfigError(text)
+            prepare_first(site, snapshot, folder)
+        except ConfigError as error:
+            hint = f"conclave up -c {unused_name()} --from-snapshot FILE, with another backup"
+            raise StartFailed(str(error), hint=hint, data={"snapshot": path}) from error
+    return seeded
+
+
+def _first_state(wanted: Wanted, cluster: str, data: Path) -> State:
+    try:
+        return build(wanted, cluster, data, data)
+    except BadRequest as error:
+        error.data["snapshot"] = wanted.source  # so that the cluster does not remember it
+        raise
+
+
+def seed_of(config: ClusterConfig) -> Wanted:
+    """The state that `--from-snapshot` names."""
+    identity = config.seed_identity or None
+    return Wanted(config.seed_path, identity=identity, skip_hash_check=config.skip_hash_check)
 
 
 def _read_source(site: Site, file: Input, params: RestoreSnapshot) -> Source:
@@ -88,11 +152,6 @@ def _read_source(site: Site, file: Input, params: RestoreSnapshot) -> Source:
     with reading(file, site.command(f"snapshot restore - {params.options()}")):
         snapshot = copy_for(site, file)
         summary = snapshot.summary()
-    if params.sha256 not in (None, summary.sha256):
-        raise Conflict(
-            f"{snapshot.name} has changed after the plan was made, so nothing was restored",
-            hint="run the command again",
-        )
     warnings = check_checksum(snapshot, skip=params.skip_hash_check)
     return Source(snapshot.name, snapshot, summary, warnings)
 

@@ -1,9 +1,9 @@
 """Takes one scheduled backup, and deletes those that it supersedes. It runs in the worker.
 
-    receive ─► compare with the previous backup ─► compress ─► verify ─► rename ─► delete
+    receive ─► compare with the previous backup ─► compress ─► verify ─► encrypt ─► rename ─► delete
 
-The uncompressed snapshots are files without a name in the directory of the backups. A killed
-worker leaves at most an unfinished file, which the next backup deletes.
+The uncompressed snapshots are files without a name. A killed worker leaves at most an unfinished
+file, which the next backup deletes.
 """
 
 from __future__ import annotations
@@ -14,46 +14,62 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final, TypedDict
+from typing import Final, NamedTuple, TypedDict
 
 from msgspec.structs import replace
 
 from conclave.cluster.directories.missing import mount_point
-from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.ownership import make_folder
-from conclave.cluster.host.places import is_mount_point
+from conclave.cluster.host.refusal import FULL
 from conclave.cluster.model.backup import ListedSnapshot
-from conclave.cluster.model.errors import ClusterError, Degraded
+from conclave.cluster.model.errors import Degraded
 from conclave.cluster.operations.backups import files, lineage
-from conclave.cluster.operations.backups.catalogue import backups_in, listed
+from conclave.cluster.operations.backups.catalogue import listed
 from conclave.cluster.operations.backups.compression import has_content
-from conclave.cluster.operations.backups.label import SUFFIX, Backup, Label
+from conclave.cluster.operations.backups.label import SUFFIXES, Backup, Label
 from conclave.cluster.operations.backups.newest import Newest
 from conclave.cluster.operations.backups.record import (
+    ELSEWHERE,
+    Outline,
+    check_mounted,
+    damaged_paths,
     home_id,
-    read_record,
+    record_with_token,
     remember_directory,
     write_record,
     writer_id,
 )
-from conclave.cluster.operations.backups.retention import expendable
-from conclave.cluster.settings.config import check_backup_directory
+from conclave.cluster.operations.backups.retention import expendable, expendable_changes
+from conclave.cluster.operations.backups.shelf import Shelf
+from conclave.cluster.operations.changes.bookmark import read_bookmark
+from conclave.cluster.operations.changes.layout import FOLDER, recording_prefix
+from conclave.cluster.operations.destination.encryption import Identity
+from conclave.cluster.operations.destination.interface import destination_at
+from conclave.cluster.settings.backups import check_outside
 from conclave.node.errors import ConfigError
-from conclave.node.storage.snapshot_copy import COPYING, NoCopy
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 
-NICENESS: Final = 5
-"""The nodes come first, but a busy machine must not starve the backups."""
 WARNINGS_MAX: Final = 3
-ELSEWHERE: Final = "choose another --backup-to"
 Choose = Callable[[], AbstractContextManager[Newest]]
+
+
+class Settings(NamedTuple):
+    """Those of a cluster's backups."""
+
+    cluster: str
+    data: Path
+    location: str
+    keep: int
+    encrypt_to: str = ""
 
 
 class Outcome(TypedDict):
     """The result of one turn of the schedule."""
 
     newest: ListedSnapshot
+    recording: str
+    """As in the label of `newest`."""
     is_new: bool
     """False = the previous backup has all data."""
     confirmed: str | None
@@ -61,80 +77,87 @@ class Outcome(TypedDict):
     doubt: str
     deleted: int
     beyond_limit: int
-    """The files with the cluster's name that exceed the number to keep."""
+    """The files with the cluster's name that the schedule does not count."""
     warnings: list[str]
     suspects: list[str]
     """As in `Newest`."""
 
 
-def take(choose: Choose, cluster: str, data: Path, directory: Path, keep: int) -> Outcome:
+def take(choose: Choose, settings: Settings) -> Outcome:
     """Bring the backups of a cluster up to date. `choose` opens the snapshot of a member.
 
     Raises:
         ClusterError: that has failed, and no backup was deleted.
     """
-    with files.writing(f"a backup to {directory}", ELSEWHERE):
-        series = _Series(cluster, data, directory)
-        time = rfc3339(datetime.now(UTC))
+    with files.writing(f"a backup to {settings.location}", ELSEWHERE):
+        series = _Series(settings)
+        began = rfc3339(datetime.now(UTC))
         with choose() as member:
-            snapshot, summary = files.receive_in(member.pieces, directory)
-        newest, is_new = series.add(snapshot, summary, time, member.doubt)
-    deleted = series.prune(newest, keep)
-    confirmed = None if member.doubt else time
-    series.save_record(newest, confirmed)
-    named = sum(each.label.cluster == cluster for each in series.found)
+            snapshot, summary = files.receive_in(member.pieces, series.scratch)
+        newest, is_new = series.add(snapshot, summary, member.doubt)
+    confirmed, outline = None if member.doubt else began, lineage.outline_of(snapshot)
+    series.save_record(newest, outline, confirmed)  # the recorder looks for the file that it names
+    deleted = series.prune(newest)
+    series.save_record(newest, outline, confirmed)  # with the files that were found damaged
+    named = [each for each in series.found if each.label.cluster == settings.cluster]
+    counted = sum(
+        each.label.history == newest.label.history and not each.is_damaged for each in named
+    )
     return {
         "newest": listed(newest),
+        "recording": newest.label.recording,
         "is_new": is_new,
         "confirmed": confirmed,
         "doubt": member.doubt,
         "deleted": deleted,
-        "beyond_limit": max(0, named - keep),
+        "beyond_limit": max(0, len(named) - (settings.keep or counted)),
         "warnings": [*member.warnings, *series.warnings][:WARNINGS_MAX],
         "suspects": list(member.suspects),
     }
 
 
 class _Series:
-    """The backups of one cluster in one directory. The methods may raise `OSError`."""
+    """The backups of one cluster in one destination. The methods may raise `OSError`."""
 
-    def __init__(self, cluster: str, data: Path, directory: Path) -> None:
-        check_backup_directory(str(directory), data)
-        self._cluster, self._data, self._directory = cluster, data, directory
-        self._record = read_record(data).about(str(directory))
-        if not self._record.token:
-            self._record = replace(self._record, token=os.urandom(16).hex())
-            with files.writing(data / "backups.json", ""):
-                write_record(data, self._record)
+    def __init__(self, settings: Settings) -> None:
+        self._settings, data = settings, settings.data
+        self._destination = destination = destination_at(settings.location)
+        if destination.path:
+            check_outside(settings.location, data)
+        with files.writing(data / "backups.json", ""):
+            self._record = record_with_token(data).about(destination.location)
         self._writer = writer_id(data, self._record)
-        self.found: list[Backup] = []
+        self._recording = self._present_recording()
+        self._shelf = Shelf(destination, damaged_paths(data, destination.location))
+        self.found = self._shelf.backups
         """Of all clusters, the newest last."""
         self.warnings: list[str] = []
-        with suppress(FileNotFoundError):
-            self.found = backups_in(directory, self._record.damaged)
-        self._check_mounted()
-        make_folder(directory)
+        self._damaged = {*self._record.damaged} & self._shelf.sizes.keys()
+        """The names of those that a backup has found to be."""
+        self.scratch = files.plain_directory(destination, data, settings.encrypt_to)
+        if destination.path:
+            if not self._own():
+                check_mounted(self._record)
+            make_folder(destination.path)
 
     def _own(self) -> list[Backup]:
         return [each for each in self.found if each.label.writer == self._writer]
 
-    def _check_mounted(self) -> None:
-        """Without its disk, the path leads to the disk that has the mount point."""
-        mount = self._record.mount
-        if mount and not self._own() and not is_mount_point(Path(mount)):
-            raise ClusterError(
-                f"the disk of {self._directory} is no longer mounted at {mount}",
-                hint=f"mount it, or {ELSEWHERE}",
-            )
+    def _present_recording(self) -> str:
+        settings = self._settings
+        found = read_bookmark(settings.data, self._destination.location, settings.encrypt_to)
+        return found.recording if found and self._has_recorded(found.recording) else ""
 
-    def add(
-        self, snapshot: SnapshotFile, summary: Summary, time: str, doubt: str
-    ) -> tuple[Backup, bool]:
+    def _has_recorded(self, recording: str) -> bool:
+        return recording.startswith(recording_prefix(self._settings.cluster, self._writer))
+
+    def add(self, snapshot: SnapshotFile, summary: Summary, doubt: str) -> tuple[Backup, bool]:
         """Return a verified backup with the data of a snapshot, and whether it is a new file.
 
         Raises:
             Degraded: no quorum has confirmed the snapshot, and it adds no revision.
         """
+        settings, time = self._settings, rfc3339(datetime.now(UTC))
         sequence, name = self._next_name(time)
         history = sequence
         for previous in reversed(self._own()):
@@ -143,9 +166,10 @@ class _Series:
             label = previous.label
             if doubt and summary.revision <= label.revision:
                 raise Degraded(f"{doubt}, and has no newer ones", hint="conclave status")
-            if reason := lineage.reason_to_keep(old, snapshot):
+            watched = label.recording == self._recording != ""
+            if reason := lineage.reason_to_keep(old, snapshot, watched=watched):
                 self.warnings.append(f"the earlier backups stay, because the last one {reason}")
-            elif label.quorum and label.keys == summary.keys and lineage.has_all(old, snapshot):
+            elif self._could_stand_in(previous, summary) and lineage.has_all(old, snapshot):
                 return previous, False
             else:
                 history = label.history
@@ -153,7 +177,7 @@ class _Series:
             break
         label = Label(
             name=name,
-            cluster=self._cluster,
+            cluster=settings.cluster,
             home=home_id(),
             writer=self._writer,
             sequence=sequence,
@@ -165,70 +189,105 @@ class _Series:
             size_bytes=summary.size_bytes,
             sha256=summary.sha256,
             quorum=not doubt,
+            recording=self._recording,
         )
-        path = self._directory / label.name
-        files.add(snapshot, label.header(), path, f"{self._cluster}-{label.home}.")
-        self.found.append(Backup(path, label, path.stat().st_size))
-        return self.found[-1], True
+        added = files.add(snapshot, label, self._destination, settings.data, settings.encrypt_to)
+        self.found.append(added)
+        return added, True
+
+    def _could_stand_in(self, previous: Backup, summary: Summary) -> bool:
+        label, is_encrypted = previous.label, bool(self._settings.encrypt_to)
+        wanted = (True, summary.keys, self._recording, is_encrypted)
+        return (label.quorum, label.keys, label.recording, bool(previous.file_sha256)) == wanted
 
     def _next_name(self, time: str) -> tuple[int, str]:
         """The next sequence number, and an unused name with it."""
         sequence = max((each.label.sequence for each in self.found), default=0)
-        moment = re.sub(r"[-:]|\.\d+", "", time)
+        moment, suffix = re.sub(r"[-:]|\.\d+", "", time), SUFFIXES[bool(self._settings.encrypt_to)]
         while True:
             sequence += 1
-            name = f"{self._cluster}-{sequence:06}-{moment}-{self._writer[:6]}{SUFFIX}"
-            if not os.path.lexists(self._directory / name):
+            name = f"{self._settings.cluster}-{sequence:06}-{moment}-{self._writer[:6]}{suffix}"
+            if name not in self._shelf.sizes and not os.path.lexists(self._shelf.path_of(name)):
                 return sequence, name
 
-    def _open(self, backup: Backup) -> SnapshotFile | None:
-        """None = it is damaged."""
+    def _open(self, backup: Backup) -> SnapshotFile | Outline | None:
+        """None = it is damaged, or nothing is known about its content. A download is avoided."""
+        record, is_local = self._record, self._destination.path is not None
+        is_outlined = record.newest is not None and record.newest["path"] == backup.path
+        outline = record.outline if is_outlined else None
         if backup.is_damaged:
             return None
+        if backup.file_sha256 or (outline and not is_local):
+            return outline if self._is_intact(backup) else None
         try:
-            with (
-                open(backup.path, "rb") as file,
-                stopping_at_reserve("the previous backup", self._directory, COPYING),
-            ):
-                snapshot = SnapshotFile(file, backup.path.name, directory=self._directory)
-            if snapshot.digest == backup.label.sha256:
-                return snapshot
-        except NoCopy as error:
-            raise error.error from error
-        except (ConfigError, OSError):
-            pass
+            return self._shelf.snapshot(backup, Identity(None), self.scratch)
+        except (ConfigError, OSError) as error:
+            if isinstance(error, OSError) and (error.errno in FULL or not is_local):
+                raise
         self._mark_damaged(backup)
         return None
 
+    def _is_intact(self, backup: Backup) -> bool:
+        """An object store is trusted until the next verification."""
+        try:
+            if self._destination.path is None:
+                return True
+            if backup.file_sha256:
+                self._shelf.check_encrypted(backup)
+                return True
+            if has_content(Path(backup.path), backup.label.sha256):
+                return True
+        except ConfigError:
+            pass
+        self._mark_damaged(backup)
+        return False
+
     def _mark_damaged(self, backup: Backup) -> None:
         self.found[self.found.index(backup)] = backup._replace(is_damaged=True)
+        self._damaged.add(backup.label.name)
         self.warnings.append(f"{backup.path} is damaged or was changed, and stays")
 
-    def prune(self, newest: Backup, keep: int) -> int:
-        """Delete the expendable files that are as they were written, and return their number.
-        The backup itself has succeeded, so an error is only a warning."""
+    def prune(self, newest: Backup) -> int:
+        """Delete the expendable files that are as they were written, and return the number of
+        snapshots. The backup itself has succeeded, so an error is only a warning."""
         deleted = 0
-        for each in expendable(self.found, newest, keep):
+        for each in expendable(self.found, newest, self._settings.keep):
             try:
-                if has_content(each.path, each.label.sha256):
-                    each.path.unlink()
+                if self._is_intact(each):
+                    self._destination.delete(each.names)
                     self.found.remove(each)
                     deleted += 1
-                else:
-                    self._mark_damaged(each)
             except OSError as error:
                 self.warnings.append(f"cannot delete {each.path}: {error.strerror}")
+        try:
+            self._prune_changes(newest)
+        except OSError as error:
+            self.warnings.append(f"cannot delete old changes: {error.strerror}")
         return deleted
 
-    def save_record(self, newest: Backup, confirmed: str | None) -> None:
-        """The record only saves work, so a full disk is no reason to fail."""
+    def _prune_changes(self, newest: Backup) -> None:
+        """A recording that has begun during this backup has no snapshot yet, and stays."""
+        names = set(filter(self._has_recorded, self._shelf.recordings()))
+        names -= {self._present_recording()} - {self._recording}
+        changes = {name: self._shelf.changes(name) for name in names}
+        if old := expendable_changes(self._own(), newest, self._settings.keep, changes):
+            self._destination.delete([each.name for each in old])
+        for name in names - {self._recording} if self._destination.path else ():
+            with suppress(OSError):  # it is not empty
+                os.rmdir(self._shelf.path_of(f"{FOLDER}/{name}"))
+
+    def save_record(self, newest: Backup, outline: Outline, confirmed: str | None) -> None:
+        """Without the record, older backups only stay. So a full disk is no reason to fail."""
+        settings, directory = self._settings, self._destination.path
         record = replace(
             self._record,
-            mount=mount_point(self._directory),
+            mount=mount_point(directory) if directory else "",
             newest=listed(newest),
+            outline=outline,
+            recording=newest.label.recording,
             confirmed=confirmed or self._record.confirmed,
-            damaged=[each.path.name for each in self._own() if each.is_damaged],
+            damaged=sorted(self._damaged),
         )
         with suppress(OSError):
-            write_record(self._data, record)
-        remember_directory(self._cluster, str(self._directory))
+            write_record(settings.data, record)
+        remember_directory(settings.cluster, self._destination.location)

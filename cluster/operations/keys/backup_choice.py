@@ -1,48 +1,77 @@
-"""Chooses the scheduled backup for a restore of keys."""
+"""Takes the source of a restore of keys from scheduled backups, if the user names them, or if the
+cluster's history no longer has it."""
 
 from __future__ import annotations
 
-from contextlib import suppress
+import os
+import tempfile
 from pathlib import Path
 
+from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.restored_keys import RevisionAt
 from conclave.cluster.operations.backups import catalogue
-from conclave.cluster.operations.keys.request import Request
-from conclave.cluster.operations.keys.sources import Compacted
+from conclave.cluster.operations.backups.state import State, Wanted, build
+from conclave.cluster.operations.destination.encryption import NoKey
+from conclave.cluster.operations.keys.sources import Compacted, History
+from conclave.cluster.operations.params import RestoreKeys
 
 
-def latest(status: StatusDocument | None) -> tuple[str, list[str]]:
-    """The path for `latest`, and the warnings about that choice.
+def wanted_by(params: RestoreKeys) -> Wanted | None:
+    """The state that `snapshot` names; None = it is a file whose history can be read as it is."""
+    if params.snapshot is None or params.copy:
+        return None
+    wanted = Wanted(params.snapshot, params.at, None, params.identity, params.skip_hash_check)
+    return wanted._replace(revision=params.revision) if wanted.needs_building else None
+
+
+def state_for(
+    params: RestoreKeys, at: RevisionAt | None, history: History, status: StatusDocument | None
+) -> State | None:
+    """The source of the keys; None = it is the cluster's history, or a file.
+
+    Args:
+        at: from the supervisor's record of revisions; None = that does not have `params.at`.
 
     Raises:
-        BadRequest: there is no such backup.
+        ClusterError: the backups do not have it.
     """
-    if status is None:
+    directory = Path(tempfile.gettempdir())
+    if status is None and params.snapshot == LATEST:
         raise BadRequest(
             "'latest' requires a cluster, because --endpoints have no scheduled backups",
-            hint="name the file; conclave snapshot ls DIR lists the backups in a directory",
+            hint="name the directory of the backups, or a snapshot",
         )
-    found = catalogue.latest(status["cluster"], Path(status["directory"]))
-    return found.snapshot["path"], found.warnings
+    cluster, data = (status["cluster"], Path(status["directory"])) if status else ("", directory)
+    if wanted := wanted_by(params):
+        return build(wanted, cluster, data, directory)
+    if params.snapshot or status is None or not catalogue.directory_of(cluster, data):
+        return None
+    wanted = Wanted(LATEST, params.at, params.revision, params.identity)
+    if params.at and at is None:
+        return build(wanted, cluster, data, directory)
+    if not history.is_compacted(revision := at["revision"] if at else params.revision or 0):
+        return None
+    try:
+        return build(wanted, cluster, data, directory, present=True)
+    except NoKey as error:
+        error.message = f"{Compacted(revision).message}, and the backup {error.message}"
+        raise
+    except BadRequest as error:
+        compacted = Compacted(revision)
+        compacted.message, compacted.hint = f"{compacted.message}, and {error.message}", error.hint
+        raise compacted from error
 
 
-def explain(error: Compacted, request: Request, status: StatusDocument | None) -> None:
-    """Name the backup that has a compacted revision, or else the last one before it."""
-    error.hint = f"{request.command(snapshot='FILE', until=0)}  # a snapshot that has the revision"
-    if status is None:
-        return
-    name, data, revision = status["cluster"], Path(status["directory"]), error.revision
-    if found := catalogue.with_revision(name, revision, data):
-        error.message += f", but the backup of {found['time']} has it"
-        error.data["snapshot"] = found["path"]
-        error.hint = request.command(snapshot=found["path"], until=0)
-        return
-    with suppress(ClusterError):
-        backups = catalogue.listing(name, data=data)["snapshots"]
-        error.message += ", and no scheduled backup has it"
-        usable = (each for each in backups if each["keys"] and not each["kept"])
-        if earlier := [each for each in usable if each["revision"] < revision]:
-            found = earlier[-1]
-            error.message += f"; the backup of {found['time']} has revision {found['revision']}"
-            error.hint = request.command(snapshot=found["path"], revision=0, until=0)
+def source_name(state: State) -> str:
+    """For the report: a snapshot, or the directory that also has its changes."""
+    return os.path.dirname(state.facts["path"]) if state.facts["changes"] else state.facts["path"]
+
+
+def revision_at(state: State) -> RevisionAt | None:
+    """For the report; None = no time was asked for."""
+    if state.at_ms is None:
+        return None
+    time, revision = catalogue.time_text(state.at_ms), state.facts["revision"]
+    return {"time": time, "revision": revision, "uncertain_ms": state.uncertain_ms}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import replace
 from typing import Final
 
@@ -17,8 +17,10 @@ from conclave.cluster.model.errors import ClusterError, Conflict, Interrupted
 from conclave.cluster.model.external import check_quorum
 from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys, RevisionAt
 from conclave.cluster.operations.access import Access
+from conclave.cluster.operations.keys.backup_choice import state_for
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.restore import KeyRestore
+from conclave.cluster.operations.keys.sources import History
 from conclave.cluster.operations.params import RestoreKeys
 from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import EtcdClient
@@ -49,17 +51,19 @@ def run(
         until=params.until or 0,
         planned_at=params.planned_at or 0,
         copy=params.copy or "",
+        identity=params.identity or "",
         delete_extras=params.delete_extras,
         skip_hash_check=params.skip_hash_check,
         connection=_options_for_hints(access, params),
     )
     endpoints = serving_endpoints(status) if status else access.endpoints
-    with (
-        _trusted_client(_as_asked(access, params), endpoints, request) as (client, warnings),
-        closing(KeyRestore(client, request, status, at, warnings)) as restore,
-    ):
+    with ExitStack() as stack:
+        trusted = _trusted_client(_as_asked(access, params), endpoints, request)
+        client, warnings = stack.enter_context(trusted)
         try:
-            plan = restore.make_plan()
+            state = state_for(params, at, History(client, request), status)
+            restore = KeyRestore(client, request, status, at, warnings, state)
+            plan = stack.enter_context(closing(restore)).make_plan()
         except (KeyboardInterrupt, SystemExit) as interruption:
             add_response(interruption, {"error": Interrupted().document()})
             raise

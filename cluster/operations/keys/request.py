@@ -25,6 +25,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """The plan compares the source with this revision of the cluster; 0 = the newest."""
     copy: str = ""
     """The file to read instead of `snapshot`, which then only names it."""
+    identity: str = ""
+    """The file with the key for `snapshot`."""
     delete_extras: bool = False
     skip_hash_check: bool = False
     connection: tuple[str, ...] = ()
@@ -42,6 +44,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         for name, value in (("from", own.snapshot), ("rev", own.revision), ("until", own.until)):
             words += [f"--{name}", str(value)] if value else []
         words += ["--delete-extras"] if own.delete_extras else []
+        words += ["--identity", own.identity] if own.snapshot and own.identity else []
         words += ["--skip-hash-check"] if own.snapshot and own.skip_hash_check else []
         return self.key_command("restore", *words, *options)
 

@@ -35,6 +35,7 @@ from conclave.cluster.model.restored_keys import (
     RestoredKeys,
     RevisionAt,
 )
+from conclave.cluster.operations.backups.state import State
 from conclave.cluster.operations.keys import backup_choice
 from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, listed
 from conclave.cluster.operations.keys.request import Request, joined
@@ -66,19 +67,22 @@ class KeyRestore:
         status: StatusDocument | None,
         at: RevisionAt | None = None,
         warnings: Sequence[str] = (),
+        state: State | None = None,
     ) -> None:
-        """Resolve `latest`.
+        """Prepare the restore. It reads nothing yet.
 
         Args:
             status: that of the cluster; None = the user has named the endpoints.
             at: the time from which the request's revision was derived.
             warnings: about the members, for the report.
+            state: from scheduled backups. It replaces the request's source.
         """
-        self._warnings = list(warnings)
-        if request.snapshot == LATEST:
-            path, doubts = backup_choice.latest(status)
-            self._warnings += doubts
-            request = msgspec.structs.replace(request, snapshot=path)
+        self._warnings, self._state, self._source = list(warnings), state, request.snapshot
+        if state is not None:
+            self._warnings += state.warnings
+            self._source, at = backup_choice.source_name(state), backup_choice.revision_at(state)
+            source = {"snapshot": request.snapshot or LATEST, "revision": state.facts["revision"]}
+            request = msgspec.structs.replace(request, **source)
         client.keep_logged_in()  # a token may expire during a long restore
         self._request, self._status, self._at = request, status, at
         self._history = History(client, request)
@@ -104,7 +108,8 @@ class KeyRestore:
             ClientError: a read failed.
         """
         request, history = self._request, self._history
-        snapshot = Snapshot(request) if request.snapshot else None
+        built = self._state.snapshot if self._state else None
+        snapshot = Snapshot(request, built) if request.snapshot else None
         newest = history.newest()
         self._planned_at = min(request.planned_at or newest, newest)
         self._source_revision = revision = request.revision or (snapshot.newest if snapshot else 0)
@@ -164,7 +169,8 @@ class KeyRestore:
     def _explain(self, error: Compacted) -> None:
         request = self._request
         if error.revision == request.revision and not request.snapshot:
-            backup_choice.explain(error, request, self._status)
+            command = request.command(snapshot="FILE", until=0)
+            error.hint = f"{command}  # a snapshot that has the revision"
         elif error.revision == request.until:
             error.hint = f"{request.command(until=0)}  # also takes back later changes"
         else:
@@ -291,7 +297,7 @@ class KeyRestore:
         report: dict[str, object] = {
             "dry_run": writer is None,
             "source_revision": self._source_revision,
-            "snapshot": self._request.snapshot or None,
+            "snapshot": self._source or None,
             "at": at,
             **{str(outcome): counts[outcome] for outcome in OUTCOMES},
             "unknown": unknown,

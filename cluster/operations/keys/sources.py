@@ -25,6 +25,7 @@ from conclave.node.client.ranges import is_transient, paged
 from conclave.node.machine.interval import contains, interval, prefix_range
 from conclave.node.machine.versions import SnapshotUnusable, compact_revision
 from conclave.node.proto import kv_pb2, rpc
+from conclave.node.storage.snapshot_file import SnapshotFile
 
 ATTEMPTS: Final = 6
 """Calls are repeated for this many times their timeout."""
@@ -84,6 +85,14 @@ class History:
                 raise Compacted(revision) from error
             raise
 
+    def is_compacted(self, revision: int) -> bool:
+        """Whether a revision is no longer in the history."""
+        try:
+            self.client.range(rpc.RangeRequest(key=self._key, revision=revision, count_only=True))
+        except CallFailed as error:
+            return COMPACTED in error.text
+        return False
+
     def has_prefix(self, revision: int) -> bool:
         """Whether the request's key begins any key that the user may read at a revision."""
         key, range_end = prefix_range(self._key)
@@ -114,11 +123,12 @@ class History:
 class Snapshot:
     """The keys of a request in a snapshot file. All methods may raise ClusterError."""
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: Request, built: SnapshotFile | None) -> None:
+        """Without a file that was `built` for it, the request's file is opened."""
         self._request = request
         with self._reading():
             copy = Copy(Path(request.copy), request.snapshot)
-            self._file = open_snapshot(copy if request.copy else Path(request.snapshot))
+            self._file = built or open_snapshot(copy if request.copy else Path(request.snapshot))
         database = self._file.database
         with self._decoding():
             self.oldest = compact_revision(database.items) or 1

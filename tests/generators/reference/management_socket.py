@@ -92,7 +92,15 @@ EVENTS: Mapping[str, str] = {
     "backup.saved": "a scheduled backup is verified: `path`, `revision`, `keys`, `file_bytes` and "
     "`ms`. `deleted` older files are gone, `beyond_limit` others stay, and `warning` says why",
     "backup.failed": "an attempt has failed, and will be repeated: `reason`, `hint`",
-    "backup.overdue": "no backup in `directory` has succeeded for two intervals, since `confirmed`",
+    "backup.overdue": "no backup in `directory` has succeeded for two intervals, since "
+    "`confirmed`, or the changes are not saved: `reason`",
+    "backup.gap": "the recording of changes has ended after `revision`, for a `reason`. A new one "
+    "begins with a snapshot",
+    "backup.verified": "`snapshots` and `change_files` were verified in `ms`. `reason` is the "
+    "first of the `problems`",
+    "backup.unverified": "the daily verification could not be completed, and is repeated after an "
+    "hour: `reason`, `hint`",
+    "backup.loaded": "`up --from-snapshot` has built the state `backup`, maybe with a `warning`",
     "leader.elected, leader.regained, leader.lost": "`term`; `lost` also has its `cause`",
     "quorum.lost, quorum.regained": "`up` voters are running, quorum requires `needed`",
     "health.healthy, health.degraded, health.unavailable": "the health or its `reasons` have "

@@ -65,6 +65,7 @@ COMMANDS = {
     "snapshot ls": ("snapshot.list", "Cluster.snapshots"),
     "snapshot save": ("snapshot.save", "Cluster.save_snapshot"),
     "snapshot status": ("snapshot.status", "Cluster.snapshot_status"),
+    "snapshot verify": ("snapshot.verify", "Cluster.verify_snapshots"),
     "snapshot restore": ("snapshot.restore", "Cluster.restore_snapshot"),
     "alarm list": ("alarm.list", "Cluster.alarms"),
     "alarm disarm": ("alarm.disarm", "Cluster.disarm"),

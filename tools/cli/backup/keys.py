@@ -6,7 +6,6 @@ import json
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import datetime
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -15,13 +14,12 @@ from typing import Any, NamedTuple, cast
 from msgspec.structs import replace
 
 from conclave.cluster.client.interruption import response_to
-from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.errors import ClusterError, error_from
-from conclave.cluster.model.moment import parse_moment
 from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys
 from conclave.cluster.operations import jobs
 from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.params import RestoreKeys, key_params
+from conclave.tools.cli.backup.source import absolute, state_params
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -181,29 +179,20 @@ def _params(options: Mapping[str, Any]) -> RestoreKeys:
         **{name: options[name] for name in same},
         **{name: os.path.abspath(path) for name, path in files.items() if path},
     }
-    return RestoreKeys(
-        revision=options["rev"],
-        at=None if options["at"] is None else _moment(options),
-        snapshot=_path(options["snapshot"]),
-        request_timeout_ms=round(options["timeout"]),
-        **given,
-    )
-
-
-def _moment(options: Mapping[str, Any]) -> str:
-    """A time with its zone, because that of the supervisor may differ from this command's."""
-    moment = parse_moment(options["at"])
-    if options["endpoints"] and options["rev"] is None and options["snapshot"] is None:
+    given |= state_params(options)
+    if options["endpoints"] and given["at"] and not (options["rev"] or options["snapshot"]):
         raise Failure(
             "--at does not work with --endpoints",
             code=Exit.USAGE,
             cause="etcd does not record the times of revisions; only a supervisor does",
             hint="use --rev N or --from SNAPSHOT; for the next time: conclave connect NAME",
         )
-    return moment.isoformat() if isinstance(moment, datetime) else str(options["at"])
+    return RestoreKeys(
+        snapshot=_path(options["snapshot"]),
+        request_timeout_ms=round(options["timeout"]),
+        **given,
+    )
 
 
 def _path(snapshot: str | None) -> str | None:
-    if snapshot is None or (snapshot == LATEST and not os.path.lexists(snapshot)):
-        return snapshot
-    return "/dev/stdin" if snapshot == "-" else os.path.abspath(snapshot)
+    return "/dev/stdin" if snapshot == "-" else snapshot and absolute(snapshot)

@@ -1,59 +1,26 @@
-"""Prints backups, and the plan, the progress and the result of a recovery or a restore."""
+"""Prints the plan, the progress and the result of a recovery or a restore."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 from conclave.cluster.client.interruption import response_to
-from conclave.cluster.model.backup import ListedSnapshot, SnapshotList
 from conclave.cluster.model.errors import Interrupted, NoCluster, NotRunning, Unreachable
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.signals import Terminated
-from conclave.tools.terminal.view.event_view import parse_time
 from conclave.tools.terminal.view.table import columns, printable
 from conclave.wording import counted, format_bytes, noun_for
 
 HEADINGS = ("NODE", "STATE", "TERM", "INDEX", "REVISION", "STORE")
-LIST_HEADINGS = ("TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "FILE")
 
 
 def contents_text(revision: int, keys: int, size_bytes: int) -> str:
     """`revision 7, 5 keys, 52K`."""
     return f"revision {revision}, {counted(keys, 'key')}, {format_bytes(size_bytes)}"
-
-
-def list_lines(found: SnapshotList) -> list[str]:
-    """The table of backups. The sizes are those of the files."""
-    rows, directory = found["snapshots"], printable(found["directory"])
-    if not rows:
-        return [f"no scheduled backups in {directory}"]
-    headings = [*LIST_HEADINGS, *(["NOTE"] if any(map(_note, rows)) else [])]
-    lines = [f"in {directory}", *columns([headings, *map(_listed_cells, rows)])]
-    if kept := sum(bool(each["kept"]) for each in rows):
-        lines.append(f"{kept} kept beyond --backup-keep, and not deleted by this schedule")
-    return lines
-
-
-def _listed_cells(row: ListedSnapshot) -> list[str]:
-    moment = parse_time(row["time"])
-    return [
-        moment.astimezone().strftime("%Y-%m-%d %H:%M:%S") if moment else "-",
-        printable(row["cluster"]),
-        str(row["revision"]),
-        str(row["keys"]),
-        format_bytes(row["file_bytes"]),
-        printable(os.path.basename(row["path"])),
-        _note(row),
-    ]
-
-
-def _note(row: ListedSnapshot) -> str:
-    return f"kept: {row['kept']}" if row["kept"] else "" if row["quorum"] else "without a quorum"
 
 
 def plan_lines(plan: RecoveryPlan) -> list[str]:

@@ -1,22 +1,65 @@
-"""The FILE of `conclave snapshot status` and `restore`: a path, or stdin."""
+"""The source of a snapshot: a path, stdin, or a state from scheduled backups, with its options."""
 
 from __future__ import annotations
 
+import os
 import sys
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import IO
+from typing import IO, TYPE_CHECKING, Any, TypeVar
 
+import click
+
+from conclave.cluster.model.backup import is_s3
+from conclave.cluster.model.moment import with_zone
 from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.settings.click_types import FILE, means_latest
+
+if TYPE_CHECKING:
+    from conclave.cluster.operations.params import OnState
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+identity_option = click.option(
+    "--identity", type=FILE, metavar="FILE", help="The private key of age, for encrypted backups."
+)
 
 
-def input_of(file: str) -> Path | IO[bytes]:
-    """A path, or stdin for `-`.
+def state_options(function: Function) -> Function:
+    """Add the options that choose a state."""
+    at = click.option(
+        "--at",
+        metavar="TIME",
+        help="The state at this time: 10m for ten minutes ago, 14:05, or a date and time in ISO "
+        "8601. The default zone is the local one.",
+    )
+    revision = click.option(
+        "--rev", type=click.IntRange(1, 2**63 - 1), metavar="N", help="The state at this revision."
+    )
+    return at(revision(identity_option(function)))
+
+
+def state_params(options: Mapping[str, Any]) -> dict[str, Any]:
+    """The parameters for `state_options`."""
+    at = None if options["at"] is None else with_zone(options["at"])
+    return {"at": at, "revision": options["rev"], "identity": options["identity"]}
+
+
+def absolute(source: str) -> str:
+    """A source as a job takes it."""
+    return source if means_latest(source) or is_s3(source) else os.path.abspath(source)
+
+
+def stream_of(file: str, params: OnState) -> IO[bytes] | None:
+    """stdin for `-`; None = the source has a name.
 
     Raises:
-        Failure: stdin is a terminal.
+        Failure: stdin is a terminal, or has to be read more than once.
     """
     if file != "-" or (Path(file).is_file() and _stdin_is_empty()):  # `save -` can create ./-
-        return Path(file)
+        return None
+    if params.at or params.revision or params.identity:
+        text = "--at, --rev and --identity do not work with a snapshot from stdin"
+        raise Failure(text, code=Exit.USAGE, hint="name the file")
     if sys.stdin.isatty():
         raise Failure(
             "cannot read a snapshot from a terminal",

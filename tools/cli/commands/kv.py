@@ -15,6 +15,7 @@ import click
 from conclave.node.client.position import HistoryChanged, Position, describe_skip
 from conclave.node.proto import rpc
 from conclave.tools.cli import kv_output
+from conclave.tools.cli.backup.source import identity_option
 from conclave.tools.cli.framework.command import Command, CommandGroup, option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session, write_bytes
@@ -29,7 +30,7 @@ from conclave.tools.cli.quick.kv import (
     write,
     write_lines,
 )
-from conclave.tools.settings.click_types import PathType
+from conclave.tools.settings.click_types import SnapshotPath
 from conclave.tools.terminal.view import kv_view
 
 if TYPE_CHECKING:
@@ -180,16 +181,17 @@ def del_command(session: Session, /, **options: Any) -> None:
     "--at",
     metavar="TIME",
     help="As they were at this time: 10m for ten minutes ago, 14:05, or a date and time in ISO "
-    "8601. The default zone is the local one. Not with --endpoints.",
+    "8601. The default zone is the local one. With --endpoints, it needs --from.",
 )
 @click.option(
     "--from",
     "snapshot",
-    type=PathType(dir_okay=False, allow_dash=True),
+    type=SnapshotPath(allow_dash=True),
     metavar="SNAPSHOT",
-    help="As they are in this file, or in the `latest` scheduled backup. With --rev, as they were "
-    "at that revision of the file.",
+    help="As they are in this file, in a directory or an S3 URL with scheduled backups, or in the "
+    "cluster's own: `latest`. With --rev or --at, as they were there.",
 )
+@identity_option
 @click.option(
     "--until",
     type=REVISION,
@@ -209,6 +211,8 @@ def restore_command(session: Session, /, **options: Any) -> None:
     The command prints its plan, asks, and then prints the command that undoes it. A key that
     changes after the plan is not overwritten, and the exit code is then 5. Keys whose lease has
     expired are left out. A plan above one transaction's limit is not atomic, and can be repeated.
+
+    If the revision is compacted, the keys come from the scheduled backups.
     """
     from conclave.tools.cli.backup.keys import restore_keys  # so that `--help` stays fast
 

@@ -1,17 +1,26 @@
-"""`conclave snapshot save|ls|status|restore`: the data of a cluster as an etcd snapshot file."""
+"""`conclave snapshot save|ls|status|verify|restore`: snapshot files, and scheduled backups."""
 
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.cluster.model.backup import DAMAGE_HINT, LATEST
 from conclave.cluster.model.hints import AS_ROOT
 from conclave.cluster.model.recovery import BUMP
-from conclave.tools.cli.backup.latest import chosen_file
-from conclave.tools.cli.backup.output import contents_text, list_lines
+from conclave.tools.cli.backup.output import contents_text
+from conclave.tools.cli.backup.source import (
+    absolute,
+    identity_option,
+    state_options,
+    state_params,
+    stream_of,
+)
 from conclave.tools.cli.framework.chosen_cluster import (
     DEFAULT,
     checked_name,
@@ -23,12 +32,16 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
 from conclave.tools.cli.member_changes import root_login, root_option
 from conclave.tools.cli.options.connection import connection_options
-from conclave.tools.settings.click_types import PathType, SnapshotPath, click_type
+from conclave.tools.settings.click_types import Location, PathType, SnapshotPath, click_type
 from conclave.tools.terminal.progress_bar import WorkBar
+from conclave.tools.terminal.view.backup_view import backup_text, list_lines, verification_lines
+from conclave.wording import counted
 
 if TYPE_CHECKING:
-    from conclave.cluster.model.backup import SnapshotFacts
+    from conclave.cluster.model.backup import BackupState, SnapshotFacts
     from conclave.cluster.model.recovery import Bump
+    from conclave.cluster.operations.access import Access
+    from conclave.cluster.operations.params import SaveSnapshot
     from conclave.node.storage.snapshot_file import Summary
 
 # The commands import most modules themselves, so that `--help` stays fast.
@@ -36,7 +49,8 @@ if TYPE_CHECKING:
 SCHEMA = "conclave/snapshot.save.v1"
 STATUS_SCHEMA = "conclave/snapshot.status.v1"
 LIST_SCHEMA = "conclave/snapshot.ls.v1"
-DIRECTORY = PathType(exists=True, file_okay=False, resolve_path=True)
+VERIFY_SCHEMA = "conclave/snapshot.verify.v1"
+DIRECTORY = Location(exists=True, file_okay=False, resolve_path=True)
 STDOUT = ("-", "/dev/stdout", "/dev/fd/1")
 
 
@@ -51,6 +65,15 @@ def snapshot_command() -> None:
 @snapshot_command.command("save", cls=Command, short_help="Save a snapshot to FILE.")
 @click.argument("file", type=PathType(dir_okay=False, allow_dash=True))
 @click.option("--compress", is_flag=True, help="Compress the snapshot with gzip.")
+@click.option(
+    "--from",
+    "source",
+    type=SnapshotPath(exists=True),
+    metavar="DIR",
+    help="Save a state from the scheduled backups in this directory or S3 URL. With --at or --rev, "
+    "the default is the cluster's own: `latest`.",
+)
+@state_options
 @connection_options
 @pass_session
 def save_command(session: Session, /, **options: Any) -> None:
@@ -61,9 +84,12 @@ def save_command(session: Session, /, **options: Any) -> None:
     is set, `-` is treated as a file name.
 
     Without a quorum, the snapshot may lack acknowledged writes. The exit code is then 5.
+
+    With --from, --at or --rev, FILE gets a state from the scheduled backups, for example for
+    etcdutl. The cluster need not exist.
     """
     from conclave.cluster.operations import jobs
-    from conclave.tools.cli.backup.access import accessing_snapshot
+    from conclave.cluster.operations.params import SaveSnapshot
 
     path, to_stdout = Path(options["file"]), options["file"] in STDOUT
     is_text = session.json or sys.stdout.isatty()
@@ -76,22 +102,63 @@ def save_command(session: Session, /, **options: Any) -> None:
             code=Exit.USAGE,
             hint="conclave snapshot save FILE, or conclave snapshot save - | gzip > FILE.gz",
         )
-    with accessing_snapshot(session, options) as access, WorkBar("saving", shown=session.draws):
+    params = SaveSnapshot(
+        path=str(path.absolute()),
+        compress=options["compress"],
+        source=options["source"] and absolute(options["source"]),
+        **state_params(options),
+    )
+    with (
+        _saving(session, options, params) as (access, name),
+        WorkBar("saving", shown=session.draws),
+    ):
         if to_stdout:
-            held = jobs.hold_snapshot(access)  # so that no reader gets a damaged snapshot
+            held = jobs.hold_snapshot(access, params, name)  # so that no reader gets a damaged one
         else:
-            saved = jobs.save_snapshot(access, path, compress=options["compress"])
+            saved = jobs.save_snapshot(access, params, name)
+            saved["path"] = str(path)
     if to_stdout:
         for piece in held.pieces(compress=options["compress"]):
             write_bytes(piece)
-        session.note(f"Snapshot of node {held.node}, {summary_text(held.summary)}")
+        session.note(f"Snapshot of {_origin(held.node, held.backup)}, {summary_text(held.summary)}")
         session.warn(filter(None, [held.doubt, *held.warnings]))
     else:
-        lines = [f"Snapshot saved at {path}", f"  node {saved['node']}, {facts_text(saved)}"]
+        origin = _origin(saved["node"], saved["backup"])
+        lines = [f"Snapshot saved at {path}", f"  {origin}, {facts_text(saved)}"]
         session.done({"schema": SCHEMA, **saved}, lines)
         session.warn(saved["warnings"])
     if held.doubt if to_stdout else not saved["quorum"]:
         click.get_current_context().exit(Exit.PARTLY_DONE)
+
+
+@contextmanager
+def _saving(
+    session: Session, options: Mapping[str, Any], params: SaveSnapshot
+) -> Iterator[tuple[Access, str]]:
+    """The first and the last argument of the job."""
+    from conclave.cluster.operations.access import Access
+    from conclave.tools.cli.backup.access import accessing_snapshot
+
+    if params.from_backups:
+        yield Access(), _flushed_name(session, params.source)
+        return
+    with accessing_snapshot(session, options) as access:
+        yield access, ""
+
+
+def _origin(node: str, backup: BackupState | None) -> str:
+    return backup_text(backup) if backup else f"node {node}"
+
+
+def _flushed_name(session: Session, source: str | None) -> str:
+    """The cluster whose backups are read. If it runs, it first saves its latest changes."""
+    from conclave.cluster.client.client import ClusterClient
+    from conclave.cluster.operations.entry import Operations
+
+    is_own = source in (None, LATEST)
+    name = chosen_name(session) if is_own else checked_name(session.cluster or DEFAULT)
+    Operations(ClusterClient(name)).flush_changes()
+    return name
 
 
 @snapshot_command.command("ls", cls=Command, short_help="List the scheduled backups.")
@@ -101,7 +168,8 @@ def save_command(session: Session, /, **options: Any) -> None:
 def ls_command(session: Session, directory: str | None, user: str | None) -> None:
     """List the cluster's scheduled backups, or those of all clusters in DIR. The newest is last.
 
-    The cluster may be stopped or wiped. The last column says why a file is never deleted.
+    The cluster may be stopped or wiped. DIR may be an S3 URL. The last column says why a file is
+    never deleted. The periods that can be restored, and the last verification, follow.
 
     With --engine etcd and authentication, backups need a user with the role root. --user gives it
     to the supervisor, which keeps it in memory until it stops.
@@ -122,36 +190,74 @@ def ls_command(session: Session, directory: str | None, user: str | None) -> Non
                 hint=AS_ROOT,
             )
         client.authenticate(*login)
-    if directory is None:
-        found = listing(chosen_name(session))
-    else:
-        found = listing(checked_name(session.cluster or DEFAULT), Path(directory))
+    found = listing(_flushed_name(session, directory), directory)
     without = [f"no scheduled backups; try: {WITHOUT_DIRECTORY}"]
     lines = list_lines(found) if found["directory"] else without
     session.result({"schema": LIST_SCHEMA, **found}, lines)
 
 
 @snapshot_command.command("status", cls=Command, short_help="Check the snapshot in FILE.")
-@click.argument("file", type=SnapshotPath(exists=True, dir_okay=False, allow_dash=True))
+@click.argument("file", type=SnapshotPath(exists=True, allow_dash=True))
+@state_options
 @pass_session
-def status_command(session: Session, file: str) -> None:
+def status_command(session: Session, /, file: str, **options: Any) -> None:
     """Check the checksum and all pages of FILE, and print its revision, keys and size.
 
-    FILE may be compressed with gzip. Use `-` for stdin, or `latest` for the newest scheduled
-    backup. The exit code is 2 for a corrupt file.
+    FILE is as for `snapshot restore`. The exit code is 2 for a corrupt file.
     """
     from conclave.cluster.operations.access import Access
     from conclave.cluster.operations.jobs import check_snapshot
-    from conclave.tools.cli.backup.source import input_of
+    from conclave.cluster.operations.params import CheckSnapshot
 
-    file, doubts = chosen_file(session, file)
+    params = CheckSnapshot(path=absolute(file), **state_params(options))
+    stream, is_file = stream_of(file, params), file == "-" or Path(file).is_file()
     with WorkBar("reading the snapshot", shown=session.draws):
-        found = check_snapshot(Access(), input_of(file))
-    found["warnings"] += doubts
-    verdict = "intact" if found["checksum"] else "readable"
-    lines = [f"{found['path']} is {verdict}: {facts_text(found)}", f"  sha256 {found['sha256']}"]
+        name = "" if is_file else _flushed_name(session, params.path)
+        found = check_snapshot(Access(), params, stream, name)
+    verdict, what = "intact" if found["checksum"] else "readable", "stdin" if stream else file
+    if backup := found["backup"]:
+        file, what = backup["path"], f"the state of {backup_text(backup)}"
+    lines = [f"{what} is {verdict}: {facts_text(found)}", f"  sha256 {found['sha256']}"]
     session.result({"schema": STATUS_SCHEMA, **found, "path": file}, lines)
     session.warn(found["warnings"])
+
+
+@snapshot_command.command("verify", cls=Command, short_help="Prove that the backups restore.")
+@click.argument("directory", metavar="[DIR]", type=DIRECTORY, required=False)
+@identity_option
+@pass_session
+def verify_command(session: Session, directory: str | None, identity: str | None) -> None:
+    """Verify the cluster's scheduled backups, or those of all clusters in DIR.
+
+    It checks each file, and that each snapshot and its changes give the next snapshot. It then
+    starts the newest state in a temporary cluster, and reads all keys back. The supervisor does the
+    same once a day.
+
+    The exit code is 5 if a file is damaged or missing. It is 12 if only checksums were verified,
+    because the backups are encrypted and --identity is missing.
+    """
+    from tempfile import TemporaryDirectory
+
+    from conclave.cluster.operations.access import Access
+    from conclave.cluster.operations.jobs import verify_backups
+    from conclave.cluster.operations.params import VerifySnapshots
+
+    params = VerifySnapshots(directory=directory, identity=identity)
+    name = _flushed_name(session, directory)
+    with TemporaryDirectory() as scratch, WorkBar("verifying", shown=session.draws):
+        result = verify_backups(Access(), params, Path(scratch), name)
+    is_proved = not result["problems"] and not result["encrypted"]
+    lines = [*verification_lines(result), *["The backups are intact."] * is_proved]
+    session.result({"schema": VERIFY_SCHEMA, **result}, lines)
+    if result["problems"]:
+        session.note(f"next: {session.safe_hint(DAMAGE_HINT)}")
+        click.get_current_context().exit(Exit.PARTLY_DONE)
+    if result["encrypted"]:
+        session.note(
+            f"{counted(result['encrypted'], 'encrypted file')} had the right checksum, but nothing "
+            "was restored from them; to prove that, add --identity FILE"
+        )
+        click.get_current_context().exit(Exit.VOID)
 
 
 def parse_bump(text: str) -> Bump:
@@ -184,6 +290,7 @@ def parse_bump(text: str) -> Bump:
 )
 @click.option("--skip-hash-check", is_flag=True, help="Accept a FILE without a checksum.")
 @click.option("--disable-auth", is_flag=True, help="Accept a FILE that turns authentication off.")
+@state_options
 @click.option("--dry-run", is_flag=True, help="Only check FILE, and print the warnings.")
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @pass_session
@@ -194,8 +301,10 @@ def restore_command(session: Session, /, file: str, **given: Any) -> None:
     client connections. The revision jumps ahead and the history counts as compacted, so watchers
     list again. The old data is set aside, and the output says how to get it back.
 
-    FILE may be compressed with gzip, or be a directory that was set aside. Use `-` for stdin.
-    `latest` is the newest scheduled backup that has keys, unless a file has that name.
+    FILE may be a gzip or ZIP file, or a directory that was set aside. Use `-` for stdin.
+
+    It may also be a directory or an S3 URL with scheduled backups. `latest` is the cluster's own,
+    unless a file has that name. Their newest state is restored, or that of --at or --rev.
     """
     from conclave.tools.cli.backup.restore import restore_snapshot
 

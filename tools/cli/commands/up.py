@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 from shlex import quote
-from typing import Any
+from typing import Any, cast
 
 import click
 from click.core import ParameterSource
@@ -14,8 +14,10 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe, is_connected
 from conclave.cluster.directories.missing import location_warnings
 from conclave.cluster.host import exit_message, systemd
+from conclave.cluster.model.backup import BackupState
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, for_cluster
+from conclave.cluster.model.recovery import command_for
 from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, paths_of
 from conclave.progress import also_listening
 from conclave.tools.cli.framework.chosen_cluster import created_name
@@ -34,6 +36,7 @@ from conclave.tools.settings.cluster_options.config import (
     cluster_config,
     up_options,
 )
+from conclave.tools.terminal.view.backup_view import state_text
 
 ROLLING = click.Option(
     ["--rolling"],
@@ -93,15 +96,19 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
             start_services(session, client, status, services, launched=is_new)
 
     def announce() -> None:
-        warnings = ignored_snapshot(config) if options["seed_path"] else []
+        backup, warnings = (None, []) if launched.already_up else loaded_backup(config, status)
+        warnings += ignored_snapshot(config) if options["seed_path"] else []
         warnings += [*displaced, *(changed["warnings"] if changed else ())]
         if not any(NOSPACE in text for text in warnings):  # after a new quota, the hint differs
             warnings += alarm_warnings(status)
-        document = up_document(launched, status) | ({"warnings": warnings} if warnings else {})
+        given = {"warnings": warnings, "backup": backup, "reconfigured": changed}
+        document = up_document(launched, status) | {k: v for k, v in given.items() if v}
         if changed:
-            session.done(document | {"reconfigured": changed}, changed_lines(changed, session.out))
+            session.done(document, changed_lines(changed, session.out))
         else:
-            session.done(document, ready_lines(launched, status, session.out))
+            head, *lines = ready_lines(launched, status, session.out)
+            restored = [f"  restored from {state_text(backup)}"] if backup else []
+            session.done(document, [head, *restored, *lines])
         warn_about_byte_order_marks(session, status)
         session.warn(warnings)
 
@@ -114,17 +121,17 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
 
 
 def check_not_latest(name: str, seed_path: str | None) -> None:
-    """The cluster remembers its snapshot, and `latest` would soon be another file."""
+    """The cluster remembers its source, and `latest` would soon stand for another."""
     if not means_latest(seed_path):
         return
-    from conclave.cluster.operations.backups.catalogue import age_text, latest
+    from conclave.cluster.operations.backups.catalogue import choose_latest, listing
 
-    snapshot, warnings = latest(name)
+    _, warnings = choose_latest(name, found := listing(name))
     raise Failure(
-        "--from-snapshot requires a file, not latest",
+        "--from-snapshot requires a file or a directory, not latest",
         code=Exit.USAGE,
-        cause="\n".join([age_text(snapshot), *warnings]),
-        hint=f"rerun this command with --from-snapshot {quote(snapshot['path'])}",
+        cause="\n".join(warnings),
+        hint=f"rerun this command with --from-snapshot {quote(found['directory'])}",
     )
 
 
@@ -186,9 +193,26 @@ def alarm_warnings(status: StatusDocument) -> list[str]:
     ]
 
 
+def loaded_backup(
+    config: ClusterConfig, status: StatusDocument
+) -> tuple[BackupState | None, list[str]]:
+    """The state from scheduled backups with which this start has created the cluster, and the
+    warnings about it."""
+    events = ClusterClient(config.name).events() if config.seed_path else ()
+    if (event := next((each for each in events if each["type"] == "backup.loaded"), None)) is None:
+        return None, []
+    backup, warnings = cast("BackupState", event["backup"]), str(event["warning"]).splitlines()
+    if "backups" not in status and not config.ephemeral and backup["time"]:
+        schedule = f"up --rolling --backup-every 1h --backup-to {quote(config.seed_path)}"
+        schedule += " --backup-encrypt-to KEY" * bool(config.seed_identity)
+        warnings.append(f"this cluster takes no backups; try: {command_for(config.name, schedule)}")
+    return backup, warnings
+
+
 def ignored_snapshot(config: ClusterConfig) -> list[str]:
-    """A warning if the file of `--from-snapshot` has changed since it created the cluster."""
-    if not config.seed_digest:  # the cluster is new
+    """A warning if the file of `--from-snapshot` has changed since it created the cluster. A new
+    cluster has no digest yet, and scheduled backups change all the time."""
+    if not config.seed_digest or config.seed_identity or not os.path.isfile(config.seed_path):
         return []
     from conclave.cluster.directories.space import DiskLow
     from conclave.cluster.operations.jobs import digest_of

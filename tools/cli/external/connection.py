@@ -36,7 +36,6 @@ from conclave.cluster.model.errors import (
 from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.settings.config import (
     ClusterConfig,
-    check_new_backup_directory,
     load,
     other_kind,
 )
@@ -44,7 +43,7 @@ from conclave.cluster.settings.metrics_listen import check_new_metrics_port
 from conclave.tools.cli.external.access import Options, described, with_stored, with_variables
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
-from conclave.tools.settings.cluster_options.backups import chosen_backups
+from conclave.tools.settings.cluster_options.backups import check_backups, chosen_backups
 from conclave.tools.terminal.view.health_view import health_lines
 from conclave.tools.terminal.view.table import printable
 from conclave.wording import counted
@@ -90,7 +89,7 @@ class Connection:
         if options.get("metrics_listen") is not None:
             chosen["metrics_listen"] = options["metrics_listen"]
         settings = dataclasses.replace(earlier, **chosen)
-        check_new_backup_directory(settings, earlier)
+        check_backups(settings, earlier)
         check_new_metrics_port(settings.metrics_listen, earlier.metrics_listen)
         cluster, secrets = self._wanted(options)
         was_allowed = self._stored is not None and self._stored.allows_maintenance

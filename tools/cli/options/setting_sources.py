@@ -49,7 +49,7 @@ WORDS: Mapping[str, str] = {
     "ephemeral": r"is not ephemeral",
 }
 """How errors name a setting, besides its option."""
-FIXED = ("nodes", "engine", "first_leader", "ephemeral", "seed_path")
+FIXED = ("nodes", "engine", "first_leader", "ephemeral", "seed_path", "seed_identity")
 """No option of `up` changes these once they are remembered."""
 PLAIN = ("timeout", "data")
 """Many errors name these, whatever their cause is."""

@@ -17,7 +17,7 @@ from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.jobs import save_snapshot
-from conclave.cluster.operations.params import RestoreSnapshot
+from conclave.cluster.operations.params import RestoreSnapshot, SaveSnapshot
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.check.convert import message_of, response_of
@@ -62,7 +62,9 @@ class DataSteps:
         try:
             path = self._operations.directory() / "snapshot.db"
             with failing_to("take a snapshot"):
-                saved = save_snapshot(Access(status, self._cluster.token()), path, compress=False)
+                saved = save_snapshot(
+                    Access(status, self._cluster.token()), SaveSnapshot(path=str(path))
+                )
         except ClusterError as error:
             raise StepFailed(error.message, hint=error.hint) from error
         if not saved["quorum"]:

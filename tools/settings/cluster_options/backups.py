@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from shlex import join
 from typing import Any
 
 import click
 
-from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig
-from conclave.tools.settings.click_types import PathType, whole_duration
+from conclave.cluster.model.backup import is_s3, recipients_in
+from conclave.cluster.settings.backups import KEEP_MAX
+from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, check_new_backups
+from conclave.tools.settings.click_types import Location, click_type, whole_duration
 
 
 def backup_options() -> list[click.Parameter]:
@@ -23,17 +25,48 @@ def backup_options() -> list[click.Parameter]:
         ),
         click.Option(
             ["--backup-keep"],
-            type=int,
+            type=click_type("count", _parse_keep),
             metavar="N",
-            help=f"Number of scheduled backups to keep.  [default: {ClusterConfig().backup_keep}]",
+            help="Number of scheduled backups to keep, or `auto`: hourly ones for a day, daily "
+            "ones for a week, and weekly ones for five weeks.  [default: auto]",
         ),
         click.Option(
             ["--backup-to"],
-            type=PathType(file_okay=False, resolve_path=True),
+            type=Location(file_okay=False, resolve_path=True),
             metavar="DIR",
-            help="Directory for scheduled backups, outside of the data directory.",
+            help="Directory for scheduled backups, outside of the data directory, or "
+            "s3://BUCKET/PREFIX.",
+        ),
+        click.Option(
+            ["--backup-lag", "backup_lag_ms"],
+            type=whole_duration,
+            metavar="TIME",
+            help="How long a write may stay unsaved.  [default: 1s, or 10s for S3]",
+        ),
+        click.Option(
+            ["--backup-encrypt-to"],
+            metavar="KEY",
+            multiple=True,
+            callback=_joined_keys,
+            help="Encrypt the backups to this public key of age, or `none`. Repeatable.",
         ),
     ]
+
+
+def _parse_keep(text: str) -> int:
+    """0 is refused, because it reads as keeping none."""
+    if text == "auto":
+        return 0
+    if not str(text).isdecimal() or not int(text):
+        raise ValueError(f"use 1 to {KEEP_MAX}, or auto")
+    return int(text)
+
+
+def _joined_keys(_ctx: click.Context, _option: click.Parameter, keys: Sequence[str]) -> str | None:
+    """An empty value, usually from an unset variable, does not turn the encryption off."""
+    if not all(map(recipients_in, keys)):
+        raise click.BadParameter("the key is empty; for no encryption, use none")
+    return "" if keys == ("none",) else ",".join(recipients_in(" ".join(keys))) or None
 
 
 def backup_arguments(options: Mapping[str, Any]) -> str:
@@ -41,7 +74,8 @@ def backup_arguments(options: Mapping[str, Any]) -> str:
     words = []
     for option in backup_options():
         if (value := options[name := str(option.name)]) is not None:
-            words += [option.opts[0], f"{value}ms" if name.endswith("_ms") else str(value)]
+            empty = {"backup_keep": "auto", "backup_encrypt_to": "none"}.get(name)
+            words += [option.opts[0], f"{value}ms" if name.endswith("_ms") else str(value or empty)]
     return join(words)
 
 
@@ -55,6 +89,19 @@ def chosen_backups(options: Mapping[str, Any], base: ClusterConfig) -> dict[str,
     changes = any(value != getattr(base, name) for name, value in given.items())
     if changes and "backup_every_ms" not in given and not base.backup_every_ms:
         raise click.UsageError(
-            "--backup-to and --backup-keep require --backup-every, such as --backup-every 1h"
+            "the other backup options require --backup-every, such as --backup-every 1h"
         )
     return {name: getattr(base, name) for name in OF_BACKUPS} | given
+
+
+def check_backups(wanted: ClusterConfig, base: ClusterConfig) -> None:
+    """Check the new settings. An object store gets one request, so that a mistake shows at once.
+
+    Raises:
+        BadRequest: backups cannot be written with them.
+    """
+    check_new_backups(wanted, base)
+    if is_s3(wanted.backup_to) and wanted.backup_to != base.backup_to:
+        from conclave.cluster.operations.jobs import probe_destination  # few commands need it
+
+        probe_destination(wanted.backup_to)

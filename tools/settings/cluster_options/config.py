@@ -18,12 +18,15 @@ from conclave.cluster.settings.config import (
     EngineName,
     LeaderLoss,
     Transport,
-    check_new_backup_directory,
     other_kind,
 )
 from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
 from conclave.tools.settings.click_types import FILE, PathType, SnapshotPath, duration
-from conclave.tools.settings.cluster_options.backups import backup_options, chosen_backups
+from conclave.tools.settings.cluster_options.backups import (
+    backup_options,
+    check_backups,
+    chosen_backups,
+)
 from conclave.tools.settings.cluster_options.limits import (
     chosen_settings,
     chosen_ticks,
@@ -50,7 +53,7 @@ OPTION_SECTIONS = {
         *("quota-backend-bytes", "auto-compaction-mode", "auto-compaction-retention"),
         *("snapshot-count", "lease-checkpoint-interval", "corrupt-check-time"),
     ),
-    "Backups": ("backup-every", "backup-keep", "backup-to"),
+    "Backups": ("backup-every", "backup-keep", "backup-to", "backup-lag", "backup-encrypt-to"),
     "Monitoring": ("metrics-listen",),
     "Requests and connections": (
         *("max-request-bytes", "max-txn-ops", "max-concurrent-streams"),
@@ -161,9 +164,16 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--from-snapshot", "seed_path"],
             metavar="FILE",
-            type=SnapshotPath(exists=True, dir_okay=False, resolve_path=True),
-            help="Initialize the data from an etcd snapshot. The revision jumps past those of any "
+            type=SnapshotPath(exists=True, resolve_path=True),
+            help="Initialize the data from an etcd snapshot, or from the newest state in a "
+            "directory or an S3 URL with scheduled backups. The revision jumps past those of any "
             "earlier cluster, so that its clients list again.",
+        ),
+        click.Option(
+            ["--identity", "seed_identity"],
+            metavar="FILE",
+            type=FILE,
+            help="With --from-snapshot, the private key of age for encrypted backups.",
         ),
         click.Option(
             ["--keep-revisions"],
@@ -240,6 +250,7 @@ def cluster_config(
         "first_leader": options["first_leader"],
         "transport": options["transport"],
         "seed_path": options["seed_path"],
+        "seed_identity": options["seed_identity"],
         "keep_revisions": options["keep_revisions"] or None,
         "skip_hash_check": options["skip_hash_check"] or None,
         "etcd_path": options["etcd_path"],
@@ -264,9 +275,11 @@ def cluster_config(
     chosen |= chosen_ticks(options, base.tick_ms)
     chosen |= chosen_backups(options, base)
     wanted = replace(base, tls=chosen_tls(options, base.tls), **chosen)
-    if not wanted.seed_path and {"keep_revisions", "skip_hash_check"} & (chosen.keys() - preset):
-        raise click.UsageError("--keep-revisions and --skip-hash-check require --from-snapshot")
-    check_new_backup_directory(wanted, base)
+    of_seed = {"keep_revisions", "skip_hash_check", "seed_identity"}
+    if not wanted.seed_path and of_seed & (chosen.keys() - preset):
+        text = "--identity, --keep-revisions and --skip-hash-check require --from-snapshot"
+        raise click.UsageError(text)
+    check_backups(wanted, base)
     return wanted
 
 

@@ -93,7 +93,7 @@ def status_lines(
 
 
 def backup_lines(document: StatusDocument, paint: Paint) -> list[str]:
-    """`backup: 12s ago, revision 7, every 1h to /srv/backups`, and the last error."""
+    """`backup: 12s ago, revision 7, every 1h to /srv/backups`, the changes, and the last error."""
     if (backups := document.get("backups")) is None:
         return []
     newest, age_ms, last = backups["newest"], backups["age_ms"], "none yet"
@@ -105,6 +105,9 @@ def backup_lines(document: StatusDocument, paint: Paint) -> list[str]:
     every = re.sub(r"(?<=[dhm])0+[hms]$", "", format_duration(backups["every_ms"]))
     directory = printable(backups["directory"])
     lines = [f"backup: {last}, every {every} to {directory}"]
+    if newest and (lag_ms := backups.get("lag_ms")):
+        lag = format_duration(lag_ms)
+        lines.append(f"  changes: saved up to revision {backups['revision']}, {lag} behind")
     if backups["error"]:
         hint = f"; try: {backups['hint']}" if backups["hint"] else ""
         lines.append(paint(printable(f"the last backup failed: {backups['error']}{hint}"), "red"))

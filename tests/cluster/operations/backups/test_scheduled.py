@@ -7,12 +7,13 @@ import subprocess
 from contextlib import nullcontext
 from pathlib import Path
 
+import pyrage
 import pytest
 
 from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded
 from conclave.cluster.operations.backups import catalogue
 from conclave.cluster.operations.backups.newest import NO_QUORUM, Newest
-from conclave.cluster.operations.backups.scheduled import take
+from conclave.cluster.operations.backups.scheduled import Settings, take
 from conclave.progress import listening
 from tests.support.small_disk import leave_free, run_on_small_disk
 from tests.support.snapshots import snapshot_bytes
@@ -23,12 +24,14 @@ class Schedule:
 
     def __init__(self, data, directory):
         self.data, self.directory = data, directory
+        self.encrypt_to = ""
         data.mkdir(exist_ok=True)
 
     def take(self, keys, *, value=b"v", keep=2, doubt="", **options):
         """Back up a history that has written one key after the other."""
         member = Newest("n1", doubt, [snapshot_bytes([value] * keys, **options)])
-        return take(lambda: nullcontext(member), "c", self.data, self.directory, keep)
+        settings = Settings("c", self.data, str(self.directory), keep, self.encrypt_to)
+        return take(lambda: nullcontext(member), settings)
 
     def path(self, keys, **options):
         return Path(self.take(keys, **options)["newest"]["path"])
@@ -40,7 +43,7 @@ class Schedule:
         return [each["keys"] for each in self.rows()]
 
     def latest(self):
-        return catalogue.latest("c", self.data)
+        return catalogue.choose_latest("c", catalogue.listing("c", data=self.data))
 
     def wipe(self):
         shutil.rmtree(self.data)
@@ -205,7 +208,7 @@ def test_latest_does_not_guess_that_another_home_has_the_same_cluster(schedule, 
     with pytest.raises(BadRequest, match="another machine or user") as refusal:
         schedule.latest()
 
-    assert str(theirs) in refusal.value.hint
+    assert str(theirs.parent) in refusal.value.hint
 
 
 def test_cluster_without_a_schedule_has_an_empty_list_and_no_latest(schedule):
@@ -257,10 +260,12 @@ def test_hint_names_the_latest_backup_and_its_age(schedule):
     fresh = "conclave snapshot save FILE, then conclave up --from-snapshot FILE"
     assert catalogue.name_backup(hint, "c", schedule.data) == hint
 
-    path = schedule.path(1)
+    schedule.take(1)
 
     named = catalogue.name_backup(hint, "c", schedule.data)
-    assert named.startswith(f"conclave snapshot restore '{path}' --bump-revision -c c  # the ")
+    assert named.startswith("conclave snapshot restore latest --bump-revision -c c  # the ")
+    created = catalogue.name_backup("conclave up --from-snapshot FILE", "c", schedule.data)
+    assert created.startswith(f"conclave up --from-snapshot '{schedule.directory}'  # the ")
     assert named.endswith(("seconds old", "second old"))
     assert catalogue.name_backup(fresh, "c", schedule.data) == fresh
 
@@ -270,6 +275,51 @@ def test_directory_inside_the_data_is_refused(schedule):
 
     with pytest.raises(BadRequest, match="inside the data directory"):
         schedule.take(1)
+
+
+@pytest.fixture
+def key(schedule):
+    """Turns the encryption on."""
+    made = pyrage.x25519.Identity.generate()
+    schedule.encrypt_to = str(made.to_public())
+    return made
+
+
+def test_encrypted_backup_shows_only_its_label(schedule, key):
+    path = schedule.path(2, value=b"a secret")
+
+    opened = gzip.decompress(pyrage.decrypt(path.read_bytes(), [key]))
+
+    assert opened == snapshot_bytes([b"a secret"] * 2)
+    assert sorted(schedule.directory.iterdir()) == [path, Path(f"{path}.json")]
+    assert schedule.keys() == [2]
+
+
+@pytest.mark.usefixtures("key")
+def test_encrypted_backups_are_compared_and_deleted_without_the_key(schedule):
+    news = [schedule.take(keys)["is_new"] for keys in (1, 2, 2, 3)]
+    schedule.take(6, compacted=6)
+    for keys in (7, 8, 9):
+        schedule.take(keys, value=b"after a restore")
+
+    assert (news, schedule.keys()) == ([True, True, False, True], [3, 6, 8, 9])
+    assert len(list(schedule.directory.iterdir())) == 8
+
+
+@pytest.mark.usefixtures("key")
+def test_damaged_encrypted_backup_stays_and_is_written_again(schedule):
+    flip_a_bit(schedule.path(1))
+
+    assert schedule.take(1)["is_new"]
+
+    assert [each["kept"] for each in schedule.rows()] == [catalogue.DAMAGED, ""]
+
+
+def test_unchanged_cluster_gets_an_encrypted_backup_once_that_is_wanted(schedule):
+    schedule.take(1)
+    schedule.encrypt_to = str(pyrage.x25519.Identity.generate().to_public())
+
+    assert schedule.take(1)["newest"]["path"].endswith(".db.gz.age")
 
 
 def fill_and_unmount(disk):

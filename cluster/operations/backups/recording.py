@@ -1,0 +1,89 @@
+"""Gives the recorder of changes the members, the destination and the records of a cluster."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Generator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import Final
+
+from conclave.cluster.client.etcd_access import serving_endpoints
+from conclave.cluster.directories.space import stopping_at_reserve
+from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.node_choice import objections
+from conclave.cluster.operations.access import Access
+from conclave.cluster.operations.backups import files
+from conclave.cluster.operations.backups.record import (
+    check_mounted,
+    read_record,
+    record_with_token,
+    writer_id,
+)
+from conclave.cluster.operations.changes.layout import AUTH_BUCKETS, Users, recording_prefix
+from conclave.cluster.operations.changes.recorder import Job, Recorder, Report
+from conclave.cluster.operations.destination.interface import Destination, destination_at
+from conclave.cluster.settings.backups import check_outside
+from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.storage.snapshot_file import SnapshotFile
+from conclave.progress import RECEIVING
+
+SNAPSHOT_S: Final = 30.0
+"""Time for each part of the snapshot that a change of users needs."""
+
+
+def record(
+    access: Access, location: str, encrypt_to: str, lag_ms: int
+) -> Generator[Report | None, bool, str]:
+    """As `Recorder.run`. It also raises `ClusterError`."""
+    status, data, destination = access.running, access.data, destination_at(location)
+    if destination.path:
+        check_outside(location, data)
+    objected = objections(status)
+    avoided = {node["client"] for node in status["nodes"] if node["name"] in objected}
+    if not (endpoints := [each for each in serving_endpoints(status) if each not in avoided]):
+        raise Conflict("; ".join(objected.values()), hint="conclave health")
+
+    def connect(endpoint: str, timeout_s: float) -> EtcdClient:
+        return replace(access, timeout_s=timeout_s).open([endpoint], access.token)
+
+    def fetch_users(endpoint: str) -> Users:
+        with (
+            connect(endpoint, SNAPSHOT_S) as client,
+            TemporaryFile(dir=data) as file,
+            stopping_at_reserve("a snapshot with the users", data, RECEIVING),
+        ):
+            database = SnapshotFile.receive(client.snapshot(), file, "the snapshot").database
+            return {name: list(database.items(name)) for name in AUTH_BUCKETS}
+
+    with files.writing(f"to {data}", ""):
+        job = Job(
+            destination=destination,
+            data=data,
+            prefix=recording_prefix(status["cluster"], writer_id(data, record_with_token(data))),
+            encrypt_to=encrypt_to,
+            lag_s=lag_ms / 1e3,
+            endpoints=endpoints,
+            connect=connect,
+            cluster_id=int(status["connection"]["cluster_id"], 16) if "connection" in status else 0,
+            runs_etcd=status["engine"] == "etcd",
+            fetch_users=fetch_users,
+            has_snapshot=partial(_has_snapshot, data, destination),
+        )
+        return (yield from Recorder(job).run())
+
+
+def _has_snapshot(data: Path, destination: Destination, recording: str) -> bool:
+    """See `Writer`."""
+    record = read_record(data).about(destination.location)
+    if record.newest is None:
+        return True
+    try:
+        destination.read(os.path.basename(record.newest["path"]), 0, 1)
+    except FileNotFoundError:
+        check_mounted(record)
+        was_superseded = read_record(data).newest != record.newest
+        return was_superseded or record.recording != recording
+    return True

@@ -1,0 +1,164 @@
+"""Reads the backups in one destination: their labels, their snapshots and their changes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from io import SEEK_END, BytesIO
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, Final
+
+from conclave.cluster.directories.space import check_room, stopping_at_reserve
+from conclave.cluster.operations.backups.compression import sha256_of
+from conclave.cluster.operations.backups.label import SUFFIXES, Backup, read_backup
+from conclave.cluster.operations.changes.layout import (
+    FOLDER,
+    Batch,
+    ChangeFile,
+    batches_in,
+    checksum_of,
+    current,
+    files_named,
+    following,
+)
+from conclave.cluster.operations.destination.encryption import Identity
+from conclave.cluster.operations.destination.interface import Destination
+from conclave.node.errors import ConfigError
+from conclave.node.storage.snapshot_copy import COPYING, NoCopy, plain_copy
+from conclave.node.storage.snapshot_file import SnapshotFile
+
+READERS: Final = 8
+"""Labels that are read at the same time. Each takes two round trips to an object store."""
+REPLACEMENTS_MAX: Final = 20
+
+
+class Shelf:
+    """All methods may raise `OSError`. Those that read a content also raise `ConfigError` if it is
+    damaged, and `NoKey`."""
+
+    def __init__(self, destination: Destination, damaged: Collection[str] = ()) -> None:
+        """List the backups. `damaged` has the paths of the files that are known to be."""
+        self.destination = destination
+        self._damaged = damaged
+        self._changes: dict[str, list[ChangeFile]] = {}
+        try:
+            self.sizes, self.exists = destination.sizes(), True
+        except FileNotFoundError:
+            self.sizes, self.exists = {}, False
+        with ThreadPoolExecutor(READERS) as threads:
+            labelled = threads.map(self._backup, (e for e in self.sizes if e.endswith(SUFFIXES)))
+        self.backups = sorted(filter(None, labelled), key=lambda e: (e.label.sequence, e.path))
+        """Of all clusters, the newest last."""
+
+    def _backup(self, name: str) -> Backup | None:
+        try:
+            found = read_backup(self.destination, name, self.sizes[name])
+        except OSError:
+            if self.destination.path is None:
+                raise
+            return None  # such as the file of another user
+        return found._replace(is_damaged=True) if found and found.path in self._damaged else found
+
+    def path_of(self, name: str) -> str:
+        """The path or the URL of a file."""
+        return f"{self.destination.location}/{name}"
+
+    def recordings(self) -> list[str]:
+        """The folders with changes."""
+        with suppress(FileNotFoundError):
+            return self.destination.folders(FOLDER)
+        return []
+
+    def changes(self, recording: str, *, again: bool = False) -> list[ChangeFile]:
+        """All files of a recording, in order. They are listed once, unless `again`."""
+        if recording and (again or recording not in self._changes):
+            self._changes[recording] = []
+            with suppress(FileNotFoundError):
+                sizes = self.destination.sizes(f"{FOLDER}/{recording}")
+                self._changes[recording] = files_named(recording, sizes)
+        return self._changes.get(recording, [])
+
+    def after(self, backup: Backup, *, intact: bool = False) -> list[ChangeFile]:
+        """The files that continue a snapshot. With `intact`, they end before a damaged one."""
+        files = current(self.changes(backup.label.recording))
+        if intact:
+            files = [each for each in files if self.path_of(each.name) not in self._damaged]
+        return following(files, backup.label.revision)
+
+    def reach(self, backup: Backup, *, intact: bool = False) -> int:
+        """The last revision that a snapshot and its changes give."""
+        files = self.after(backup, intact=intact)
+        return max((each.last for each in files), default=backup.label.revision)
+
+    def snapshot(self, backup: Backup, identity: Identity, directory: Path) -> SnapshotFile:
+        """The checked content of a backup, in a file without a name in a directory."""
+        with self.destination.opened(backup.label.name) as file:
+            is_encrypted = bool(backup.file_sha256)
+            snapshot = unpacked(file, backup.path, identity if is_encrypted else None, directory)
+        if snapshot.digest != backup.label.sha256:
+            raise ConfigError(f"{backup.path} is not the snapshot that its label describes")
+        return snapshot
+
+    def check_encrypted(self, backup: Backup) -> None:
+        """Check an encrypted backup without its key."""
+        with self.destination.opened(backup.label.name) as file:
+            if sha256_of(file) != backup.file_sha256:
+                raise ConfigError(f"{backup.path} is corrupt: SHA-256 checksum mismatch")
+
+    def stored(self, file: ChangeFile) -> bytes:
+        """The checked bytes of a file of changes, or of the longer one that has replaced it."""
+        for _ in range(REPLACEMENTS_MAX):
+            try:
+                with self.destination.opened(file.name) as stream:
+                    content = stream.read()
+                break
+            except FileNotFoundError:
+                listed = self.changes(file.recording, again=True)
+                if not (longer := [e for e in listed if e.number == file.number and e > file]):
+                    raise
+                file = longer[-1]
+        else:
+            raise OSError(0, f"{file.name} is replaced faster than it can be read")
+        if checksum_of(content) != file.checksum:
+            raise ConfigError(f"{self.path_of(file.name)} is corrupt: checksum mismatch")
+        return content
+
+    def batches(self, file: ChangeFile, identity: Identity) -> Iterator[Batch]:
+        """The content of a file of changes."""
+        content, path = self.stored(file), self.path_of(file.name)
+        if file.is_encrypted:
+            identity.decrypt(BytesIO(content), plain := BytesIO(), path)
+            content = plain.getvalue()
+        try:
+            yield from batches_in(content)
+        except ValueError as error:
+            raise ConfigError(f"{path} is corrupt: {error}") from error
+
+
+def unpacked(
+    stream: IO[bytes], name: str, identity: Identity | None, directory: Path
+) -> SnapshotFile:
+    """A snapshot in a file without a name. `identity`: None = the stream is not encrypted.
+
+    Raises:
+        As the methods of `Shelf`.
+    """
+    if identity is not None:
+        identity.check(name)
+        with TemporaryFile(dir=directory) as plain:
+            if stream.seekable():
+                check_room("a copy of the snapshot", directory, stream.seek(0, SEEK_END))
+                stream.seek(0)
+            identity.decrypt(stream, plain, name)
+            plain.seek(0)
+            return unpacked(plain, name, None, directory)
+    try:
+        with (
+            stopping_at_reserve("a copy of the snapshot", directory, COPYING),
+            plain_copy(stream, name, directory) as file,
+        ):
+            return SnapshotFile(file, name)
+    except NoCopy as error:
+        raise error.error from error

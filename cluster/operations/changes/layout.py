@@ -1,0 +1,154 @@
+"""The files of a recording. Pure.
+
+    changes/RECORDING/NUMBER-AFTER-LAST-TIME-CHECKSUM.gz[.age]
+
+A file has the revisions above AFTER, up to LAST. So a list of names tells what can be restored,
+also without the key. Each `Batch` is one gzip member, with MessagePack in it. While a file is
+small, a longer one with the same NUMBER replaces it.
+"""
+
+from __future__ import annotations
+
+import gzip
+import re
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import UTC, datetime
+from hashlib import sha256
+from typing import Final, NamedTuple
+
+import msgspec
+
+from conclave.cluster.operations.destination import encryption
+
+FOLDER: Final = "changes"
+RECORDING: Final = re.compile(r"[\w.-]+-[0-9a-f]{6}-\d{8}T\d{6}Z-[0-9a-f]{6}", re.ASCII)
+"""The cluster, its writer, the time at which the recording began, and random digits."""
+NAME: Final = re.compile(r"(\d+)-(\d+)-(\d+)-(\d{8}T\d{6}\.\d{3})Z-([0-9a-f]{16})\.gz(\.age)?")
+AUTH_BUCKETS: Final = (b"auth", b"authRoles", b"authUsers")
+MARK_MS: Final = 50
+"""Time between two reads of a busy watch, and so the precision of `Batch.marks`."""
+BATCH_BYTES_MAX: Final = 2 << 30
+"""One revision may delete all keys."""
+READ_BYTES: Final = 1 << 16
+Users = dict[bytes, list[tuple[bytes, bytes]]]
+"""The items of the `AUTH_BUCKETS` in a snapshot."""
+
+
+class Batch(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What the recorder has learned in one step. Later releases may add fields, and never change
+    one."""
+
+    time_ms: int
+    """When the step ended, since the epoch."""
+    events: bytes = b""
+    """An encoded `WatchResponse`, with the events of whole revisions."""
+    marks: list[tuple[int, int]] = []
+    """Times, each with the last revision that had arrived by then. The last is that of `events`."""
+    is_late: bool = False
+    """Some events were read from the history, so they happened before their marks."""
+    granted: dict[int, int] = {}
+    """The TTLs of new leases, by their IDs."""
+    revoked: list[int] = []
+    leases: list[int] | None = None
+    """All leases, if the recorder does not know which ones were revoked."""
+    users: Users | None = None
+    """All users and roles, if any has changed."""
+
+    def packed(self) -> bytes:
+        """The gzip member. Its level is the fastest, because the nodes share the CPUs."""
+        return gzip.compress(msgspec.msgpack.encode(self), 1, mtime=0)
+
+
+def batches_in(content: bytes) -> Iterator[Batch]:
+    """The batches of a file that is not encrypted. Raises `ValueError` if it is damaged."""
+    start, view = 0, memoryview(content)
+    try:
+        while start < len(view):
+            member, plain = zlib.decompressobj(16 + zlib.MAX_WBITS), bytearray()
+            while not member.eof:
+                if not (piece := view[start : start + READ_BYTES]) or len(plain) > BATCH_BYTES_MAX:
+                    raise ValueError("a batch has no end")
+                plain += member.decompress(piece)
+                start += len(piece) - len(member.unused_data)
+            yield msgspec.msgpack.decode(plain, type=Batch)
+    except (zlib.error, msgspec.DecodeError) as error:
+        raise ValueError(str(error)) from error
+
+
+def users_version(users: Users) -> tuple[int, bool]:
+    """It grows with each change. `auth enable` is the only one that keeps the auth revision.
+
+    Source: etcd server/auth/store.go (AuthEnable, commitRevision).
+    """
+    stored = dict(users.get(b"auth", ()))
+    revision = int.from_bytes(stored.get(b"authRevision", b"\1"), "big")
+    return revision, stored.get(b"authEnabled") == b"\1"
+
+
+class ChangeFile(NamedTuple):
+    """The facts in the name of a file. Files sort in the order of their writing."""
+
+    number: int
+    last: int
+    time_ms: int
+    """That of its last batch."""
+    after: int
+    checksum: str
+    """Of the file as it is stored."""
+    is_encrypted: bool
+    recording: str
+    size_bytes: int
+
+    @property
+    def name(self) -> str:
+        """Relative to the destination."""
+        seconds, ms = divmod(self.time_ms, 1000)
+        time = f"{datetime.fromtimestamp(seconds, UTC):%Y%m%dT%H%M%S}.{ms:03}Z"
+        stem = f"{self.number:08}-{self.after}-{self.last}-{time}-{self.checksum}"
+        return f"{FOLDER}/{self.recording}/{stem}.gz{encryption.SUFFIX * self.is_encrypted}"
+
+
+def recording_prefix(cluster: str, writer: str) -> str:
+    """The beginning of the names of a writer's recordings."""
+    return f"{cluster}-{writer[:6]}-"
+
+
+def checksum_of(content: bytes) -> str:
+    """See `ChangeFile.checksum`."""
+    return sha256(content).hexdigest()[:16]
+
+
+def files_named(recording: str, sizes: Mapping[str, int]) -> list[ChangeFile]:
+    """The files of a recording among those in its folder, in order."""
+    found = []
+    for name, size in sizes.items():
+        if parts := NAME.fullmatch(name):
+            number, after, last = map(int, parts.group(1, 2, 3))
+            try:
+                time_ms = round(datetime.fromisoformat(f"{parts[4]}Z").timestamp() * 1e3)
+            except ValueError:
+                continue
+            found.append(
+                ChangeFile(number, last, time_ms, after, parts[5], bool(parts[6]), recording, size)
+            )
+    return sorted(found)
+
+
+def current(files: Iterable[ChangeFile]) -> list[ChangeFile]:
+    """Leave out the files that a longer one has replaced. They must be in order."""
+    return list({each.number: each for each in files}.values())
+
+
+def following(files: Iterable[ChangeFile], revision: int) -> list[ChangeFile]:
+    """The `current` files that continue a snapshot of a revision, up to the first missing one."""
+    found: list[ChangeFile] = []
+    for each in files:
+        if found and each.number != found[-1].number + 1:
+            break
+        if found or each.last >= revision:
+            if each.after > revision:
+                break
+            found.append(each)
+            revision = max(revision, each.last)
+    return found

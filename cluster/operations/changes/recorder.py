@@ -1,0 +1,279 @@
+"""Records the changes of a cluster. It runs in a worker, for as long as one recording lasts.
+
+It reads the watch in bursts, which costs far less CPU time than a wakeup for each write. At each
+*poll*, a linearizable read gives the cluster's revision. Once that revision is saved, so is every
+write that was acknowledged before the poll. The lag is the age of the last such poll.
+
+The recorder exits if no member serves it for a while. The supervisor then starts another one, with
+the present endpoints and login.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Generator, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from itertools import cycle
+from pathlib import Path
+from typing import Final, TypedDict
+
+from msgspec.structs import replace
+
+from conclave.cluster.host.boot_clock import now_s
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.operations.changes import bookmark
+from conclave.cluster.operations.changes.bookmark import Bookmark
+from conclave.cluster.operations.changes.extras import Extras
+from conclave.cluster.operations.changes.feed import Feed, Gap
+from conclave.cluster.operations.changes.layout import MARK_MS, Batch, Users
+from conclave.cluster.operations.changes.writer import Piece, Writer
+from conclave.cluster.operations.destination.interface import Destination
+from conclave.node.client.etcd_client import ClientError, EtcdClient, Unreachable
+from conclave.node.proto import rpc
+
+BURST_S: Final = MARK_MS / 1e3
+BURST_BYTES: Final = 256 << 10
+"""After a larger burst, more is likely to wait."""
+BATCH_BYTES: Final = 4 << 20
+POLL_S_MAX: Final = 1.0
+REQUEST_S: Final = (1.0, 2.0, 5.0)
+"""Timeouts, by the failures in a row. So a paused member is left soon, but a slow one works."""
+STUCK_S: Final = 5.0
+"""A watch that is behind and delivers nothing for this long is left."""
+PATIENCE_S: Final = 5.0
+"""How long the recorder tries the members before it exits."""
+PROBE: Final = rpc.RangeRequest(key=b"health", count_only=True)
+
+
+class Report(TypedDict):
+    """The state of the recorder, for the supervisor."""
+
+    recording: str
+    endpoint: str
+    revision: int
+    """The last one that is saved."""
+    saved_s: float | None
+    """All writes before this time of `now_s` are saved; None = no poll has confirmed that yet."""
+    error: str
+    """Why the destination does not get the changes; "" = it does."""
+
+
+Steps = Generator[Report | None, bool, None]
+"""Yields several times a second. The value that it receives asks it to save at once."""
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """What to record, and how."""
+
+    destination: Destination
+    data: Path
+    prefix: str
+    """Of the recording's name."""
+    encrypt_to: str
+    lag_s: float
+    endpoints: Sequence[str]
+    connect: Callable[[str, float], EtcdClient]
+    """Returns a client of an endpoint, with a timeout."""
+    cluster_id: int
+    """0 = any."""
+    runs_etcd: bool
+    fetch_users: Callable[[str], Users]
+    """From an endpoint."""
+    has_snapshot: Callable[[str], bool]
+    """As for `Writer`."""
+
+
+class Recorder:
+    """One process of a recording."""
+
+    def __init__(self, job: Job) -> None:
+        self._job = job
+        self._poll_s = min(job.lag_s / 2, POLL_S_MAX)
+        self._endpoint = ""
+        self._extras = Extras(
+            lambda: job.fetch_users(self._endpoint), status_is_logged=job.runs_etcd
+        )
+        self._writer: Writer | None = None
+        self._end: Bookmark
+        """After the changes that were taken from the feed. It exists with the writer."""
+        self._events: list[bytes] = []
+        self._marks: list[tuple[int, int]] = []
+        """Both are of the next batch."""
+        self._is_late = True
+        self._complete_s = 0.0
+        """The batches that the writer has got have all changes up to this time."""
+        self._asked_s = 0.0
+        """When the supervisor has last asked to save at once."""
+        self._failures = 0
+        self._served_s = now_s()
+        self._reported: Report | None = None
+
+    def run(self) -> Generator[Report | None, bool, str]:
+        """Record until there is a gap, and return its reason. Yields like `Steps`.
+
+        Raises:
+            ClientError: no member serves the recorder.
+        """
+        try:
+            yield from self._try_members()
+        except Gap as gap:
+            self._seal()
+            yield from self._await(lambda writer: writer.is_done)
+            bookmark.end_recording(self._job.data)
+            return str(gap)
+        raise AssertionError
+
+    def _try_members(self) -> Steps:
+        for self._endpoint in cycle(self._job.endpoints):  # noqa: B020
+            timeout_s = REQUEST_S[min(self._failures, len(REQUEST_S) - 1)]
+            try:
+                with self._job.connect(self._endpoint, timeout_s) as client:
+                    yield from self._follow(client)
+            except ClientError:
+                self._failures += 1
+                self._seal()
+                has_tried_all = self._failures >= len(self._job.endpoints)
+                is_saved = self._writer is None or self._writer.is_done
+                if has_tried_all and is_saved and now_s() > self._served_s + PATIENCE_S:
+                    raise
+                yield self._report()
+                time.sleep(BURST_S)
+            else:
+                yield from self._await(lambda writer: not writer.is_full or writer.is_lost)
+
+    def _follow(self, client: EtcdClient) -> Steps:
+        """Record from one member. Returns if the writer is full. The watch then ends, because a
+        watcher that does not read costs the member memory and CPU time."""
+        writer = self._writer or self._begin(client)
+        polled_s, wanted = now_s(), self._read(client).revision
+        if wanted < self._end.revision:
+            raise Gap(f"the cluster went back from revision {self._end.revision} to {wanted}")
+        self._is_late, is_open, moved_s = wanted > self._end.revision, True, polled_s
+        with closing(Feed(client, self._end.revision, self._end.checksum)) as feed:
+            while not writer.is_full:
+                size = self._take(feed, BURST_S / 10 if is_open else BURST_S)
+                moved_s = now_s() if size or not is_open else moved_s
+                if is_open and feed.revision >= wanted:
+                    self._confirm(client, polled_s)
+                    is_open = False
+                elif now_s() > moved_s + STUCK_S:
+                    raise Unreachable(f"{self._endpoint} sends no changes")
+                elif sum(map(len, self._events)) > BATCH_BYTES or self._is_old():
+                    self._seal()
+                yield from self._step(writer)
+                due_s = polled_s if self._asked_s > polled_s else polled_s + self._poll_s
+                if not is_open and now_s() >= due_s:
+                    polled_s, wanted, is_open = now_s(), self._read(client).revision, True
+                elif 0 < size < BURST_BYTES and not is_open:
+                    time.sleep(max(0.0, min(BURST_S, due_s - now_s())))
+        self._seal()
+
+    def _read(self, client: EtcdClient) -> rpc.ResponseHeader:
+        """The header of a linearizable read. Its revision has all acknowledged writes."""
+        header = client.range(PROBE).header
+        if self._job.cluster_id not in (0, header.cluster_id):
+            raise Unreachable(f"{self._endpoint} belongs to a different cluster")
+        if self._writer is not None and header.cluster_id != self._end.cluster_id:
+            raise Gap("the cluster has a new ID")
+        return header
+
+    def _begin(self, client: EtcdClient) -> Writer:
+        """Continue at the bookmark, or begin a new recording."""
+        job, extras, header = self._job, self._extras, self._read(client)
+        start = bookmark.read_bookmark(job.data, job.destination.location, job.encrypt_to)
+        if start is not None and start.recording.startswith(job.prefix):
+            extras.resume(start.leases, start.users)
+        else:
+            extras.begin(client)
+            start = Bookmark(
+                recording=f"{job.prefix}{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{os.urandom(3).hex()}",
+                location=job.destination.location,
+                encrypt_to=job.encrypt_to,
+                cluster_id=header.cluster_id,
+                revision=header.revision,
+                leases=extras.lease_sum,
+                users=extras.users,
+            )
+            bookmark.write_bookmark(job.data, start)
+        pause_s = 0.9 * (job.lag_s - 2 * self._poll_s)
+        self._end = start
+        self._writer = Writer(job.destination, job.data, start, pause_s, job.has_snapshot)
+        return self._writer
+
+    def _take(self, feed: Feed, wait_s: float) -> int:
+        """Add the events that have arrived to the next batch, and return their size."""
+        events, leases = feed.take(wait_s)
+        if events:
+            self._events.append(events)
+            self._marks.append((_time_ms(), feed.revision))
+            self._extras.note_leases(leases)
+            self._end = replace(self._end, revision=feed.revision, checksum=feed.checksum)
+        return len(events)
+
+    def _is_old(self) -> bool:
+        """Whether the next batch should not wait for a watch that is behind."""
+        return bool(self._marks) and _time_ms() > self._marks[0][0] + 1.5e3 * self._poll_s
+
+    def _confirm(self, client: EtcdClient, polled_s: float) -> None:
+        """End a poll whose revision has arrived."""
+        self._extras.poll(client)
+        self._seal()
+        self._is_late, self._failures, self._served_s = False, 0, now_s()
+        if self._extras.has_users:
+            self._complete_s = polled_s
+
+    def _seal(self) -> None:
+        """Give the next batch to the writer, unless nothing has changed."""
+        extras = self._extras
+        if self._writer is None or not ((news := extras.news()) or self._events):
+            return
+        events, time_ms = b"".join(self._events), _time_ms()
+        batch = Batch(
+            time_ms=time_ms, events=events, marks=self._marks, is_late=self._is_late, **news
+        )
+        self._events, self._marks = [], []
+        self._end = replace(self._end, leases=extras.lease_sum, users=extras.users)
+        self._writer.add(Piece(batch.packed(), time_ms, self._end, self._complete_s))
+
+    def _await(self, condition: Callable[[Writer], bool]) -> Steps:
+        while self._writer is not None and not condition(self._writer):
+            self._writer.hurry()
+            yield self._report()
+            time.sleep(BURST_S)
+
+    def _step(self, writer: Writer) -> Steps:
+        if writer.is_lost:
+            raise Gap("its earlier files are gone")
+        if (yield self._report()):
+            self._asked_s = now_s()
+        if (oldest := writer.oldest) and oldest.complete_before_s < self._asked_s:
+            writer.hurry()
+
+    def _report(self) -> Report | None:
+        """None = there is no news."""
+        if (writer := self._writer) is None:
+            return None
+        oldest, error = writer.oldest, writer.error or self._extras.error
+        report: Report = {
+            "recording": self._end.recording,
+            "endpoint": self._endpoint,
+            "revision": writer.saved.revision,
+            "saved_s": (oldest.complete_before_s if oldest else self._complete_s) or None,
+            "error": _text_of(error) if error else "",
+        }
+        previous, self._reported = self._reported, report
+        return None if report == previous else report
+
+
+def _text_of(error: BaseException) -> str:
+    if isinstance(error, ClusterError):
+        return error.message
+    return (isinstance(error, OSError) and error.strerror) or str(error)
+
+
+def _time_ms() -> int:
+    return time.time_ns() // 1_000_000

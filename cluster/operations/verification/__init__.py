@@ -1,0 +1,5 @@
+"""`conclave snapshot verify`: proves that the scheduled backups can be restored.
+
+check   reads each file, and compares each snapshot with the previous one and its changes
+trial   starts a state in a temporary cluster, and reads its keys back
+"""

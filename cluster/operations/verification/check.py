@@ -1,0 +1,236 @@
+"""Verifies all backups in a destination. The schedule may add and delete files meanwhile."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from errno import EIO
+from itertools import pairwise
+from pathlib import Path
+from typing import Final, TypeVar
+
+from conclave import progress
+from conclave.cluster.model.backup import BackupState, Problem, Verification
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.operations.backups import catalogue
+from conclave.cluster.operations.backups.label import BACKUP_NAME, ENVELOPE_SUFFIX, Backup
+from conclave.cluster.operations.backups.record import write_verification
+from conclave.cluster.operations.backups.shelf import Shelf
+from conclave.cluster.operations.backups.state import fetching
+from conclave.cluster.operations.changes.bookmark import Bookmark, read_bookmark
+from conclave.cluster.operations.changes.layout import FOLDER, Batch, ChangeFile, current
+from conclave.cluster.operations.changes.replay import Replay, Until
+from conclave.cluster.operations.destination import encryption
+from conclave.cluster.operations.destination.encryption import Identity
+from conclave.cluster.operations.destination.interface import destination_at
+from conclave.cluster.operations.verification.trial import Contents, contents_of, failure_of
+from conclave.node.errors import ConfigError
+from conclave.node.storage.restore import summary_if_restorable
+from conclave.node.storage.snapshot_file import SnapshotFile
+
+PROBLEMS_MAX: Final = 100
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+def verify(
+    cluster: str, data: Path, location: str | None, identity: str | None, directory: Path
+) -> Verification:
+    """Verify a location, or the backups with the cluster's name in its own. A result for its own
+    directory is recorded. `directory` is an empty one, for temporary files.
+
+    Raises:
+        ClusterError: there are no backups, or they could not be checked.
+    """
+    own = catalogue.directory_of(cluster, data)
+    if not (place := location or own):
+        text = f"cluster {cluster!r} has no scheduled backups"
+        raise BadRequest(text, hint=catalogue.WITHOUT_DIRECTORY.replace(" ls ", " verify "))
+    began_s, destination = time.time(), destination_at(place)
+    saved = read_bookmark(data, destination.location, None)  # first, so that the list has it
+    with fetching(place, directory):
+        check = _Check(Shelf(destination), Identity(identity), data, directory)
+        result = check.run(None if location else cluster, saved)
+    result |= {"time": catalogue.time_text(began_s * 1e3), "ms": (time.time() - began_s) * 1e3}
+    if destination.location == own:
+        with suppress(OSError):  # the cluster was wiped, or belongs to another user
+            write_verification(data, result)
+    return result
+
+
+class _Check:
+    """One verification. The methods may raise `OSError` and `NoKey`."""
+
+    def __init__(self, shelf: Shelf, identity: Identity, data: Path, directory: Path) -> None:
+        self._shelf, self._identity, self._data, self._directory = shelf, identity, data, directory
+        self._problems: dict[str, str] = {}
+        self._read: set[ChangeFile] = set()
+        self._replays = self._encrypted = 0
+        self._started: list[BackupState] = []
+
+    def run(self, cluster: str | None, saved: Bookmark | None) -> Verification:
+        """Check the backups of one cluster, or of all."""
+        shelf = self._shelf
+        backups = [each for each in shelf.backups if cluster in (None, each.label.cluster)]
+        self._check_labels(cluster)
+        if not backups and not self._problems:
+            text = f"there are no scheduled backups in {shelf.destination.location}"
+            raise BadRequest(text, hint="check the path, and that its disk is mounted")
+        for name in dict.fromkeys(each.label.cluster for each in backups):
+            self._check_cluster([each for each in backups if each.label.cluster == name])
+        recordings = {each.label.recording for each in backups} - {""}
+        for recording in sorted(recordings):
+            self._check_files(recording)
+            if self._gaps(recording, backups, saved):  # a deletion or a new file may explain them
+                shelf.changes(recording, again=True)
+                self._problems |= self._gaps(recording, Shelf(shelf.destination).backups, saved)
+        problems: list[Problem] = [{"path": p, "text": t} for p, t in self._problems.items()]
+        return {
+            "directory": shelf.destination.location,
+            "time": "",
+            "problems": problems[:PROBLEMS_MAX],
+            "snapshots": len(backups),
+            "change_files": sum(len(current(shelf.changes(each))) for each in recordings),
+            "replays": self._replays,
+            "started": self._started,
+            "encrypted": self._encrypted,
+            "ms": 0.0,
+        }
+
+    def _check_labels(self, cluster: str | None) -> None:
+        """Find the backups that no list shows any more."""
+        shelf, labelled = self._shelf, {each.label.name for each in self._shelf.backups}
+        clusters = {each.label.cluster for each in shelf.backups}
+        for name in sorted(shelf.sizes.keys() - labelled):
+            # A copy that the user has renamed may have the form of a name, and another cluster's.
+            parts = BACKUP_NAME.fullmatch(name)
+            is_backup = parts and (
+                parts[1] == cluster if cluster else parts[1] in clusters or not clusters
+            )
+            is_decrypted = f"{name}{encryption.SUFFIX}" in labelled
+            if is_backup and not is_decrypted and name in shelf.destination.sizes():
+                is_encrypted = name.endswith(encryption.SUFFIX)
+                label = f"its label {name}{ENVELOPE_SUFFIX}" if is_encrypted else "its label"
+                path = shelf.path_of(name)
+                self._problems[path] = f"{path} is corrupt: {label} is missing or unreadable"
+
+    def _check_cluster(self, backups: list[Backup]) -> None:
+        """Check the snapshots, and start the state that a restore from the directory gives."""
+        previous = newest = None
+        for number, backup in enumerate(backups):
+            progress.report("verifying the snapshots", number, len(backups))
+            if (checked := self._noting(backup.path, self._check_snapshot, backup)) is None:
+                continue
+            if previous and previous[0].label.recording == backup.label.recording:
+                self._compare(*previous, backup, checked[1])
+            previous = backup, checked[0]
+            has_keys = backup.label.keys or self._shelf.reach(backup) > backup.label.revision
+            newest = previous if has_keys or newest is None else newest
+        if newest and (self._identity.path or not backups[-1].file_sha256):
+            self._start(*newest)
+
+    def _check_snapshot(self, backup: Backup) -> tuple[SnapshotFile, Contents] | None:
+        if backup.file_sha256 and not self._identity.path:
+            self._encrypted += 1
+            self._shelf.check_encrypted(backup)
+            return None
+        snapshot = self._shelf.snapshot(backup, self._identity, self._directory)
+        summary_if_restorable(snapshot)
+        return snapshot, contents_of(snapshot)
+
+    def _compare(self, old: Backup, base: SnapshotFile, new: Backup, wanted: Contents) -> None:
+        revision = new.label.revision
+        if not old.label.revision < revision <= self._shelf.reach(old):
+            return  # the changes were thinned out, or `_gaps` finds what is missing
+        replay = self._replay(old, base, Until(revision))
+        found = contents_of(replay.write(self._directory))
+        if replay.revision == revision:
+            self._replays += 1
+        if (replay.revision == revision and found != wanted) or replay.mismatch:
+            self._problems[self._folder(old.label.recording)] = (
+                f"{old.path} and its changes do not give the keys of {new.path}: "
+                f"{replay.mismatch or 'a member may have had other data than the majority'}"
+            )
+
+    def _start(self, backup: Backup, base: SnapshotFile) -> None:
+        replay = self._replay(backup, base, Until())
+        state, revision = replay.write(self._directory), replay.revision
+        if replay.mismatch:
+            self._problems[self._folder(backup.label.recording)] = (
+                f"{backup.path}: {replay.mismatch}"
+            )
+        if failure := failure_of(state, self._data, self._directory):
+            text = f"a cluster with {backup.path} and its changes {failure}"
+            self._problems[self._shelf.destination.location] = text
+            return
+        time = catalogue.time_text(replay.time_ms) if replay.time_ms else backup.label.time
+        changes = revision - backup.label.revision
+        self._started.append(
+            {"path": backup.path, "revision": revision, "changes": changes, "time": time}
+        )
+
+    def _replay(self, backup: Backup, base: SnapshotFile, until: Until) -> Replay:
+        """It ends in silence before a damaged file, which is a problem of its own."""
+
+        def batches() -> Iterator[Batch]:
+            for file in self._shelf.after(backup):
+                if (found := self._batches_of(file)) is None:
+                    return
+                yield from found
+
+        return Replay(base, batches(), until)
+
+    def _batches_of(self, file: ChangeFile) -> list[Batch] | None:
+        self._read.add(file)
+        return self._noting(self._shelf.path_of(file.name), self._check_file, file)
+
+    def _check_file(self, file: ChangeFile) -> list[Batch] | None:
+        if file.is_encrypted and not self._identity.path:
+            self._encrypted += 1
+            self._shelf.stored(file)
+            return None
+        return list(self._shelf.batches(file, self._identity))
+
+    def _check_files(self, recording: str) -> None:
+        files = [each for each in current(self._shelf.changes(recording)) if each not in self._read]
+        for number, file in enumerate(files):
+            progress.report("verifying the changes", number, len(files))
+            self._batches_of(file)
+
+    def _gaps(
+        self, recording: str, backups: list[Backup], saved: Bookmark | None
+    ) -> dict[str, str]:
+        """Files are deleted from the beginning, up to a snapshot. Any other file is missed."""
+        files, folder = current(self._shelf.changes(recording)), self._folder(recording)
+        revisions = [each.label.revision for each in backups if each.label.recording == recording]
+        spans = [(a.last, b.after) for a, b in pairwise(files) if b.number != a.number + 1]
+        if files and (earlier := [each for each in revisions if each < files[0].after]):
+            first = files[0]
+            if not any(first.after <= each <= first.last for each in revisions):
+                spans.append((max(earlier), first.after))
+        last = max([*revisions, *(each.last for each in files)], default=0)
+        if saved and saved.recording == recording and saved.revision > last:
+            spans.append((last, saved.revision))
+        return {
+            f"{folder}/*-{after}-*": f"a file of changes is missing in {folder}: "
+            + (f"revisions {after + 1} to {end}" if end > after else f"after revision {after}")
+            for after, end in spans
+        }
+
+    def _folder(self, recording: str) -> str:
+        return self._shelf.path_of(f"{FOLDER}/{recording}")
+
+    def _noting(self, path: str, check: Callable[[T], R], file: T) -> R | None:
+        """None = the file is damaged, or the schedule has deleted it."""
+        try:
+            return check(file)
+        except FileNotFoundError:
+            pass
+        except ConfigError as error:
+            self._problems[path] = str(error)
+        except OSError as error:
+            if error.errno != EIO or self._shelf.destination.path is None:
+                raise
+            self._problems[path] = f"cannot read {path}: {error.strerror}"
+        return None

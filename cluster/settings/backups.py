@@ -1,0 +1,132 @@
+"""Checks the settings of scheduled backups. All checks raise `BadRequest`."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+from conclave.cluster.model.backup import S3_SCHEME, is_s3, recipients_in
+from conclave.cluster.model.errors import BadRequest
+
+EVERY_MS_MAX: Final = 366 * 86_400_000
+KEEP_MAX: Final = 10_000
+LAG_MS_MIN: Final = 200
+LAG_MS_MAX: Final = 3_600_000
+LAG_MS: Final = 1_000
+S3_LAG_MS: Final = 10_000
+"""S3 charges for each request."""
+BUCKET: Final = re.compile(r"[A-Za-z0-9][\w.-]{1,254}", re.ASCII)
+CREDENTIALS: Final = (
+    "AWS_ACCESS_KEY_ID",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_METADATA_ENDPOINT",
+    "AWS_SKIP_SIGNATURE",
+)
+"""Without any of them, obstore would ask the metadata service of EC2, and wait for it in vain."""
+
+
+def lag_max_ms(lag_ms: int, location: str) -> int:
+    """The value of `--backup-lag`, or its default."""
+    return lag_ms or (S3_LAG_MS if is_s3(location) else LAG_MS)
+
+
+def check_schedule(every_ms: int, keep: int, lag_ms: int) -> None:
+    if every_ms and not 1_000 <= every_ms <= EVERY_MS_MAX:
+        raise BadRequest(f"--backup-every {every_ms}ms: use 1s to 366 days, or 0 for never")
+    if not 0 <= keep <= KEEP_MAX:
+        raise BadRequest(f"--backup-keep {keep}: use 1 to {KEEP_MAX}, or auto")
+    if lag_ms and not LAG_MS_MIN <= lag_ms <= LAG_MS_MAX:
+        raise BadRequest(f"--backup-lag {lag_ms}ms: use {LAG_MS_MIN}ms to 1h")
+
+
+def check_location(location: str, *, is_required: bool) -> None:
+    """Check only the form of `--backup-to`."""
+    if "\0" in location:
+        raise BadRequest(f"--backup-to {location!r} is not a valid path")
+    if is_required and not location:
+        raise BadRequest(
+            "--backup-every requires --backup-to",
+            hint="add --backup-to DIR, preferably on another disk than the data",
+        )
+    if is_s3(location):
+        check_s3_url(location)
+
+
+def check_s3_url(url: str) -> None:
+    """The message does not repeat the URL, which may have a password."""
+    bucket, _, prefix = url.removeprefix(S3_SCHEME).rstrip("/").partition("/")
+    if "@" in url and ":" in bucket:
+        raise BadRequest(
+            "an S3 URL must not contain credentials",
+            hint="use s3://BUCKET/PREFIX, and export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        )
+    has_bad_part = prefix and {"", ".", ".."} & {*prefix.split("/")}
+    if not BUCKET.fullmatch(bucket) or has_bad_part or not prefix.isprintable() or "?" in prefix:
+        raise BadRequest(
+            "the S3 URL is not valid",
+            hint="use s3://BUCKET/PREFIX; for another server than AWS, export AWS_ENDPOINT_URL",
+        )
+
+
+def check_s3_access(url: str) -> None:
+    """Check that this process can send requests for a URL."""
+    from importlib.util import find_spec  # few commands need it
+
+    check_s3_url(url)
+    if find_spec("obstore") is None:
+        raise BadRequest(
+            f"{url} requires the package obstore",
+            hint="install conclave with the extra s3: pip install '.[s3]'",
+        )
+    if not any(map(os.environ.get, CREDENTIALS)):
+        raise BadRequest(
+            f"there are no credentials for {url}",
+            hint="export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; a supervisor has the "
+            "variables of the command that has started it",
+        )
+
+
+def check_recipients(text: str) -> None:
+    """The message does not repeat the value, which may be a private key."""
+    import pyrage  # few clusters need it
+
+    for each in recipients_in(text):
+        try:
+            pyrage.x25519.Recipient.from_str(each)
+        except pyrage.RecipientError:
+            raise BadRequest(
+                "--backup-encrypt-to requires a public key of age, which begins with age1",
+                hint="age-keygen -y KEY_FILE prints it; keep that file on another machine",
+            ) from None
+    if text and not recipients_in(text):
+        raise BadRequest("--backup-encrypt-to has no key", hint="for no encryption, use none")
+
+
+def check_outside(directory: str, data: Path) -> None:
+    """Check that the backups in a directory would survive the loss of a data directory."""
+    if not os.path.isabs(directory):
+        raise BadRequest(f"backup_to must be an absolute path, not {directory!r}")
+    if Path(os.path.realpath(directory)).is_relative_to(os.path.realpath(data)):
+        raise BadRequest(
+            f"--backup-to {directory} is inside the data directory {data}",
+            hint="use a directory outside of it, preferably on another disk",
+        )
+
+
+def check_writable(location: str, data: Path) -> None:
+    """Check a new `--backup-to`, without a request."""
+    if is_s3(location):
+        check_s3_access(location)
+        return
+    check_outside(location, data)
+    directory = Path(location)
+    existing = next(each for each in (directory, *directory.parents) if os.path.lexists(each))
+    if not (os.path.isdir(existing) and os.access(existing, os.W_OK | os.X_OK)):
+        raise BadRequest(
+            f"--backup-to {directory}: {existing} is not a writable directory",
+            hint="mount its disk or change its permissions, or use another directory",
+        )

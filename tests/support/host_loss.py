@@ -1,0 +1,26 @@
+"""The loss of a cluster's host, and the state that has to come back."""
+
+import shutil
+from contextlib import suppress
+
+import psutil
+
+from conclave.node.client.ranges import paged
+
+
+def everything(client, revision=0):
+    """All keys, with their values, revisions, versions and leases."""
+    revision = revision or client.status().header.revision
+    return list(paged(client.page, b"\0", b"\0", revision))
+
+
+def lose_host(home):
+    """Kill all processes of a home's cluster at one moment, and delete its data."""
+    supervisor = psutil.Process(home.client().status()["supervisor"]["pid"])
+    processes = [supervisor, *supervisor.children(recursive=True)]
+    for signal in (psutil.Process.suspend, psutil.Process.kill):
+        for each in processes:
+            with suppress(psutil.NoSuchProcess):
+                signal(each)
+    psutil.wait_procs(processes, timeout=5)
+    shutil.rmtree(home.environment["XDG_DATA_HOME"])

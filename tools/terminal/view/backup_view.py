@@ -1,0 +1,101 @@
+"""Output about scheduled backups: their list, a state from them, and their verification."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+from conclave.cluster.model.backup import (
+    BackupState,
+    ListedSnapshot,
+    Period,
+    SnapshotList,
+    Verification,
+)
+from conclave.tools.terminal.view.event_view import parse_time
+from conclave.tools.terminal.view.table import columns, printable
+from conclave.wording import counted, format_bytes
+
+HEADINGS = ("TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "FILE")
+PERIOD_HEADINGS = ("FROM", "TO", "CLUSTER", "REVISIONS", "CHANGES")
+
+
+def list_lines(found: SnapshotList) -> list[str]:
+    """The tables of snapshots and periods. The sizes are those of the files."""
+    rows, directory = found["snapshots"], printable(found["directory"])
+    if not rows:
+        return [f"no scheduled backups in {directory}"]
+    headings = [*HEADINGS, *(["NOTE"] if any(map(_note, rows)) else [])]
+    lines = [f"in {directory}", *columns([headings, *map(_cells, rows)])]
+    if kept := sum(bool(each["kept"]) for each in rows):
+        lines.append(f"{kept} kept beyond --backup-keep, and not deleted by this schedule")
+    if periods := found["periods"]:
+        table = columns([PERIOD_HEADINGS, *map(_period_cells, periods)])
+        lines += ["", "any moment of these periods can be restored, with --at or --rev:", *table]
+    if verified := found["verified"]:
+        verdict = (
+            counted(len(verified["problems"]), "problem") if verified["problems"] else "intact"
+        )
+        verdict += ", by the checksums of the encrypted files" * bool(verified["encrypted"])
+        lines += ["", f"verified at {_local(verified['time'])}: {verdict}", *_problems(verified)]
+    return lines
+
+
+def verification_lines(result: Verification) -> list[str]:
+    """What was checked, and then the problems."""
+    snapshots, files = counted(result["snapshots"], "snapshot"), result["change_files"]
+    lines = [
+        f"Checked {snapshots} and {counted(files, 'file')} of changes in {result['directory']}"
+    ]
+    if result["replays"]:
+        replays = counted(result["replays"], "snapshot")
+        lines.append(f"  compared {replays} with the previous one and its changes")
+    lines += [f"  started a temporary cluster from {state_text(e)}" for e in result["started"]]
+    return [*map(printable, lines), *_problems(result)]
+
+
+def backup_text(state: BackupState) -> str:
+    """`FILE and 5 changes`."""
+    changes = f" and {counted(state['changes'], 'change')}" * bool(state["changes"])
+    return printable(state["path"]) + changes
+
+
+def state_text(state: BackupState) -> str:
+    """`FILE and 5 changes: revision 7, of 2027-01-31 14:05:30`."""
+    time = f", of {_local(state['time'])}" if state["time"] else ""
+    return f"{backup_text(state)}: revision {state['revision']}{time}"
+
+
+def _problems(result: Verification) -> Iterator[str]:
+    return (f"  problem: {printable(each['text'])}" for each in result["problems"])
+
+
+def _cells(row: ListedSnapshot) -> list[str]:
+    return [
+        _local(row["time"]),
+        printable(row["cluster"]),
+        str(row["revision"]),
+        str(row["keys"]),
+        format_bytes(row["file_bytes"]),
+        printable(os.path.basename(row["path"])),
+        _note(row),
+    ]
+
+
+def _period_cells(period: Period) -> list[str]:
+    return [
+        _local(period["first_time"]),
+        _local(period["last_time"]),
+        printable(period["cluster"]),
+        f"{period['first_revision']} to {period['last_revision']}",
+        format_bytes(period["file_bytes"]),
+    ]
+
+
+def _note(row: ListedSnapshot) -> str:
+    return f"kept: {row['kept']}" if row["kept"] else "" if row["quorum"] else "without a quorum"
+
+
+def _local(time: str) -> str:
+    moment = parse_time(time)
+    return moment.astimezone().strftime("%Y-%m-%d %H:%M:%S") if moment else "-"
