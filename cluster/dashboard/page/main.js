@@ -3,12 +3,12 @@
 // A view is a module with `open(place, { session, feed, notify })`, which fills `place` and returns a
 // function that closes the view. Views do not depend on each other.
 
-import * as cluster from "./cluster.js";
+import * as cluster from "./cluster/view.js";
 import { make, write } from "./dom.js";
-import * as drills from "./drills.js";
+import * as drills from "./drills/view.js";
 import { Feed } from "./feed.js";
-import * as keys from "./keys.js";
-import * as replay from "./replay.js";
+import * as keys from "./keys/view.js";
+import * as replay from "./drills/replay.js";
 import { Session } from "./session.js";
 
 const VIEWS = {

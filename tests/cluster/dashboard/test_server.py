@@ -83,7 +83,7 @@ def test_page_needs_no_key_and_loads_nothing_from_elsewhere(browser: Browser) ->
     assert b"<title>conclave</title>" in page.body
     policy = page.headers["content-security-policy"]
     assert policy.startswith("default-src 'none'; script-src 'self'")
-    for path in ("/main.js", "/style.css", "/plot.js"):
+    for path in ("/main.js", "/style.css", "/cluster/plot.js"):
         assert Browser(browser.port).ask("HEAD", path).status == 200
 
 

@@ -1,7 +1,7 @@
 // The table of nodes: role, state, position in the log, figures and actions.
 
-import { align, make, scroll, write } from "./dom.js";
-import { bytes, count, milliseconds, percent } from "./format.js";
+import { align, make, scroll, write } from "../dom.js";
+import { bytes, count, milliseconds, percent } from "../format.js";
 import { nodeButtons } from "./commands.js";
 
 const TITLES = ["Node", "Role", "State", "Health", "Log", "Write p99", "Fsync p99", "CPU", "Memory", "Actions"];

@@ -1,7 +1,7 @@
 // The list of events, newest first, with filters by group and text.
 
-import { align, make, write } from "./dom.js";
-import { clock } from "./format.js";
+import { align, make, write } from "../dom.js";
+import { clock } from "../format.js";
 
 const ALL = "all";
 const KNOWN = new Set(["seq", "ts", "t_ms", "type", "node", "request"]);

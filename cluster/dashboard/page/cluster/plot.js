@@ -7,8 +7,8 @@
 //   rows()        optional: names of horizontal bands, from the bottom, instead of an axis of numbers
 //   paint(area)   optional: draws behind the lines; `area.x` converts a time to a position
 
-import { make } from "./dom.js";
-import { clockSeconds, count } from "./format.js";
+import { make } from "../dom.js";
+import { clockSeconds, count } from "../format.js";
 
 const HEIGHT = 150;
 const LEFT = 72;

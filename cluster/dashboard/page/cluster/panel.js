@@ -1,7 +1,7 @@
 // One node in detail: process, view of the cluster, settings, end of the log.
 
-import { align, make, repeat, scroll, write } from "./dom.js";
-import { bytes, count, duration, localLog, milliseconds, percent } from "./format.js";
+import { align, make, repeat, scroll, write } from "../dom.js";
+import { bytes, count, duration, localLog, milliseconds, percent } from "../format.js";
 
 const LOG_MS = 1000;
 const FACTS = [

@@ -1,6 +1,6 @@
 // The health of the cluster and its reasons, in the words of `conclave health`.
 
-import { align, make, write } from "./dom.js";
+import { align, make, write } from "../dom.js";
 
 export function makeHealth() {
   const [verdict, reasons] = [make("strong"), make("ul")];

@@ -1,8 +1,8 @@
 // The last fault and its cost as a sentence: "n1 killed → n2 elected after 41 ms → writes resume after
 // 58 ms, lockd recovers after 1.4 s". It follows from the supervisor's events alone.
 
-import { make, write } from "./dom.js";
-import { duration, milliseconds } from "./format.js";
+import { make, write } from "../dom.js";
+import { duration, milliseconds } from "../format.js";
 
 const TOGETHER_MS = 100;  // one command, such as a partition, can set several faults
 const killed = ({ node, signal }) => signal === "SIGKILL" && `${node} killed`;

@@ -2,8 +2,8 @@
 // they happen. "Allow changes" enables writing.
 
 import { asHex, asText, excerpt, fromText, shown } from "./binary.js";
-import { align, make, repeat, scroll, section, write } from "./dom.js";
-import { bytes, clock, count, duration } from "./format.js";
+import { align, make, repeat, scroll, section, write } from "../dom.js";
+import { bytes, clock, count, duration } from "../format.js";
 import { Keyspace } from "./keyspace.js";
 
 const PAGE = 100;

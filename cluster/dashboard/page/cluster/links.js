@@ -4,9 +4,9 @@
 // Between nodes, each cell is one direction. A service, or all clients, are cut off in both.
 
 import { act } from "./commands.js";
-import { align, make, scroll, write } from "./dom.js";
-import { milliseconds } from "./format.js";
-import { CLIENT, faultyLinks, heartbeats } from "./link_state.js";
+import { align, make, scroll, write } from "../dom.js";
+import { milliseconds } from "../format.js";
+import { CLIENT, faultyLinks, heartbeats } from "../picture/link_state.js";
 
 export function makeLinks(context) {
   const head = make("tr");

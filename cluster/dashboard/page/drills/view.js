@@ -1,8 +1,8 @@
 // The view "Drills": run a drill, follow its output, open its report.
 
-import { align, make, repeat, scroll, section, write } from "./dom.js";
+import { align, make, repeat, scroll, section, write } from "../dom.js";
 import { makeReports } from "./reports.js";
-import { makeRing } from "./ring.js";
+import { makeRing } from "../picture/ring.js";
 
 const ASK_MS = 500;
 const OUTCOMES = {

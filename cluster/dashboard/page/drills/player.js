@@ -3,10 +3,10 @@
 // The position in the list of steps is the time; messages move between two steps. The state at a
 // position is computed from all steps before it, which is fast enough for dragging the slider.
 
-import { align, draw, make, scroll, section, write } from "./dom.js";
-import { count, sinceBegin } from "./format.js";
-import { faultOf } from "./link_state.js";
-import { arrange, makeLink, makeNode, makeProgram, showLink, showNode, showProgram } from "./shapes.js";
+import { align, draw, make, scroll, section, write } from "../dom.js";
+import { count, sinceBegin } from "../format.js";
+import { faultOf } from "../picture/link_state.js";
+import { arrange, makeLink, makeNode, makeProgram, showLink, showNode, showProgram } from "../picture/shapes.js";
 
 const SPEEDS = [0.5, 1, 2, 5, 20]; // steps a second
 const NEAR = 9;  // steps listed before and after the current one

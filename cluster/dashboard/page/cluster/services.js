@@ -1,8 +1,8 @@
 // The table of services: programs of the user beside the nodes, and what their users noticed.
 
 import { nodeButtons } from "./commands.js";
-import { align, make, scroll, section, write } from "./dom.js";
-import { duration } from "./format.js";
+import { align, make, scroll, section, write } from "../dom.js";
+import { duration } from "../format.js";
 
 const TITLES = ["Service", "State", "Port", "Probe", "Unavailable", "Longest outage", "Actions"];
 

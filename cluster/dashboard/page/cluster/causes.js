@@ -1,6 +1,6 @@
 // The present causes, such as a slow disk, in the words of `conclave diagnose`.
 
-import { align, make, write } from "./dom.js";
+import { align, make, write } from "../dom.js";
 
 export function makeCauses() {
   const element = make("ul.causes", { "aria-label": "Causes", hidden: true });

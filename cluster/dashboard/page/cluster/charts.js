@@ -4,8 +4,8 @@
 // The samples come from the supervisor (`/v1/trend`). In each chart, `columns` returns the values of the
 // lines, and `describe` returns a text for screen readers.
 
-import { make, repeat } from "./dom.js";
-import { count, milliseconds } from "./format.js";
+import { make, repeat } from "../dom.js";
+import { count, milliseconds } from "../format.js";
 import { colour, drawMark, makePlot } from "./plot.js";
 
 const KEPT_MS = 900_000;

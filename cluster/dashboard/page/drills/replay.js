@@ -2,8 +2,8 @@
 //
 // A run is that of a drill on this cluster (#/replay?run=…), or a file from the simulator.
 
-import { make } from "./dom.js";
-import { dateAndClock } from "./format.js";
+import { make } from "../dom.js";
+import { dateAndClock } from "../format.js";
 import { play } from "./player.js";
 import { replayOf } from "./reports.js";
 

@@ -3,10 +3,10 @@
 // Links between nodes are always shown. Services and clients can reach every node, so their links are
 // shown only while they have a fault.
 
-import { align, draw } from "./dom.js";
-import { milliseconds } from "./format.js";
+import { align, draw } from "../dom.js";
+import { milliseconds } from "../format.js";
 import { CLIENT, faultOf, faultyLinks, heartbeats } from "./link_state.js";
-import { describeService } from "./services.js";
+import { describeService } from "../cluster/services.js";
 import { arrange, makeLink, makeNode, makeProgram, showLink, showNode, showProgram } from "./shapes.js";
 
 export function makeRing() {

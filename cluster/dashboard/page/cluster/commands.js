@@ -1,8 +1,8 @@
 // Commands for nodes and links, and their buttons. The node's state decides which buttons are shown. A
 // notice shows the result.
 
-import { make } from "./dom.js";
-import { milliseconds } from "./format.js";
+import { make } from "../dom.js";
+import { milliseconds } from "../format.js";
 
 const RUNS = new Set(["starting", "running"]);
 const DOWN = new Set(["stopped", "exited", "failed", "backoff"]);

@@ -1,7 +1,7 @@
 // The table of past drills, with what each cost clients and services.
 
-import { align, make, scroll, section } from "./dom.js";
-import { dateAndClock, duration, milliseconds } from "./format.js";
+import { align, make, scroll, section } from "../dom.js";
+import { dateAndClock, duration, milliseconds } from "../format.js";
 
 const COLUMNS = ["Started", "Drill", "Outcome", "Longest outage", "Duration", "Nodes", "Seed", "Report"];
 

@@ -1,6 +1,6 @@
 // The shapes of the picture: nodes on a circle, programs in rows below, and links between them.
 
-import { draw, write } from "./dom.js";
+import { draw, write } from "../dom.js";
 
 const [WIDTH, NODE, ROW, GAP] = [340, 24, 40, 8];
 const COLUMNS_MAX = 3;

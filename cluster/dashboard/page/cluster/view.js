@@ -2,15 +2,15 @@
 
 import { makeCauses } from "./causes.js";
 import { makeCharts } from "./charts.js";
-import { make, section, write } from "./dom.js";
+import { make, section, write } from "../dom.js";
 import { makeEvents } from "./events.js";
-import { count, duration } from "./format.js";
+import { count, duration } from "../format.js";
 import { makeHealth } from "./health.js";
-import { makeLastFault } from "./last_fault.js";
+import { makeLastFault } from "./outage.js";
 import { makeLinks } from "./links.js";
 import { makeNodes } from "./nodes.js";
 import { makePanel } from "./panel.js";
-import { makeRing } from "./ring.js";
+import { makeRing } from "../picture/ring.js";
 import { makeServices } from "./services.js";
 import { act } from "./commands.js";
 
