@@ -195,6 +195,8 @@ def _node(
     now_ms = supervisor.events.now_ms()
     disk_wait_ms = page.disk_wait_ns / 1e6 if page and node.state is State.RUNNING else 0.0
     database = supervisor.health.database_of(node)
+    if page and node.name == supervisor.readiness.leadership.leader:
+        commit = page.commit  # a follower's is higher only because its page is newer
     return {
         "name": node.name,
         "id": f"{node.member_id:x}",
