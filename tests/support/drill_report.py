@@ -15,6 +15,7 @@ from conclave.tools.drill.report.document import (
     FAILOVER,
     BudgetLine,
     CheckResult,
+    ClusterBefore,
     Failover,
     Injection,
     LoadFigures,
@@ -168,6 +169,27 @@ def against_etcd() -> Report:
     )
     return msgspec.structs.replace(
         report, engine="etcd", failovers=tuple(failovers), events=(), logs={}
+    )
+
+
+def split_vote() -> Report:
+    """n1 is killed. n2 and n3 campaign in the same millisecond, and refuse each other."""
+    lines = (
+        "raft.campaign detail=election",
+        "raft.role_changed detail='candidate at term 8'",
+        "raft.vote_refused peer={other} detail='Vote term 8'",
+    )
+    logs = {
+        node: tuple(f"2026-01-31T09:21:08.500Z {line}".format(other=other) for line in lines)
+        for node, other in (("n2", "c3"), ("n3", "b2"))
+    }
+    facts = {"ts": "2026-01-31T09:21:08.123Z", "at_ms": 1_000.0, "node": "n1"}
+    return msgspec.structs.replace(
+        leader_kill(),
+        name="split-vote",
+        before=ClusterBefore(members={"n1": "a1", "n2": "b2", "n3": "c3"}, leader="n1", term=7),
+        logs=logs,
+        events=({**facts, "type": "leader.lost", "term": 7}, {**facts, "type": "node.exited"}),
     )
 
 

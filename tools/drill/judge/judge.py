@@ -66,6 +66,7 @@ from conclave.tools.drill.report.document import (
     UNKNOWN,
     BudgetLine,
     CheckResult,
+    ClusterBefore,
     Election,
     Injection,
     Outcome,
@@ -99,6 +100,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     """As `Report.leader_loss`; "" = the engine has only one way to detect it."""
     nodes: int
     endpoints: dict[str, str] = {}
+    before: ClusterBefore | None = None
     budget: Budget = Budget()
     steady: Steady = Steady()
     plan: str = ""
@@ -255,6 +257,7 @@ def measure_run(run: Run, history: History, lateness: Lateness | None = None) ->
         leader_loss=run.leader_loss,
         nodes=run.nodes,
         endpoints=run.endpoints,
+        before=run.before,
         warnings=(*_warnings(run.injections), *map(_election_warning, unexplained)),
         began=run.began,
         duration_ms=ended_ms,

@@ -535,6 +535,17 @@ class ScriptFile(msgspec.Struct, frozen=True, kw_only=True):
     """The checksum of its content."""
 
 
+class ClusterBefore(msgspec.Struct, frozen=True, kw_only=True):
+    """The cluster when a drill began."""
+
+    members: dict[str, str]
+    """The member ID of each node, as the logs have it."""
+    leader: str | None
+    """The name of the leader."""
+    term: int
+    """Its term."""
+
+
 class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The content of report.json, schema conclave/drill-report.v1."""
 
@@ -564,6 +575,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """Number of nodes."""
     endpoints: dict[str, str] = {}
     """The name of the node at each endpoint."""
+    before: ClusterBefore | None = None
+    """The members and the leader at the start; None = there was no supervisor."""
     began: str
     """Start time in RFC 3339 format, UTC."""
     duration_ms: float

@@ -40,6 +40,8 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The new state of the node, if it changed."""
     cut: tuple[str, ...] | None = None
     """All links that are cut from now on ("n1:n2"), if they changed."""
+    vote: tuple[str, int] | None = None
+    """The candidate that the node votes for, and the term. A pre-vote does not count."""
 
 
 class Message(msgspec.Struct, kw_only=True, omit_defaults=True):
@@ -60,6 +62,8 @@ class Replay(msgspec.Struct, frozen=True, kw_only=True):
     title: str
     nodes: tuple[str, ...]
     services: tuple[str, ...] = ()
+    note: str = ""
+    """What the steps leave out."""
     steps: list[Step]
     messages: list[Message]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final, Literal
 
 from conclave.cluster.model.document import StatusDocument
-from conclave.tools.drill.report.document import Injection
+from conclave.tools.drill.report.document import ClusterBefore, Injection
 from conclave.tools.terminal.view.log_view import LogLine, Tail
 from conclave.tools.version import version_document
 
@@ -56,6 +56,12 @@ def environment(status: StatusDocument | None) -> dict[str, Any]:
             facts["etcd"] = status["etcd_version"]
         facts |= {f"--{name}": value for name, value in status["settings"].items()}
     return facts
+
+
+def cluster_before(status: StatusDocument) -> ClusterBefore:
+    """Return what a replay needs to know about the start of a run."""
+    members = {node["name"]: node["id"] for node in status["nodes"]}
+    return ClusterBefore(members=members, leader=status["leader"], term=status["term"])
 
 
 def engine_of(status: StatusDocument) -> Literal["conclave", "etcd"]:

@@ -32,7 +32,13 @@ from conclave.tools.check import HistoryWriter, Operation
 from conclave.tools.drill.judge.judge import Run
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.probe import Probe, Recording
-from conclave.tools.drill.run.environment import Logs, engine_of, environment, leader_loss_of
+from conclave.tools.drill.run.environment import (
+    Logs,
+    cluster_before,
+    engine_of,
+    environment,
+    leader_loss_of,
+)
 from conclave.tools.drill.run.injections import clock_rates, injections
 from conclave.tools.drill.run.secret import without_secrets, without_stored
 from conclave.tools.drill.run.service_trace import TraceCopy
@@ -229,6 +235,7 @@ class RecordedRun:
             slow=result.slow,
             services=self._services(earlier, events, result, recording),
             endpoints={node["client"]: node["name"] for node in status["nodes"]} if status else {},
+            before=cluster_before(status) if status else None,
             exec_failed=result.exec_failed,
             rollbacks=tuple(result.rollbacks),
         )

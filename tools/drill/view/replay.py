@@ -7,8 +7,11 @@ candidate asked which voter, and the answers. An unanswered request counts as a 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import groupby
+from operator import itemgetter
 from typing import Any, Final
 
 from conclave.tools.drill.report.document import Report
@@ -19,6 +22,12 @@ from conclave.tools.terminal.view.event_view import facts_of, parse_time
 LINE: Final = re.compile(r"(\S+) raft\.(\w+)(?: peer=(\w+))?(?: detail='?([^']*)'?)?")
 ROLE: Final = re.compile(r"([a-z-]+) at term (\d+)")
 VOTE: Final = re.compile(r"(Pre)?Vote term (\d+)")
+VOTES: Final = ("vote_granted", "vote_refused")
+LEADER_CHANGES: Final = ("leader.elected", "leader.regained", "leader.lost")
+NOTE: Final = (
+    "A report keeps log lines only from the first seconds after a fault. Elections at other times, "
+    "and those of a real etcd, are shown without their votes."
+)
 SERVICE: Final = "service."
 FAULTS: Final = ("fault.set", "fault.cleared", "fault.expired")
 STATES: Final = {
@@ -52,20 +61,25 @@ def replay_of(report: Report) -> Replay:
     A report has log lines only from around the faults, and those of a real etcd say nothing about
     roles. The other elections are taken from the supervisor's events.
     """
-    builder = ReplayBuilder(list(_lines(report)), _names(report))
-    happened: list[tuple[float, Line | Mapping[str, Any]]] = [(e.at_ms, e) for e in builder.lines]
+    lines, names = list(_lines(report)), _names(report)
+    first_names = list(report.before.members) if report.before else names
+    builder = ReplayBuilder(lines, names, first_names, _names_by_id(report, lines))
+    if first := _first_leader(report):
+        builder.begin(*first)
+    happened: list[tuple[float, Line | Mapping[str, Any]]] = [(e.at_ms, e) for e in lines]
     happened += [(moment(event), event) for event in report.events if not builder.told(event)]
-    builder.begin(report.events)
-    for _, each in sorted(happened, key=lambda pair: pair[0]):
-        if isinstance(each, Line):
-            builder.add_line(each)
-        else:
-            builder.add_event(each)
+    for _, pairs in groupby(sorted(happened, key=itemgetter(0)), itemgetter(0)):
+        together = [each for _, each in pairs]
+        builder.add_lines(each for each in together if isinstance(each, Line))
+        for each in together:
+            if not isinstance(each, Line):
+                builder.add_event(each)
     title = f"{report.name}, seed {report.seed}"
     return Replay(
         title=title,
         nodes=tuple(builder.names),
         services=tuple(sorted(_owners(report, SERVICE))),
+        note=NOTE,
         steps=builder.steps,
         messages=builder.messages,
     )
@@ -77,6 +91,10 @@ class ReplayBuilder:
 
     lines: list[Line]
     names: list[str]
+    first_names: list[str]
+    """The nodes at the start."""
+    ids: dict[str, str]
+    """Member ID → name. Logs contain IDs only."""
     steps: list[Step] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)
     cut: set[str] = field(default_factory=set)
@@ -88,34 +106,35 @@ class ReplayBuilder:
     """Term → the step in which its leader was elected."""
 
     def __post_init__(self) -> None:
-        """Map member IDs to node names. Logs contain IDs only."""
-        roles = [(line, ROLE.search(line.detail)) for line in self.lines]
-        campaigns = {
-            (match[1], int(match[2])): line.node
-            for line, match in roles
-            if match and line.kind == "role_changed"
-        }
         self.roles = {line.detail for line in self.lines if line.kind == "role_changed"}
-        self.ids: dict[str, str] = {}
-        for line in self.lines:
-            if vote := VOTE.search(line.detail):
-                role = (
-                    ("pre-candidate", int(vote[2]) - 1) if vote[1] else ("candidate", int(vote[2]))
-                )
-                if role in campaigns:
-                    self.ids.setdefault(line.peer, campaigns[role])
 
-    def begin(self, events: Iterable[Mapping[str, Any]]) -> None:
-        """Add the first leader, which the first change of leaders reveals."""
-        for event in events:
-            if event.get("type") == "leader.elected":
-                return
-            if event.get("type") == "leader.lost" and isinstance(event.get("term"), int):
-                for name in self.names:
-                    role = "leader" if name == event.get("node") else "follower"
-                    state = NodeState(role=role, term=event["term"])
-                    self.steps.append(Step(at_ms=0.0, text=f"is {role}", node=name, state=state))
-                return
+    def begin(self, leader: str | None, term: int) -> None:
+        """Add the roles at the start."""
+        for name in self.first_names:
+            role = "leader" if name == leader else "follower"
+            state = NodeState(role=role, term=term)
+            self.steps.append(Step(at_ms=0.0, text=f"is {role}", node=name, state=state))
+
+    def add_lines(self, lines: Iterable[Line]) -> None:
+        """Add the lines of one millisecond: each node's in their order, and causes first."""
+        queues: dict[str, deque[Line]] = {}
+        for line in lines:
+            queues.setdefault(line.node, deque()).append(line)
+        while heads := [queue[0] for queue in queues.values() if queue]:
+            self.add_line(queues[min(heads, key=self._lateness).node].popleft())
+
+    def _lateness(self, line: Line) -> int:
+        """2 = the line reacts to a request that no step has sent yet. 1 = it usually follows a
+        message that is missing so far. 0 = it can come now."""
+        role = ROLE.search(line.detail)
+        if line.kind in VOTES:
+            return 0 if (self.ids.get(line.peer), line.node) in self.asking else 2
+        if line.detail == "election" or (role and role[1] == "leader"):
+            return int(line.node not in self.answers)
+        if role and role[1] == "follower":
+            is_asked = any(line.node == voter for _, voter in self.asking)
+            return int(int(role[2]) not in self.leaderships if line.peer else not is_asked)
+        return 0
 
     def told(self, event: Mapping[str, Any]) -> bool:
         """Whether to skip an event, because the log lines already cover it."""
@@ -131,7 +150,7 @@ class ReplayBuilder:
             vote.arrived = here
         if line.kind == "campaign":
             self._campaign(line, here)
-        elif line.kind in ("vote_granted", "vote_refused"):
+        elif line.kind in VOTES:
             self._vote(line, here)
         elif line.kind == "role_changed" and role:
             self._become(line, role[1], int(role[2]), here)
@@ -147,7 +166,9 @@ class ReplayBuilder:
             change(str(event.get("target")))
             cut = tuple(sorted(self.cut))
         state = NodeState(role=STATES[kind]) if kind in STATES else None
-        if kind in ("leader.elected", "leader.lost") and isinstance(event.get("term"), int):
+        if kind == "node.serving" and self._role_of(node) == "leader":  # it was elected first
+            state = None
+        if kind in LEADER_CHANGES and isinstance(event.get("term"), int):
             state = self._state_after_leader_change(kind, node, event["term"])
         facts = facts_of({name: value for name, value in event.items() if name != "at_ms"})
         self.steps.append(
@@ -158,11 +179,13 @@ class ReplayBuilder:
 
     def _state_after_leader_change(self, kind: str, node: str, term: int) -> NodeState | None:
         """The state of a node that has won or lost the leadership, unless it is down or paused."""
-        if kind == "leader.elected":
+        if kind != "leader.lost":
             return NodeState(role="leader", term=term)
-        states = (step.state for step in reversed(self.steps) if step.node == node and step.state)
-        last = next(states, None)
-        return NodeState(role="follower", term=term) if last and last.role == "leader" else None
+        return NodeState(role="follower", term=term) if self._role_of(node) == "leader" else None
+
+    def _role_of(self, node: str) -> str:
+        states = (step.state for step in reversed(self.steps) if step.node == node)
+        return next((state.role for state in states if state), "")
 
     def _campaign(self, line: Line, here: int) -> None:
         self._add(line, f"campaigns ({line.detail})", NodeState(role="candidate"))
@@ -175,7 +198,10 @@ class ReplayBuilder:
     def _vote(self, line: Line, here: int) -> None:
         candidate = self.ids.get(line.peer, line.peer)
         verb = "grants" if line.kind == "vote_granted" else "refuses"
-        self._add(line, f"{verb} {candidate} {line.detail}")
+        vote = VOTE.search(line.detail)
+        counts = vote and not vote[1] and verb == "grants"
+        given = (candidate, int(vote[2])) if vote and counts else None
+        self._add(line, f"{verb} {candidate} {line.detail}", vote=given)
         asked = self.asking.pop((candidate, line.node), None)
         if asked is not None:
             asked.arrived = here
@@ -186,7 +212,8 @@ class ReplayBuilder:
 
     def _become(self, line: Line, role: str, term: int, here: int) -> None:
         word = "candidate" if role == "pre-candidate" else role
-        self._add(line, f"becomes {role} in term {term}", NodeState(role=word, term=term))
+        vote = (line.node, term) if role == "candidate" else None
+        self._add(line, f"becomes {role} in term {term}", NodeState(role=word, term=term), vote)
         if role == "leader":
             self.leaderships[term] = here
         elif line.peer and term in self.leaderships:
@@ -196,12 +223,55 @@ class ReplayBuilder:
                 Message(sender=leader, to=line.node, text=text, sent=began, arrived=here)
             )
 
-    def _add(self, line: Line, text: str, state: NodeState | None = None) -> None:
-        self.steps.append(Step(at_ms=line.at_ms, text=text, node=line.node, state=state))
+    def _add(
+        self,
+        line: Line,
+        text: str,
+        state: NodeState | None = None,
+        vote: tuple[str, int] | None = None,
+    ) -> None:
+        self.steps.append(Step(at_ms=line.at_ms, text=text, node=line.node, state=state, vote=vote))
+
+
+def _first_leader(report: Report) -> tuple[str | None, int] | None:
+    """The leader and its term at the start. Without a record, the first loss reveals them."""
+    if report.before:
+        return report.before.leader, report.before.term
+    for event in report.events:
+        if event.get("type") == "leader.elected":
+            break
+        if event.get("type") == "leader.lost" and isinstance(event.get("term"), int):
+            return event.get("node"), event["term"]
+    return None
+
+
+def _names_by_id(report: Report, lines: Sequence[Line]) -> dict[str, str]:
+    """Map member IDs to names. An ID that the report lacks gets a name only if the votes leave one
+    possibility: it campaigned in each of these terms, and is not the voter."""
+    ids = {id_: name for name, id_ in report.before.members.items()} if report.before else {}
+    for event in report.events:
+        if event.get("type") == "member.added" and event.get("node"):
+            ids[str(event.get("member"))] = str(event["node"])
+    campaigners: dict[str, set[str]] = {}
+    for line in lines:
+        if line.kind == "role_changed":
+            campaigners.setdefault(line.detail, set()).add(line.node)
+    possible: dict[str, set[str]] = {}
+    for line in lines:
+        if line.peer not in ids and (vote := VOTE.search(line.detail)):
+            role = f"pre-candidate at term {int(vote[2]) - 1}" if vote[1] else None
+            if found := campaigners.get(role or f"candidate at term {vote[2]}"):
+                possible[line.peer] = possible.get(line.peer, found) & found - {line.node}
+    for _ in range(len(possible)):  # each name that is found excludes it for the others
+        for peer, names in possible.items():
+            if peer not in ids and len(left := names - {*ids.values()}) == 1:
+                ids[peer] = left.pop()
+    return ids
 
 
 def _names(report: Report) -> list[str]:
     nodes = {*report.logs, *_owners(report, "")} - _owners(report, SERVICE)
+    nodes |= report.before.members.keys() if report.before else set()
     return sorted(nodes, key=lambda name: (len(name), name))
 
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import msgspec
+import pytest
 
 from conclave.tools.drill.report.replay import Message, Replay, encode
 from conclave.tools.drill.view.directory import writable
 from conclave.tools.drill.view.replay import replay_of
-from tests.support.drill_report import hostile, leader_kill
+from tests.support.drill_report import hostile, leader_kill, split_vote
 
 LOGS = {
     "n1": (
@@ -68,6 +69,32 @@ def test_replay_shows_requests_and_votes() -> None:
         ),
     ]
     assert replay.steps[asks].at_ms == 1_387.0
+
+
+@pytest.mark.parametrize("has_ids", [True, False])
+def test_split_vote_names_each_candidate(has_ids: bool) -> None:
+    report = split_vote() if has_ids else msgspec.structs.replace(split_vote(), before=None)
+    replay = replay_of(report)
+
+    refusals = [(step.node, step.text) for step in replay.steps if "refuses" in step.text]
+    assert refusals == [("n2", "refuses n3 Vote term 8"), ("n3", "refuses n2 Vote term 8")]
+    asked = [each for each in replay.messages if each.text == "election"]
+    assert {each.to for each in asked if each.arrived is None} == {"n1"}
+
+
+def test_votes_are_recorded_without_pre_votes() -> None:
+    votes = [(step.node, step.vote) for step in election().steps if step.vote]
+
+    assert votes == [("n2", ("n2", 8)), ("n1", ("n2", 8))]
+
+
+def test_leader_that_resumes_without_an_election_leads_again() -> None:
+    kinds = "node.paused", "leader.lost", "node.resumed", "leader.regained"
+    events = tuple({"at_ms": 1.0, "type": kind, "node": "n1", "term": 7} for kind in kinds)
+    replay = replay_of(msgspec.structs.replace(split_vote(), logs={}, events=events))
+
+    roles = [step.state.role for step in replay.steps if step.node == "n1" and step.state]
+    assert roles == ["leader", "paused", "follower", "leader"]
 
 
 def test_replay_shows_cut_links() -> None:
