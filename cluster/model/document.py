@@ -64,7 +64,7 @@ ReasonCode: TypeAlias = Literal[
 WarningCode: TypeAlias = Literal["disk-low", "quota-near", "certificate-expiring", "mixed-versions"]
 Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore", "reconfigure"]
 EVENT_SNAPSHOT = "snapshot"
-"""Type of the first line of a followed event stream, which has `seq` and `status`."""
+"""Type of the first line of a followed event stream, which has `seq`, `status` and `actions`."""
 
 
 class HealthReason(TypedDict):
@@ -214,7 +214,8 @@ class NodeDocument(TypedDict):
     applied: int | None
     commit: int | None
     lag: int | None
-    """Entries behind the cluster's commit index."""
+    """Entries behind the cluster's commit index; for the leader, behind its own. Nodes report at
+    different moments, so under load a healthy follower has some."""
     term: int | None
     leader: str | None
     """The leader that this node follows. Nodes may differ during a partition."""
@@ -505,6 +506,46 @@ class BackupsDocument(TypedDict):
     yet, and an attempt has failed. Or the lag exceeds twice its limit, and 10 s."""
 
 
+class LastOutage(TypedDict):
+    """A time in which the health was `unavailable`, or a service failed its probe. A transfer of
+    leadership counts only if it takes more than a second."""
+
+    cause: str
+    """The fault just before it, such as "n1 killed". Without one, the first reasons or errors."""
+    began_ms: float
+    """When that fault was injected, or else when the outage was noticed, on the event clock. The
+    other times count from here."""
+    of_cluster: bool
+    """False = only services were unavailable."""
+    elected: str | None
+    elected_ms: float | None
+    """The leader that was elected during the outage, and when; null = none was."""
+    resumed_ms: float | None
+    """When the cluster served again; null = not yet, or it never stopped."""
+    services: dict[str, float | None]
+    """When each affected service was available again; null = not yet."""
+
+
+class Refusal(TypedDict):
+    """Why a cluster does not permit an action."""
+
+    message: str
+    hint: str
+
+
+class ActionsDocument(TypedDict):
+    """The actions that a cluster permits."""
+
+    refused: dict[str, Refusal]
+    """Those of `write`, `drill`, `link` and `heal` that it does not permit."""
+    subjects: dict[str, dict[str, bool]]
+    """The permitted actions for each node, each service and `client`, and whether they would change
+    something now: `kill`, `pause`, `resume`, `restart`, `stop`, `start`, `transfer`, `link`,
+    `slow.disk`, `slow.cpu` and `slow.clock`."""
+    start: str
+    """The command that starts the cluster again after `conclave down`."""
+
+
 class StatusDocument(TypedDict):
     """conclave/status.v1: the whole cluster at one moment."""
 
@@ -559,6 +600,8 @@ class StatusDocument(TypedDict):
     """The operation that is unfinished. `health` has the details."""
     causes: NotRequired[list[Cause]]
     """The causes that the supervisor's records of the last seconds show, the most likely first."""
+    last_outage: NotRequired[LastOutage | None]
+    """null = this run has had none. Absent for a connected cluster, which is polled too rarely."""
     backups: NotRequired[BackupsDocument]
     """Only with scheduled backups."""
 

@@ -89,6 +89,11 @@ class Limits:
         return max(2 * self.election_ms, 1_000.0)
 
     @property
+    def notice_ms(self) -> float:
+        """The longest time between a fault and the report of the outage that it causes at once."""
+        return 2 * (self.behind_ms + self.report_ms)
+
+    @property
     def commit_ms(self) -> float:
         """The longest time without a commit while entries wait: etcd's time limit of a request."""
         return 5_000.0 + 2 * self.election_ms
