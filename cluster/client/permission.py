@@ -19,7 +19,7 @@ import msgspec
 
 from conclave.cluster.model.document import StatusDocument, TargetDocument, TlsDocument
 from conclave.cluster.model.errors import Degraded, Unsafe
-from conclave.cluster.model.external import check_not_connected, only_observed
+from conclave.cluster.model.external import check_not_connected, is_observed, only_observed
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_end, prefix_range
 from conclave.node.proto import election, lock, rpc
@@ -263,7 +263,7 @@ def client_for(
     """
     if status is not None and not endpoints:
         raise Degraded("no member responds", hint="conclave health")
-    if status is not None and "connection" in status and not status["connection"]["maintenance"]:
+    if status is not None and is_observed(status):
         return ObservingClient(status["cluster"], endpoints, **options)
     target = None if status is None else status.get("target")
     if target is None:

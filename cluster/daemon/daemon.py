@@ -39,6 +39,7 @@ from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
+from conclave.cluster.management.actions import Actions
 from conclave.cluster.management.caller import caller_interrupts, caller_login
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
@@ -68,6 +69,7 @@ from conclave.cluster.management.trace_commands import TraceCommands
 from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.document import (
     HISTORY_SCHEMA,
+    ActionsDocument,
     HealthDocument,
     HistoryDocument,
     StatusDocument,
@@ -113,6 +115,7 @@ from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.frame_totals import FrameTotals
 from conclave.cluster.supervisor.health_monitor import Concerns
 from conclave.cluster.supervisor.health_warnings import Certificate
+from conclave.cluster.supervisor.last_outage import Outages
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.status import status_document
 from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
@@ -192,6 +195,8 @@ class Daemon:
         self.supervisor = Supervisor(config, self._registry.rows(), self.events, hooks, engine.view)
         self._tracker = engine.tracker(self.supervisor)
         self._comparer = engine.comparer(self.supervisor)
+        self._outages = Outages(lambda: self.supervisor.health.limits.notice_ms)
+        self.events.follow(self._outages.take)
         self._taps = Taps(
             self.supervisor,
             engine,
@@ -216,7 +221,7 @@ class Daemon:
         self._commands = Commands(self.supervisor, self._services, SystemRandom(), engine)
         ClusterCommands(self._commands, self, self._tracker, self._comparer)
         processes = ProcessCommands(self._commands, self)
-        FaultCommands(self._commands)
+        self._actions = Actions(self._commands, FaultCommands(self._commands))
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
         self._diagnosis = DiagnosisCommands(
@@ -269,7 +274,7 @@ class Daemon:
     def _register_maintenance(self, processes: ProcessCommands) -> None:
         """`restart`, `defrag` and `transfer` have stricter handlers on a connected cluster."""
         commands, engine, tracker = self._commands, self._engine, self._tracker
-        transfers = Transfers(commands, self._requests.move_leader, self._diagnosis.note_transfer)
+        transfers = Transfers(commands, self._requests.move_leader, self._note_transfer)
         if tracker is None:
             defrag = partial(self._member_commands.defrag, transfers)
             commands.register(restart=processes.restart, defrag=defrag, transfer=transfers.transfer)
@@ -281,6 +286,10 @@ class Daemon:
         ConnectedMaintenance(
             commands, engine, tracker, self._requests, transfers, self._forker.fork
         )
+
+    def _note_transfer(self) -> None:
+        self._diagnosis.note_transfer()
+        self._outages.take_transfer(self.events.now_ms(), self.supervisor.readiness.leadership.term)
 
     # Start and stop.
 
@@ -309,6 +318,7 @@ class Daemon:
             self.supervisor,
             self._paths,
             management.handle,
+            self.status,
             self._client_files,
             self._token,
             self._conclave,
@@ -340,10 +350,11 @@ class Daemon:
             helper.cancel()
         await asyncio.gather(*helpers, return_exceptions=True)
         facts: dict[str, Any] = {"reason": self.failure, "reconnects": self.successor is not None}
+        facts["wiped"] = self.wipe
         self.events.append("cluster.stopped", **{key: each for key, each in facts.items() if each})
-        dashboard.close()
         linked.close()
         await management.close()
+        dashboard.close()  # after the end of the event streams, whose last event the page needs
         self._forker.close()
         self._registry.close()
         self.events.close()
@@ -540,7 +551,13 @@ class Daemon:
         """The status document at this moment."""
         document = self._plain_status()
         document["causes"] = self._diagnosis.causes(document["health"])
+        if self._tracker is None:
+            document["last_outage"] = self._outages.last(document["uptime_ms"])
         return document
+
+    def actions(self, status: StatusDocument) -> ActionsDocument:
+        """The permitted actions at the moment of a status."""
+        return self._actions.document(status)
 
     def _plain_status(self) -> StatusDocument:
         nodes = self.supervisor.nodes

@@ -6,5 +6,5 @@
                             └──► management  the same answers and commands as on the socket
 
 `command` opens it on request, and again after a restart. Nothing else here is loaded before. The
-page keeps no state: it shows the event stream and the trend.
+page decides nothing: the state, the last outage and the permitted actions come with the events.
 """

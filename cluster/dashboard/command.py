@@ -18,6 +18,7 @@ from conclave.cluster.host.places import write_json
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.http import Envelope, decode
 from conclave.cluster.management.params import OpenDashboard
+from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -46,6 +47,7 @@ class DashboardCommand:
 
     Args:
         management: handler of the management socket.
+        status: returns the cluster's status.
         tls: the supervisor's certificate files for members; None = TLS is off.
         token: the supervisor's token for members.
         conclave: the words that run the program `conclave`, for drills.
@@ -57,6 +59,7 @@ class DashboardCommand:
         supervisor: Supervisor,
         paths: ClusterPaths,
         management: Handle,
+        status: Callable[[], StatusDocument],
         tls: ClientFiles | None,
         token: Callable[[], str],
         conclave: Sequence[str],
@@ -65,6 +68,7 @@ class DashboardCommand:
         self._supervisor = supervisor
         self._paths = paths
         self._management = management
+        self._status = status
         self._tls = tls
         self._token = token
         self._dashboard: Dashboard | None = None
@@ -117,9 +121,13 @@ class DashboardCommand:
         name = self._supervisor.config.name
         reports = self._paths.data / "drills"
         drills = Drills(self._conclave, name, reports, wanted.directory, wanted.drills)
-        read_only = bool(self._supervisor.config.target)
-        keyspace = Keyspace(self._endpoint, self._context, self._token, read_only)
-        handlers = {"": self._forward, "v3": keyspace.handle, "drills": drills.handle}
+        keyspace = Keyspace(self._endpoint, self._context, self._token, self._status)
+        handlers = {
+            "": self._forward,
+            "v3": keyspace.handle,
+            "undo": keyspace.send_undo,
+            "drills": drills.handle,
+        }
         # JSON makes a value a third larger.
         body_bytes_max = 2 * self._supervisor.config.max_request_bytes
         dashboard = Dashboard(wanted.secret, handlers, body_bytes_max)
@@ -188,6 +196,8 @@ def chooses_files(body: bytes) -> bool:
         return False  # the management API refuses it
     if call.method == "down" and "reconnect" in call.params:  # it has the members' commands
         return True
+    if call.method == "kv.restore":  # the page only undoes a deletion
+        return not call.params.keys() <= {"key_base64", "revision", "until"}
     if call.method == "service.add" or call.method.startswith("snapshot."):
         return True
     return call.method == "dashboard" and not call.params.keys().isdisjoint({"directory", "drills"})

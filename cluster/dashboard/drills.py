@@ -1,6 +1,6 @@
 """Runs drills (planned series of faults) for the dashboard's web page, and lists their reports.
 
-    GET  /drills                      {"drills", "running", "reports"}
+    GET  /drills                      {"drills", "running", "reports", "older_reports"}
     POST /drills  {"name", "seed"?}   start a drill of the list, by `file` or `name`; one at a time
     POST /drills/stop                 stop it, which undoes its faults
     GET  /drills/reports/RUN/FILE     report.html, report.json, …
@@ -28,6 +28,7 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.transport.http1 import Request, Responder
 
 LINE_BYTES_MAX: Final = 1 << 20
+LINES_MAX: Final = 500
 
 
 class DrillRequest(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
@@ -62,7 +63,8 @@ class Drills:
         self._reports = Reports(root)
         self._beginning = asyncio.Lock()
         self._name = ""
-        self._lines: deque[str] = deque(maxlen=500)
+        self._lines: deque[str] = deque(maxlen=LINES_MAX)
+        self._lines_read = 0
         self._process: asyncio.subprocess.Process | None = None
         self._exit_code: int | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -113,11 +115,13 @@ class Drills:
             running = {
                 "name": self._name,
                 "lines": list(self._lines),
+                "earlier_lines": self._lines_read - len(self._lines),
                 "exit_code": self._exit_code,
                 "over": self._process is None,
             }
         reports = await asyncio.to_thread(self._reports.newest)
-        return {"drills": drills, "running": running, "reports": reports}
+        older = self._reports.older
+        return {"drills": drills, "running": running, "reports": reports, "older_reports": older}
 
     async def _start_drill(self, body: bytes) -> None:
         """Start a drill.
@@ -150,6 +154,7 @@ class Drills:
                 )
         self._name, self._exit_code = wanted.name, None
         self._lines.clear()
+        self._lines_read = 0
         self._spawn(self._read_output(self._process))
 
     async def _read_output(self, process: asyncio.subprocess.Process) -> None:
@@ -158,10 +163,11 @@ class Drills:
             try:
                 line = await process.stdout.readline()
             except ValueError:  # longer than any line of a drill
-                continue
+                line = b"(a part of a line of more than 1 MiB is left out)"
             if not line:
                 break
             self._lines.append(line.decode(errors="replace").rstrip())
+            self._lines_read += 1
         self._exit_code = await process.wait()
         self._process = None
 

@@ -5,7 +5,7 @@ and a password. So the supervisor forwards requests and responses unchanged, wat
 Members accept the supervisor's token instead of a user.
 
 A watch ends when another member becomes the one to use, because its own may be paused or cut off.
-The page then resumes it.
+The page then resumes it. A member without a leader refuses at once, instead of timing out.
 """
 
 from __future__ import annotations
@@ -15,16 +15,32 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
-from conclave.cluster.management.http import JSON_TYPE, send_error
-from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, Unsafe
+import msgspec
+
+from conclave.cluster.dashboard.server import read
+from conclave.cluster.management.http import JSON_TYPE, send_error, send_json
+from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, OutcomeUnknown
+from conclave.cluster.model.external import check_may_write
+from conclave.cluster.operations.keys.request import Request as Restore
 from conclave.node.client.connection import Address
 from conclave.transport.http1 import Request, Responder
 from conclave.transport.http1_client import Http1Client
 
-WRITES: Final = frozenset({"/v3/kv/put", "/v3/kv/deleterange"})
-PATHS: Final = WRITES | {"/v3/kv/range", "/v3/watch", "/v3/lease/leases", "/v3/lease/timetolive"}
+WRITE: Final = "/v3/kv/txn"
+"""The page writes a key only if it is unchanged."""
+PATHS: Final = {WRITE, "/v3/kv/range", "/v3/watch", "/v3/lease/leases", "/v3/lease/timetolive"}
 CONNECT_S: Final = 2.0
+RESPONSE_S: Final = 15.0
+"""Longer than etcd's own timeout, whose error says more."""
 LOOK_S: Final = 0.5
+
+
+class Deletion(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
+    """Body of `POST /undo`: a key in base64, and the revision that has deleted it."""
+
+    key: bytes
+    revision: int
 
 
 class Keyspace:
@@ -34,7 +50,7 @@ class Keyspace:
         endpoint: the member to use now; "" = none serves.
         tls: the TLS context for https:// endpoints.
         token: the supervisor's token; "" = members do not use one.
-        read_only: the keys belong to others, as those of a target do.
+        status: returns the cluster's status.
     """
 
     def __init__(
@@ -42,9 +58,9 @@ class Keyspace:
         endpoint: Callable[[], str],
         tls: Callable[[], ssl.SSLContext | None],
         token: Callable[[], str],
-        read_only: bool = False,
+        status: Callable[[], StatusDocument],
     ) -> None:
-        self._read_only = read_only
+        self._status = status
         self._endpoint = endpoint
         self._tls = tls
         self._token = token
@@ -57,20 +73,30 @@ class Keyspace:
         task.add_done_callback(self._tasks.discard)
         response.on_disconnect = lambda: _cancel(task)
 
+    def send_undo(self, request: Request, response: Responder) -> None:
+        """Respond with the `kv restore` that undoes a deletion: its command and its parameters."""
+        if (deletion := read(request, response, Deletion)) is None:
+            return
+        revisions = {"revision": deletion.revision - 1, "until": deletion.revision}
+        connection = "-c", self._status()["cluster"]
+        command = Restore(key=deletion.key, connection=connection).command(**revisions)
+        params = {"key_base64": msgspec.to_builtins(deletion.key), **revisions}
+        send_json(response, 200, {"command": command, "params": params})
+
     async def _forward(self, request: Request, response: Responder) -> None:
         try:
             if request.path not in PATHS or request.method != "POST":
                 raise BadRequest(
                     f"unsupported request: use POST with one of {', '.join(sorted(PATHS))}"
                 )
-            if self._read_only and request.path in WRITES:
-                raise Unsafe("the dashboard cannot modify keys on a target: this etcd is shared")
+            if request.path == WRITE:
+                check_may_write(self._status())
             endpoint = self._endpoint()
             client = await self._connect(endpoint)
         except ClusterError as error:
             send_error(response, error)
             return
-        headers = {"Host": "member", "Connection": "close"}
+        headers = {"Host": "member", "Connection": "close", "Grpc-Metadata-Hasleader": "true"}
         if token := self._token():
             headers["Authorization"] = token
         begun = False
@@ -78,7 +104,8 @@ class Keyspace:
         if request.path == "/v3/watch":
             guard = asyncio.create_task(self._close_when_replaced(endpoint, client))
         try:
-            status = await client.request("POST", request.path, headers, request.body)
+            async with asyncio.timeout(RESPONSE_S):
+                status = await client.request("POST", request.path, headers, request.body)
             begun = True
             response.start(status, [JSON_TYPE])
             await _copy(client, response)
@@ -86,9 +113,7 @@ class Keyspace:
             if begun:
                 response.end()  # the member has disconnected; incomplete JSON shows that
             else:
-                send_error(
-                    response, Degraded(f"the member has disconnected: {error}", hint="try again")
-                )
+                send_error(response, _no_response(request, endpoint, error))
         finally:
             if guard is not None:
                 guard.cancel()
@@ -101,7 +126,7 @@ class Keyspace:
 
     async def _connect(self, endpoint: str) -> Http1Client:
         if not endpoint:
-            raise Degraded("no member is serving", hint="conclave start all")
+            raise Degraded("no member is serving", hint="conclave health")
         address = Address.parse(endpoint)
         host, port, context = address.host, address.port, self._tls() if address.secure else None
         try:
@@ -109,6 +134,15 @@ class Keyspace:
                 return Http1Client(*await asyncio.open_connection(host, port, ssl=context))
         except (OSError, TimeoutError) as error:
             raise Degraded(f"{endpoint} is not responding: {error}") from error
+
+
+def _no_response(request: Request, endpoint: str, error: OSError) -> ClusterError:
+    text = f"the member has disconnected: {error}"
+    if isinstance(error, TimeoutError):
+        text = f"{endpoint} did not respond within {RESPONSE_S:g} s"
+    if request.path == WRITE:
+        return OutcomeUnknown(f"{text}; the write may have been committed", hint="conclave health")
+    return Degraded(text, hint="conclave health")
 
 
 async def _copy(client: Http1Client, response: Responder) -> None:

@@ -29,11 +29,14 @@ class Reports:
     def __init__(self, root: Path) -> None:
         self._root = root
         self._summaries: dict[str, dict[str, Any]] = {}
+        self.older = 0
+        """The number of reports that the last call of `newest` has left out."""
 
     def newest(self) -> list[dict[str, Any]]:
         """Summaries of the newest reports, newest first."""
         runs = sorted(self._root.glob(f"*/{REPORT}"), key=lambda path: path.parent.name)
         shown = [path.parent.name for path in reversed(runs[-SHOWN_MAX:])]
+        self.older = len(runs) - len(shown)
         for run in shown:
             if run not in self._summaries:  # reports never change
                 with suppress(OSError, ValueError, TypeError, AttributeError, KeyError):
@@ -71,10 +74,17 @@ def summarise(report: dict[str, Any]) -> dict[str, Any]:
     )
     outages = [failover["unavailable_ms"] for failover in report.get("failovers", ()) if writes]
     probed = [each for each in report.get("services", ()) if each.get("probes")]
+    warnings = report.get("warnings", ())
     return {
         **{key: report.get(key) for key in COPIED},
-        "reason": str(next(iter(report.get("reasons", ())), ""))[:TEXT_MAX],
-        "warnings": [str(text)[:TEXT_MAX] for text in report.get("warnings", ())[:WARNINGS_MAX]],
+        "reason": _shortened(next(iter(report.get("reasons", ())), "")),
+        "warnings": [_shortened(text) for text in warnings[:WARNINGS_MAX]],
+        "more_warnings": len(warnings[WARNINGS_MAX:]),
         "unavailable_max_ms": max(outages, default=None),
         "services": {each["name"]: each["unavailable_max_ms"] for each in probed},
     }
+
+
+def _shortened(text: object) -> str:
+    whole = str(text)
+    return whole if len(whole) <= TEXT_MAX else f"{whole[: TEXT_MAX - 1]}…"

@@ -2,14 +2,15 @@
 
     GET  / and its files                      the page
     GET  /hello?nonce=                        {"proof"}: this server knows the secret
-    POST /session  {"token"}                  {"key", "secret"}
+    POST /session  {"token"}                  {"key", "secret", "body_bytes_max"}
     GET  /ticket/…                            the path of a ticket
     GET  /health, /metrics, /livez, /readyz   as on the management socket
 
     with authorization: Bearer KEY
-    GET  /session                             {"key", "secret"} after a reload
+    GET  /session                             the same, after a reload
     POST /ticket   {"path"}                   {"path"}: an address for a new tab
     /v3/…                                     a member's JSON API (`keyspace`)
+    POST /undo                                the command that undoes a deletion (`keyspace`)
     /drills…                                  drills and their reports (`drills`)
     anything else                             as on the management socket
 
@@ -170,7 +171,8 @@ class Dashboard:
             refuse(response, 401, "the link was already used, or has expired")
 
     def _send_key(self, response: Responder) -> None:
-        send_json(response, 200, {"key": self._auth.key, "secret": self._auth.secret})
+        keys = {"key": self._auth.key, "secret": self._auth.secret}
+        send_json(response, 200, {**keys, "body_bytes_max": self._limits.body_bytes_max})
 
     def _issue_ticket(self, request: Request, response: Responder) -> None:
         wanted = read(request, response, Path)

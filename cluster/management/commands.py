@@ -116,12 +116,16 @@ class Commands:
                 )
             raise
 
-    async def _call(self, method: str, params: Mapping[str, Any]) -> Result:
-        if method not in self._handlers:
-            raise BadRequest(f"unknown command {method!r}", data={"verbs": sorted(self._handlers)})
+    def check_method(self, method: str) -> None:
+        """Raise `BadRequest` unless this kind of cluster permits a command."""
         kind, permitted = self.engine.kind, METHODS[method].engines
         if kind not in permitted:
             raise not_permitted(method, self.supervisor.config.name, kind, permitted)
+
+    async def _call(self, method: str, params: Mapping[str, Any]) -> Result:
+        if method not in self._handlers:
+            raise BadRequest(f"unknown command {method!r}", data={"verbs": sorted(self._handlers)})
+        self.check_method(method)
         parsed = parse_params(method, params, METHODS[method].params)
         try:
             return await self._handlers[method](parsed)

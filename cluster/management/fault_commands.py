@@ -168,6 +168,13 @@ class FaultCommands:
         made = self._faults.set([self._link_fault(link, BLOCKED) for link in links], params.for_ms)
         return self._with_quorum_warning(changed(selector, resolved or self._ends(made), made))
 
+    def check_cut(self, name: str) -> None:
+        """Raise `BadRequest` unless the links of a node, a service or `client` can be cut."""
+        self._commands.check_method("link")
+        node = self._supervisor.nodes.names[0]
+        _, fault = self._link_fault(LinkDirection(name, node), BLOCKED)
+        self._commands.engine.check_supported(fault)
+
     def _link(self, params: Link) -> FaultsChanged:
         links = self._resolve_links(params.ways)
         tcp = self._commands.engine.peers_use_tcp
@@ -243,6 +250,12 @@ class FaultCommands:
         wanted = [(each.name, fault) for each in processes for fault in slow_faults(params, each)]
         made = self._faults.set(wanted, params.for_ms)
         return changed(" ".join(params.nodes), [each.name for each in processes], made)
+
+    def check_slow(self, params: Slow, process: Process) -> None:
+        """Raise `BadRequest` unless a node or a service can be slowed in this way."""
+        self._commands.check_method("slow")
+        for fault in slow_faults(params, process):
+            self._commands.engine.check_supported(fault)
 
     def _failpoint(self, params: Failpoint) -> FaultsChanged:
         check_point(params)

@@ -1,7 +1,7 @@
 """The supervisor's management socket: HTTP/1.1 and JSON, for this user and root only.
 
     GET  /v1/status  /v1/nodes/{n}  /v1/nodes/{n}/log  /v1/faults  /v1/history  /v1/trend?since_ms=
-    GET  /v1/leader  /v1/events?since=&follow=1&status_ms=
+    GET  /v1/leader  /v1/actions  /v1/events?since=&follow=1&status_ms=
     GET  /health?heartbeat_max_ms=&strict=  /metrics  /livez  /readyz
     POST /v1/rpc     {"id", "method", "params", "deadline_ms"} → {"id", "ok", "result" | "error"}
 
@@ -33,6 +33,7 @@ from conclave.cluster.host.refusal import with_limit
 from conclave.cluster.management.caller import command_context, sending_progress
 from conclave.cluster.model.document import (
     EVENT_SNAPSHOT,
+    ActionsDocument,
     Event,
     HealthDocument,
     HistoryDocument,
@@ -76,6 +77,9 @@ class ClusterApi(Protocol):
     def status(self) -> StatusDocument:
         """The status document."""
 
+    def actions(self, status: StatusDocument) -> ActionsDocument:
+        """The permitted actions at the moment of a status."""
+
     def health(self) -> HealthDocument:
         """The health document."""
 
@@ -113,6 +117,9 @@ class ManagementSocket:
         self._gets: dict[str, Callable[[Request, Responder], None]] = {
             "/v1/status": lambda _, response: send_json(response, 200, self._api.status()),
             "/v1/leader": self._leader,
+            "/v1/actions": lambda _, response: send_json(
+                response, 200, self._api.actions(self._api.status())
+            ),
             "/v1/faults": self._faults,
             "/v1/history": lambda _, response: send_json(response, 200, self._api.history()),
             "/v1/events": self._events,
@@ -292,7 +299,8 @@ class ManagementSocket:
 
     def _snapshot(self) -> Event:
         status = self._api.status()  # first, because it may record a change of the health
-        return {"type": EVENT_SNAPSHOT, "seq": self._api.events.seq, "status": status}
+        seq, actions = self._api.events.seq, self._api.actions(status)
+        return {"type": EVENT_SNAPSHOT, "seq": seq, "status": status, "actions": actions}
 
 
 class Stream:

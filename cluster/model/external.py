@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
-from conclave.cluster.model.errors import BadRequest, Degraded
+from conclave.cluster.model.errors import BadRequest, Degraded, Unsafe
 from conclave.cluster.model.node_choice import without_objected
 
 if TYPE_CHECKING:
@@ -72,6 +72,29 @@ def only_observed(what: str, cluster: str) -> BadRequest:
         f"{what} is not allowed: cluster {cluster!r} is connected only for observation",
         hint=f"conclave connect {cluster} --allow-maintenance",
     )
+
+
+def is_observed(status: StatusDocument) -> bool:
+    """Whether a cluster is connected only for observation."""
+    return "connection" in status and not status["connection"]["maintenance"]
+
+
+def check_may_write(status: StatusDocument) -> None:
+    """Check that the user may write any key.
+
+    Raises:
+        BadRequest: the cluster is connected only for observation.
+        Unsafe: it is a target, where only the drill's own keys may be written.
+    """
+    if is_observed(status):
+        raise only_observed("a write", status["cluster"])
+    if "target" in status:
+        raise Unsafe("the dashboard cannot modify keys on a target: this etcd is shared")
+
+
+def check_may_drill(status: StatusDocument) -> None:
+    """Raise `BadRequest` if a drill on a cluster needs a target file."""
+    check_not_connected(status, "a drill without --target")
 
 
 def check_quorum(status: StatusDocument, command: str) -> None:

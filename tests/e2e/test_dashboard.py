@@ -12,17 +12,18 @@ from msgspec.structs import replace
 from playwright.sync_api import Browser, Page, expect
 
 from conclave.cluster.model.service_settings.settings import Check, ServiceSettings
-from conclave.node.client.etcd_client import EtcdClient
-from conclave.node.proto import rpc
+from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.directory import write_report
+from tests.e2e.conftest import ENGINES, STABLE_LEADER
 from tests.support.browser import running_browser, visit
-from tests.support.drill_report import leader_kill
+from tests.support.drill_report import leader_kill, split_vote
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
 
 pytestmark = pytest.mark.e2e
 
 expect.set_options(timeout=1_000 * DEADLINE_S)
-LARGE = 1_400_000
+HEALTH_AND_LOG = """[...document.querySelectorAll("table.nodes tbody tr")]
+    .map((row) => [row.cells[3].textContent, row.cells[4].textContent])"""
 WIDE_TABLES = """[...document.querySelectorAll(".scroll")]
     .filter((region) => region.scrollWidth > region.clientWidth)
     .map((region) => region.ariaLabel)"""
@@ -41,11 +42,6 @@ def page(browser: Browser, cluster: LiveCluster) -> Iterator[Page]:
         yield guest.open(cluster)
 
 
-def put(cluster: LiveCluster, key: bytes, value: bytes) -> None:
-    with EtcdClient(cluster.endpoints) as client:
-        client.put(rpc.PutRequest(key=key, value=value))
-
-
 def test_page_shows_the_leader_and_follows_when_it_is_killed(
     page: Page, cluster: LiveCluster
 ) -> None:
@@ -62,7 +58,7 @@ def test_page_shows_the_leader_and_follows_when_it_is_killed(
     expect(alive.filter(has_text=leader)).to_have_count(0)
     expect(page.locator("ol.events")).to_contain_text("leader.elected")
     cost = re.compile(f"^{leader} killed → {successor} elected after .* → writes resume after ")
-    expect(page.locator(".last-fault")).to_have_text(cost)
+    expect(page.locator(".outage .story")).to_have_text(cost)
 
 
 def test_page_shows_the_health_first_and_none_without_contact(
@@ -78,6 +74,8 @@ def test_page_shows_the_health_first_and_none_without_contact(
     os.kill(supervisor, signal.SIGSTOP)
     try:
         expect(health).to_have_text("health unknown")
+        expect(page.locator(".contact")).to_contain_text("Everything below is from")
+        expect(page.get_by_role("button", name=f"Resume {follower}")).to_be_disabled()
     finally:
         os.kill(supervisor, signal.SIGCONT)
     expect(health).to_contain_text("degraded")
@@ -86,7 +84,7 @@ def test_page_shows_the_health_first_and_none_without_contact(
 @pytest.mark.long
 def test_page_shows_the_present_cause_until_it_ends(page: Page, cluster: LiveCluster) -> None:
     follower = cluster.followers[0]
-    cause = page.locator(".health + .causes li[data-cause=down]")
+    cause = page.locator(".causes li[data-cause=down]")
 
     cluster.client.kill([follower])
     expect(cause.locator("strong")).to_contain_text(follower)
@@ -100,7 +98,7 @@ def test_buttons_do_what_they_say(page: Page, cluster: LiveCluster) -> None:
     follower = cluster.followers[0]
 
     page.get_by_role("button", name=f"Pause {follower}").click()
-    page.get_by_role("button", name=f"Resume {follower}").wait_for()
+    expect(page.get_by_role("button", name=f"Resume {follower}")).to_be_enabled()
     assert cluster.node(follower)["state"] == "paused"
     page.get_by_role("button", name=f"Resume {follower}").click()
     page.get_by_role("button", name=f"Make leader {follower}").click()
@@ -190,143 +188,151 @@ def test_actions_are_reachable_on_a_phone_screen(browser: Browser, cluster: Live
     assert button["x"] + button["width"] <= 390
 
 
-def test_keys_are_found_and_shown_whatever_they_are(page: Page, cluster: LiveCluster) -> None:
-    put(cluster, b"/registry/pods/a", b'{"kind":"Pod"}')
-    put(cluster, b"/registry/pods/b", b"second")
-    put(cluster, b"bytes\xff\x00", b"\x00\x01\xfe")
-    put(cluster, b"large", b"x" * LARGE)
-    put(cluster, b"<i>markup", b"<script>alert(1)</script>")
-
-    page.get_by_role("link", name="Keys").click()
-    page.locator("summary", has_text="/").first.click()
-    page.locator("summary", has_text="registry/").click()
-    page.locator("summary", has_text="pods/").click()
-    page.get_by_role("button", name="a", exact=True).click()
-    expect(page.get_by_label("Value", exact=True)).to_contain_text('"kind": "Pod"')
-
-    page.get_by_role("button", name=r"bytes\xff\x00").click()
-    expect(page.get_by_label("Value", exact=True)).to_contain_text("00 01 fe")
-    page.get_by_role("button", name="<i>markup").click()
-    expect(page.get_by_label("Value", exact=True)).to_have_text("<script>alert(1)</script>")
-    page.get_by_role("button", name="large").click()
-    page.get_by_role("button", name="Show all").click()
-    expect(page.get_by_label("Value", exact=True)).to_have_text("x" * LARGE)
-
-
-def test_value_is_shown_as_it_is_stored(page: Page, cluster: LiveCluster) -> None:
-    value = '{"uid":12345678901234567890,"rate":1.0,"note":"' + "ж" * 100 + '"}'
-    put(cluster, b" id\n", value.encode())
-
-    page.get_by_role("link", name="Keys").click()
-    page.get_by_role("button", name=r"\x20id\x0a", exact=True).click()
-
-    expect(page.get_by_label("Value", exact=True)).to_contain_text('"uid": 12345678901234567890')
-    expect(page.get_by_label("Value", exact=True)).to_contain_text('"rate": 1.0')
-    expect(page.locator("ol.revisions")).to_contain_text("жжж…")
-
-
-def test_prefix_is_watched_and_a_key_changed(page: Page, cluster: LiveCluster) -> None:
-    put(cluster, b"watched", b"one")
-    page.get_by_role("link", name="Keys").click()
-    page.get_by_role("button", name="Watch").first.click()
-    page.get_by_role("button", name="watched").click()
-
-    expect(page.get_by_role("button", name="Write")).to_be_hidden()
-    page.get_by_label("Allow changes").check()
-    page.get_by_label("New value").fill("two")
-    page.get_by_role("button", name="Write").click()
-
-    expect(page.locator("#changes")).to_contain_text("watched two")
-    page.get_by_role("button", name="Older revisions").click()
-    expect(page.locator("ol.revisions li")).to_have_count(2)
-    with EtcdClient(cluster.endpoints) as client:
-        (found,) = client.range(rpc.RangeRequest(key=b"watched")).kvs
-    assert found.value == b"two"
-
-
-def test_watch_of_a_prefix_leaves_a_leader_that_is_paused(page: Page, cluster: LiveCluster) -> None:
-    leader = cluster.leader
-    put(cluster, b"moving", b"zero")
-    page.get_by_role("link", name="Keys").click()
-    with page.expect_response("**/v3/watch"):
-        page.get_by_role("button", name="Watch").first.click()
-    put(cluster, b"moving", b"one")
-    expect(page.locator("#changes")).to_contain_text("moving one")
-
-    cluster.client.pause([leader])
-    with EtcdClient([cluster.endpoint(cluster.new_leader(leader))], timeout_s=30) as client:
-        client.put(rpc.PutRequest(key=b"moving", value=b"two"))
-
-    expect(page.locator("#changes")).to_contain_text("moving two")
-    expect(page.locator("#changes li")).to_have_count(2)
-
-
-@pytest.mark.long
-def test_watch_of_a_prefix_marks_a_restore_and_a_compaction_and_goes_on(
-    browser: Browser, fresh: Callable[..., LiveCluster]
-) -> None:
-    cluster = fresh(1)
-    cluster.client.save("empty")
-    with visit(browser) as guest:
-        page = guest.open(cluster)
-        changes = page.locator("#changes")
-        put(cluster, b"a/k", b"zero")
-        page.get_by_role("link", name="Keys").click()
-        with page.expect_response("**/v3/watch"):
-            page.get_by_role("button", name="Watch").nth(1).click()
-        put(cluster, b"a/k", b"undone")
-        expect(changes).to_contain_text("a/k undone")
-
-        cluster.client.restore("empty", keep_revisions=True)
-        for _ in range(3):
-            put(cluster, b"other", b"")
-        expect(changes).to_contain_text("restored or replaced")
-        put(cluster, b"a/k", b"restored")
-        expect(changes).to_contain_text("a/k restored")
-
-        for _ in range(3):
-            put(cluster, b"other", b"")
-        cluster.client.compact()
-        cluster.client.restart(["all"])
-        put(cluster, b"a/k", b"later")
-        expect(changes).to_contain_text("a/k later")
-        expect(changes).to_contain_text("is compacted")
-        guest.complaints[:] = [text for text in guest.complaints if "Failed to load" not in text]
-
-
-@pytest.mark.long
-def test_open_page_reconnects_after_a_restart_of_the_cluster(
+def test_stopped_cluster_says_how_to_start_it_and_returns(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:
     cluster = fresh(1)
     with visit(browser) as guest:
-        page = guest.open(cluster)
+        page, main = guest.open(cluster), guest.page.locator("main")
         cluster.home.done("down", "-c", cluster.name)
-        expect(page.locator("#connection")).to_contain_text("is not responding")
-        # The node's own buttons depend on whether the page has seen it stop.
-        page.get_by_role("button", name="client to n1").click()
-        expect(page.locator("#notices")).to_contain_text("to n1: the supervisor is not responding")
-        page.get_by_role("link", name="Drills").click()
-        expect(page.get_by_role("heading", name="Run a drill")).to_be_visible()
-        page.get_by_role("link", name="Cluster").click()
+
+        expect(page.locator("#connection")).to_have_text(f"{cluster.name}: stopped")
+        expect(main).to_contain_text(f"Cluster {cluster.name} is stopped.")
+        expect(main.locator("code")).to_have_text(f"conclave up -c {cluster.name}")
+        expect(main).not_to_contain_text(re.compile("voters up|is the leader|Kill"))
+        for view in ("Keys", "Drills", "Cluster"):
+            page.get_by_role("link", name=view).click()
+            expect(page.get_by_role("link", name=view)).to_have_attribute("aria-current", "page")
+            expect(main).to_contain_text("is stopped.")
+            expect(main.locator("button:enabled")).to_have_count(0)
 
         cluster.up()
 
         expect(page.locator("#connection")).to_contain_text("leader n1")
+        expect(page.locator(".contact")).to_be_hidden()
         page.get_by_role("button", name="Pause n1").click()
         page.get_by_role("button", name="Resume n1").click()
         page.reload()
         expect(page.locator("#connection")).to_contain_text("leader n1")
-        guest.complaints.clear()  # of requests without an answer
+        guest.forgive_failed_requests()
 
 
-def test_charts_show_the_time_under_the_pointer(page: Page) -> None:
+def test_outage_keeps_its_time_after_a_start_and_a_transfer(
+    browser: Browser, fresh: Callable[..., LiveCluster]
+) -> None:
+    cluster = fresh(3, *STABLE_LEADER)
+    with visit(browser) as guest:
+        page = guest.open(cluster)
+        leader, story = cluster.leader, page.locator(".outage .story")
+        cluster.client.kill([leader])
+        expect(story).to_have_text(re.compile(f"^{leader} killed → .* → writes resume after "))
+        told, outage = story.inner_text(), cluster.status()["last_outage"]
+
+        cluster.heal()
+        cluster.client.wait("healthy")
+        page.get_by_role("button", name=f"Make leader {leader}").click()
+
+        expect(page.locator("#connection")).to_contain_text(f"healthy, leader {leader}")
+        assert (story.inner_text(), cluster.status()["last_outage"]) == (told, outage)
+
+
+def test_faults_are_shown_at_their_node_until_they_are_healed(
+    page: Page, cluster: LiveCluster
+) -> None:
+    row, faults = page.locator("table.nodes tr[data-key=n2]"), page.locator(".faults")
+    cluster.home.done("slow", "n2", "--fsync", "200ms", "-c", cluster.name)
+    cluster.client.call("link", ways=["client:n3"], blocked=True)
+
+    expect(row).to_contain_text("fsync 200ms")
+    expect(page.locator(".ring .node[data-key=n2] .fault")).to_have_text("fsync 200ms")
+    expect(faults).to_contain_text("n2 fsync 200ms, client:n3 blocked")
+
+    cluster.client.heal()
+    expect(faults).to_contain_text("No active faults.")
+    expect(row).not_to_contain_text("fsync")
+    expect(page.locator(".outage")).not_to_contain_text("client:n3")
+
+
+def test_disk_cpu_and_clock_are_slowed_and_healed_by_clicks(
+    page: Page, cluster: LiveCluster
+) -> None:
+    def texts() -> set[str]:
+        return {fault["text"] for fault in cluster.status()["faults"]}
+
+    page.get_by_role("button", name="Slow n3").click()
+    for label, value in {"Disk": "5", "CPU": "90", "speed": "0.9", "offset": "-2"}.items():
+        page.get_by_role("dialog").get_by_label(label).fill(value)
+    page.get_by_role("dialog").get_by_role("button", name="Slow").click()
+
+    page.get_by_role("button", name="Heal n3 cpu 90%").click()
+    expect(page.locator("button.fault")).to_have_count(2)
+    assert texts() == {"fsync 5ms", "clock -2s clock rate 0.9"}
+
+
+@pytest.mark.parametrize("width", [1280, 390])
+def test_buttons_stay_under_the_pointer(browser: Browser, cluster: LiveCluster, width: int) -> None:
+    with visit(browser, viewport={"width": width, "height": 900}) as guest:
+        page = guest.open(cluster)
+        kill = page.get_by_role("button", name="Kill n3")
+        kill.hover()
+        before = kill.bounding_box()
+        assert before is not None
+
+        def assert_unmoved() -> None:
+            assert kill.bounding_box() == pytest.approx(before, abs=1)
+
+        cluster.client.call("slow", nodes=["n1"], fsync_ms=1, clock_ms=1)
+        cluster.client.kill(["n2", "n3"])
+        expect(page.locator(".health")).to_contain_text("unavailable")
+        expect(kill).to_be_disabled()
+        assert_unmoved()
+
+        cluster.heal()
+        expect(page.locator(".health strong")).to_contain_text("healthy")
+        assert_unmoved()
+
+
+def test_healthy_nodes_are_not_behind_under_load(page: Page, cluster: LiveCluster) -> None:
+    """Nodes report at different moments, so their last reports differ."""
+    seen: set[str] = set()
+
+    def has_seen_enough() -> bool:
+        rows, status = page.evaluate(HEALTH_AND_LOG), cluster.status()
+        assert [log for health, log in rows if health == "healthy" and "behind" in log] == []
+        for node in status["nodes"]:
+            if node["name"] == status["leader"]:
+                assert node["lag"] == max(0, (node["commit"] or 0) - (node["applied"] or 0))
+        if any(node["lag"] for node in status["nodes"]):
+            seen.add(str(rows))
+        return len(seen) >= 5
+
+    load = cluster.home.start_shell(f"exec conclave bench -c {cluster.name} --total 0 --for 60s")
+    try:
+        cluster.await_true(has_seen_enough, "five states under load")
+    finally:
+        load.terminate()
+        load.communicate()
+
+
+def test_real_etcd_offers_only_the_faults_that_it_supports(
+    browser: Browser, fresh: Callable[..., LiveCluster]
+) -> None:
+    with visit(browser) as guest:
+        page = guest.open(fresh(1, *ENGINES["etcd"]))
+        page.get_by_role("button", name="Slow n1").click()
+
+        expect(page.get_by_role("dialog").locator("label")).to_have_text(re.compile("^CPU"))
+
+
+def test_charts_have_a_legend_with_the_time_under_the_pointer(page: Page) -> None:
     chart = page.get_by_role("img", name=re.compile(r"^Committed entries per second: \d+ entries"))
     chart.hover()
 
     expect(page.locator("#trend .values").first).to_have_text(
         re.compile(r"^\d\d:\d\d:\d\d.*entries \d+$")
     )
+    expect(page.locator("#trend .marks span")).to_have_text(["election", "no leader"])
+    expect(page.locator("#trend .values").last).to_contain_text("over 50 ms")
 
 
 def test_own_drill_runs_and_is_stopped(browser: Browser, cluster: LiveCluster) -> None:
@@ -367,3 +373,40 @@ def test_past_drill_shows_its_outage_its_report_and_its_replay(
     step = page.locator("#steps [aria-current]")
     expect(step).to_contain_text("campaigns")
     expect(step).to_be_in_viewport()
+
+
+def replay(page: Page, cluster: LiveCluster, report: Report) -> None:
+    """Store a report, and open its replay."""
+    run = f"20260131-092107-{report.name}"
+    write_report(report, cluster.data / "drills" / run)
+    page.evaluate("(run) => (location.hash = `#/replay?run=${run}`)", run)
+    expect(page.get_by_role("heading", name=f"{report.name}, seed")).to_be_visible()
+
+
+def test_replay_shows_the_votes_of_a_split_vote(page: Page, cluster: LiveCluster) -> None:
+    replay(page, cluster, split_vote())
+    page.get_by_label("Step", exact=True).press("End")
+
+    steps, nodes = page.locator("#steps li"), page.get_by_label("Logs").locator("tr")
+    expect(steps.filter(has_text="refuses")).to_have_text(
+        [re.compile("n2refuses n3 Vote term 8$"), re.compile("n3refuses n2 Vote term 8$")]
+    )
+    expect(nodes.nth(1)).to_have_text("n2candidate, term 8, voted for n2")
+    expect(nodes.nth(2)).to_have_text("n3candidate, term 8, voted for n3")
+
+
+def test_replay_of_a_drill_without_an_election_shows_the_leader(
+    page: Page, cluster: LiveCluster
+) -> None:
+    file = cluster.home.directory / "calm.yaml"
+    file.write_text("steps: [{kill: any-follower}, {start: down}]\n")
+    leader, reports = cluster.leader, cluster.home.directory / "calm"
+    # Each verdict has a replay, also that of a busy machine.
+    cluster.home("drill", "run", str(file), "-c", cluster.name, "--report-dir", str(reports))
+    (found,) = reports.glob("*/replay.json")
+
+    page.get_by_role("link", name="Replay").click()
+    page.get_by_label("A replay").set_input_files(found)
+
+    expect(page.locator(".ring [data-role=leader] .name")).to_have_text(leader)
+    expect(page.locator(".ring [data-role=follower]")).to_have_count(2)

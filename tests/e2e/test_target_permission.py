@@ -89,8 +89,8 @@ def post(path, document, key=""):
 
 key, pair = post("/session", {"token": token})["key"], {"key": b64encode(theirs.encode()).decode()}
 assert post("/v3/kv/range", pair, key)["count"] == "1"
-for path in ("/v3/kv/put", "/v3/kv/deleterange"):
-    assert "cannot modify keys on a target" in str(post(path, pair, key)), path
+write = {"success": [{"request_put": pair}]}
+assert "cannot modify keys on a target" in str(post("/v3/kv/txn", write, key))
 
 kv.put("drill/.conclave/own/kept", "1", lease=kv.grant(3_600))
 kv.revoke(kv.grant(60))

@@ -81,6 +81,10 @@ class Visit:
         self.page.get_by_text("is the leader in term").first.wait_for()
         return self.page
 
+    def forgive_failed_requests(self) -> None:
+        """For a test whose requests are refused, or get no response."""
+        self.complaints[:] = [text for text in self.complaints if "Failed to load" not in text]
+
     def close(self) -> None:
         self.context.close()
 

@@ -21,6 +21,7 @@ from conclave.cluster.model.errors import StartFailed
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.bench.errors import BenchFailed
+from tests.support.certificates import ServerCertificates
 
 _START_SECONDS_MAX: Final = 60.0
 _PORTS: Final = range(61_000, 65_536)
@@ -42,19 +43,29 @@ class EtcdCluster:
         size: the number of members.
         flags: more flags for each member.
         binary: the etcd to run; "" = as for `conclave up --engine etcd`.
+        certificates: for TLS on the client ports.
 
     Raises:
         EtcdUnavailable: no etcd was found.
     """
 
     def __init__(
-        self, directory: Path, size: int = 3, flags: Sequence[str] = (), binary: str = ""
+        self,
+        directory: Path,
+        size: int = 3,
+        flags: Sequence[str] = (),
+        binary: str = "",
+        certificates: ServerCertificates | None = None,
     ) -> None:
         self._directory = directory
         self._binary = _find(binary).path
         self._flags = list(flags)
         ports = free_ports(2 * size)
-        self._client_urls = [f"http://127.0.0.1:{port}" for port in ports[:size]]
+        self.tls = certificates.client_files(shown=False) if certificates else None
+        if certificates:
+            self._flags += [f"--cert-file={certificates.cert}", f"--key-file={certificates.key}"]
+        scheme = "https" if certificates else "http"
+        self._client_urls = [f"{scheme}://127.0.0.1:{port}" for port in ports[:size]]
         self.peer_urls = [f"http://127.0.0.1:{port}" for port in ports[size:]]
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
 
@@ -75,7 +86,7 @@ class EtcdCluster:
 
     @property
     def endpoints(self) -> list[str]:
-        """The endpoints, as host:port."""
+        """The endpoints, as host:port, with TLS https://host:port."""
         return [url.removeprefix("http://") for url in self._client_urls]
 
     @property
@@ -168,7 +179,7 @@ class EtcdCluster:
         while time.monotonic() < deadline:
             with (
                 contextlib.suppress(ClientError),
-                EtcdClient(self.endpoints, timeout_s=1.0) as client,
+                EtcdClient(self.endpoints, timeout_s=1.0, tls=self.tls) as client,
             ):
                 client.delete_range(rpc.DeleteRangeRequest(key=b"absent"))
                 return

@@ -92,6 +92,7 @@ def take_keys(page: Page) -> None:
     for folder in ("/", "registry/", "pods/", "default/"):
         page.locator("summary", has_text=folder).first.click()
     page.get_by_role("button", name="web-1").click()
+    page.get_by_label("Allow changes").check()
     page.wait_for_timeout(SETTLE_MS)
     page.screenshot(path=FOLDER / "keys.png")
 

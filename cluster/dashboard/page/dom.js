@@ -53,27 +53,6 @@ export function align(parent, items, key, create, update) {
   for (const child of known.values()) child.remove();
 }
 
-// Repeat `work` with a pause after each run, while the page is visible; returns a function that ends
-// this. `failed` gets an error of the first run only; the feed shows later ones.
-export function repeat(pause, work, failed = () => {}) {
-  let timer = 0;
-  let first = true;
-  const turn = async () => {
-    try {
-      if (!document.hidden || first) await work();
-    } catch (error) {
-      if (first) failed(error);
-    }
-    first = false;
-    if (timer !== null) timer = setTimeout(turn, pause);
-  };
-  turn();
-  return () => {
-    clearTimeout(timer);
-    timer = null;
-  };
-}
-
 // A section of a view, with a heading.
 export function section(name, title, ...children) {
   const heading = make("h2", { id: `${name}-title` }, title);

@@ -1,9 +1,9 @@
-// The cluster's status (four times a second) and events, from one stream.
+// The cluster's status and permitted actions (four times a second) and its events, from one stream.
 //
 // When the stream ends, it is requested again from the last event on. It is closed while the page is
-// hidden. Views use only `status` and `events`.
+// hidden.
 
-import { Refused } from "./session.js";
+import { Refused, Unreachable, reasonOf } from "./session.js";
 
 const STATUS_MS = 250;
 const SILENCE_MS = 3000; // a supervisor that hangs does not end the stream
@@ -12,9 +12,13 @@ const RETRY_MS = [250, 500, 1000, 2000];
 
 export class Feed {
   status = null;
+  actions = null;
   events = []; // oldest first
   connected = false;
   problem = ""; // why not
+  isGone = false; // the supervisor has ended, or has closed this port
+  ending = null; // its last event, if it has stopped in order
+  heardAt = 0;
   #session;
   #listeners = new Set();
   #seq = 0;
@@ -39,10 +43,12 @@ export class Feed {
     while (!abort.signal.aborted) {
       try {
         await this.#read(abort.signal);
-        this.problem = "the supervisor has exited";
+        this.problem = "the supervisor has closed the connection";
+        this.isGone = Boolean(this.ending);
       } catch (error) {
         if (abort.signal.aborted) break;
-        this.problem = error instanceof Refused ? `${error.message}: ${error.hint}` : "the supervisor is not responding";
+        this.problem = error instanceof Refused ? reasonOf(error) : "the supervisor is not responding";
+        this.isGone = error instanceof Unreachable || (Boolean(this.ending) && !(error instanceof Refused));
       }
       this.connected = false;
       this.#session.doubt();
@@ -59,7 +65,8 @@ export class Feed {
 
   async #read(signal) {
     const path = `/v1/events?follow=1&status_ms=${STATUS_MS}&since=${this.#seq}`;
-    const answer = await this.#session.ask(path, { signal });
+    const unanswered = setTimeout(() => this.#notHeard(), SILENCE_MS);
+    const answer = await this.#session.ask(path, { signal }).finally(() => clearTimeout(unanswered));
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     for (;;) {
@@ -74,20 +81,21 @@ export class Feed {
   }
 
   #notHeard() {
-    [this.connected, this.problem] = [false, "the supervisor is not responding"];
+    [this.connected, this.isGone, this.problem] = [false, false, "the supervisor is not responding"];
     this.#tell();
   }
 
   #take(event) {
     if (event.type === "snapshot") {
-      this.status = event.status;
-      this.connected = true;
+      if (event.status.supervisor.pid !== this.status?.supervisor.pid) this.ending = null;
+      Object.assign(this, { status: event.status, actions: event.actions, connected: true, isGone: false, heardAt: Date.now() });
       this.#failures = 0;
-      if (!this.#seq) this.#catchUp(event.seq);
+      if (!this.#seq) this.#catchUp(event.seq).catch(() => {}); // the list says that events are missing
       this.#seq = Math.max(this.#seq, event.seq);
       return;
     }
     this.#seq = event.seq;
+    if (event.type === "cluster.stopped") this.ending = event;
     this.events.push(event);
     if (this.events.length > EVENTS_MAX) this.events.splice(0, this.events.length - EVENTS_MAX);
   }

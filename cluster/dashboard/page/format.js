@@ -34,6 +34,12 @@ export function percent(value) {
   return value === null || value === undefined ? NONE : `${Math.round(value)} %`;
 }
 
+// A lease's ID, given in decimal, as etcdctl prints it.
+export function leaseId(decimal) {
+  const id = BigInt(decimal);
+  return id < 0 ? `-${(-id).toString(16).padStart(15, "0")}` : id.toString(16).padStart(16, "0");
+}
+
 // Local time, in the same format everywhere: 14:03:59.120, without milliseconds, and with the date.
 export const clock = (time) => `${clockSeconds(time)}.${String(new Date(time).getMilliseconds()).padStart(3, "0")}`;
 export const clockSeconds = (time) => new Date(time).toLocaleTimeString("en-GB");

@@ -4,24 +4,31 @@
 // function that closes the view. Views do not depend on each other.
 
 import * as cluster from "./cluster/view.js";
-import { make, write } from "./dom.js";
+import { makeContact } from "./contact.js";
+import { make } from "./dom.js";
 import * as drills from "./drills/view.js";
 import { Feed } from "./feed.js";
 import * as keys from "./keys/view.js";
 import * as replay from "./drills/replay.js";
 import { Session } from "./session.js";
+import { holdControls } from "./steady.js";
 
 const VIEWS = {
-  "#/": { title: "Cluster", open: cluster.open },
-  "#/keys": { title: "Keys", open: keys.open },
-  "#/drills": { title: "Drills", open: drills.open },
-  "#/replay": { title: "Replay", open: replay.open },
+  "#/": { title: "Cluster", open: cluster.open, isLive: true },
+  "#/keys": { title: "Keys", open: keys.open, isLive: true },
+  "#/drills": { title: "Drills", open: drills.open, isLive: true },
+  "#/replay": { title: "Replay", open: replay.open, isLive: false },
 };
 
+const NOTICES_MAX = 6;
+
+const main = document.querySelector("main");
 const place = document.getElementById("view");
+const contact = makeContact();
 const session = new Session();
 const feed = new Feed(session);
 let close = () => {};
+let isLive = false;
 
 function show() {
   const asked = location.hash.split("?")[0];
@@ -33,22 +40,23 @@ function show() {
   }
   close();
   place.replaceChildren();
+  isLive = VIEWS[path].isLive;
+  mark(feed);
   close = VIEWS[path].open(place, { session, feed, notify });
 }
 
-function tell({ status, connected, problem }) {
-  const connection = document.getElementById("connection");
-  connection.classList.toggle("lost", !connected);
-  const word = status?.health.state;
-  const state = status && `${status.cluster}: ${word}, ${status.leader ? `leader ${status.leader}` : "no leader"}`;
-  write(connection, connected ? state : problem || "connecting");
-  document.title = `${status?.cluster ?? "conclave"}: ${connected ? word : "disconnected"}`;
+// Without the supervisor, the data of a live view is old, and its controls have no effect.
+function mark(feed) {
+  contact.redraw(feed);
+  place.disabled = isLive && !feed.connected;
 }
 
 // Show a notice for a few seconds, an error for longer.
 function notify(text, bad = false) {
   const notice = make(bad ? "p.bad" : "p", {}, text);
-  document.getElementById("notices").append(notice);
+  const notices = document.getElementById("notices");
+  notices.append(notice);
+  if (notices.children.length > NOTICES_MAX) notices.firstElementChild.remove();
   setTimeout(() => notice.remove(), bad ? 10000 : 4000);
 }
 
@@ -60,7 +68,9 @@ if (await session.begin()) {
     ...Object.entries(VIEWS).map(([path, view]) => make("a", { href: path }, view.title)),
   );
   addEventListener("hashchange", show);
-  feed.subscribe(tell);
+  main.prepend(contact.element);
+  holdControls(main);
+  feed.subscribe(mark);
   feed.follow();
   show();
 } else {

@@ -5,7 +5,11 @@
 // memory. After every loss of connection, the server first proves that it knows the secret, at this
 // port. Then the page sends the secret and gets the new key.
 
+import { bytes } from "./format.js";
+
 const KEY = "conclave-key";
+const TOO_LARGE = 413;
+const REASON_MAX = 500;
 
 export class Refused extends Error {
   constructor(status, error) {
@@ -15,9 +19,30 @@ export class Refused extends Error {
   }
 }
 
+// No program listens at the port, or the connection broke.
+export class Unreachable extends Error {
+  constructor() {
+    super("the supervisor is not responding");
+  }
+}
+
+// An error or a refusal in one line, with its next command.
+export const reasonOf = ({ message, hint }) => (hint ? `${message} (${hint})` : message);
+
+// The supervisor's errors are { error: { message, hint } }. etcd's are { message }, or plain text.
+function errorIn(text) {
+  try {
+    const document = JSON.parse(text);
+    return document.error?.message ? document.error : document;
+  } catch {
+    return { message: text.length > REASON_MAX ? `${text.slice(0, REASON_MAX)}…` : text.trim() };
+  }
+}
+
 export class Session {
   #trusted = true;
   #secret = "";
+  #bodyBytesMax = Infinity;
 
   // Whether this browser is authorised. Removes the token from the address.
   async begin() {
@@ -37,9 +62,10 @@ export class Session {
 
   async #accept(answer) {
     if (!answer.ok) return false;
-    const { key, secret } = await answer.json();
+    const { key, secret, body_bytes_max } = await answer.json();
     localStorage.setItem(KEY, key);
     this.#secret = secret;
+    this.#bodyBytesMax = body_bytes_max;
     return true;
   }
 
@@ -49,17 +75,22 @@ export class Session {
 
   // Send a request with the key; throws Refused for an error response.
   async ask(path, options = {}) {
+    // The server would close the connection during the upload, and the browser would not show why.
+    if (options.body?.length > this.#bodyBytesMax) {
+      const message = `request is too large: it has ${bytes(options.body.length)} as JSON, and the limit is ${bytes(this.#bodyBytesMax)}`;
+      throw new Refused(TOO_LARGE, { message, hint: "twice the cluster's --max-request-bytes" });
+    }
     let answer;
     try {
       if (!this.#trusted) await this.#recognise();
       answer = await fetch(path, { ...options, headers: { ...options.headers, ...this.#headers() } });
     } catch (error) {
+      if (options.signal?.aborted) throw error;
       this.#trusted = false;
-      throw error instanceof Refused ? error : new Error("the supervisor is not responding");
+      throw error instanceof Refused ? error : new Unreachable();
     }
     if (answer.ok) return answer;
-    const document = await answer.json().catch(() => ({}));
-    throw new Refused(answer.status, document.error || {});
+    throw new Refused(answer.status, errorIn(await answer.text().catch(() => "")));
   }
 
   // Call a management command.
@@ -74,12 +105,12 @@ export class Session {
   }
 
   async #recognise() {
-    const bytes = new TextEncoder();
+    const encoder = new TextEncoder();
     const nonce = crypto.randomUUID();
     const { proof } = await (await fetch(`/hello?nonce=${nonce}`)).json();
     const algorithm = { name: "HMAC", hash: "SHA-256" };
-    const secret = await crypto.subtle.importKey("raw", bytes.encode(this.#secret), algorithm, false, ["sign"]);
-    const told = bytes.encode(`${location.port || 80}:${nonce}`);
+    const secret = await crypto.subtle.importKey("raw", encoder.encode(this.#secret), algorithm, false, ["sign"]);
+    const told = encoder.encode(`${location.port || 80}:${nonce}`);
     const digest = new Uint8Array(await crypto.subtle.sign("HMAC", secret, told));
     const own = [...digest].map((byte) => byte.toString(16).padStart(2, "0")).join("");
     if (own !== proof) throw new Refused(401, { message: "this page belongs to another cluster", hint: "conclave dashboard" });

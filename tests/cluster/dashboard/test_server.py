@@ -122,6 +122,18 @@ def test_authorised_browser_can_use_the_management_api(browser: Browser) -> None
     assert browser.ask("GET", "/v1/nodes/n1/log").headers["content-type"].startswith("text/plain")
 
 
+def test_actions_follow_the_state_of_a_node(daemon: Daemon, browser: Browser) -> None:
+    daemon.client.pause(["n1"])
+    try:
+        actions = browser.ask("GET", "/v1/actions").document
+    finally:
+        daemon.client.resume(["n1"])
+        daemon.client.wait("healthy")
+
+    idle = {name for name, applies in actions["subjects"]["n1"].items() if not applies}
+    assert (idle, actions["refused"]) == ({"pause", "restart", "start", "transfer"}, {})
+
+
 def test_metrics_need_no_key(browser: Browser) -> None:
     assert b"conclave_has_leader" in Browser(browser.port).ask("GET", "/metrics").body
     assert Browser(browser.port).ask("GET", "/readyz").body == b"ok\n"
@@ -182,8 +194,9 @@ def test_idle_connections_make_room_for_the_owner(daemon: Daemon, browser: Brows
 def test_largest_value_is_passed_on(browser: Browser) -> None:
     """The limit is --max-request-bytes, which may be above 1 MiB."""
     value = b64encode(bytes(1_500_000)).decode()
+    put = {"request_put": {"key": "YQ==", "value": value}}
 
-    answer = browser.ask("POST", "/v3/kv/put", {"key": "YQ==", "value": value})
+    answer = browser.ask("POST", "/v3/kv/txn", {"success": [put]})
 
     assert (
         "the member has disconnected" in answer.document["error"]["message"]
@@ -205,6 +218,7 @@ def test_page_cannot_add_a_service(daemon: Daemon, browser: Browser) -> None:
 
     assert browser.call("service.add", settings=settings).status == 403
     assert browser.call("snapshot.save", path="/tmp/backup.db").status == 403
+    assert browser.call("kv.restore", key="a", revision=1, list_to="/tmp/keys").status == 403
     assert daemon.client.status()["services"] == []
 
 

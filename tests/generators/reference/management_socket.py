@@ -48,6 +48,7 @@ ROUTES: Mapping[str, str] = {
     "there is none",
     "/v1/nodes/{name}": "one node: [NodeDocument](#nodedocument)",
     "/v1/nodes/{name}/log": "the last lines of its log, as text",
+    "/v1/actions": "the permitted actions: [ActionsDocument](#actionsdocument)",
     "/v1/faults": "the active faults: [FaultsDocument](#faultsdocument)",
     "/v1/history": "all leaders: [HistoryDocument](#historydocument)",
     "/v1/events": "[events](#events), one JSON document per line",
@@ -65,7 +66,7 @@ EVENTS_HEAD = """\
 
 ```console
 $ curl -N --unix-socket "$CONCLAVE_SOCKET" 'http://conclave/v1/events?follow=1&since=812'
-{"type":"snapshot","seq":813,"status":{…}}
+{"type":"snapshot","seq":813,"status":{…},"actions":{…}}
 {"seq":813,"ts":"2026-01-31T09:21:07.123Z","t_ms":252113.4,"type":"leader.elected","node":"n2","term":7}
 ```
 """
@@ -74,7 +75,7 @@ QUERY = {
     "memory; `events.jsonl` in the data directory has more. With `follow=1`, 0 means "
     "no past events.",
     "follow=1": "Keep the connection open and send new events. The first line is a snapshot: the "
-    "status, and the `seq` of the last event in it.",
+    "status, the permitted actions, and the `seq` of the last event in it.",
     "status_ms=N": "With `follow=1`: repeat the snapshot every N ms, at least 100.",
 }
 EVENTS_REST = """\
@@ -85,7 +86,7 @@ from its last `seq`.
 EVENTS: Mapping[str, str] = {
     "cluster.starting, cluster.ready, cluster.start_failed": "start; `ready`: a new leader "
     "committed a write",
-    "cluster.stopping, cluster.stopped": "the cluster stops",
+    "cluster.stopping, cluster.stopped": "the cluster stops; with `wiped`, its data is deleted",
     "cluster.saved, cluster.restored": "`name` of the saved state, or `recover` or `restore`",
     "keys.restored": "`kv.restore` has written keys: `created`, `changed`, `deleted`, and the "
     "command `undo`",
@@ -187,6 +188,7 @@ DOCUMENTS = (
     document.NodeDocument,
     document.ServiceDocument,
     document.AnswersDocument,
+    document.ActionsDocument,
     document.FaultsDocument,
     document.LeaderDocument,
     document.HistoryDocument,

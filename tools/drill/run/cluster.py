@@ -13,7 +13,7 @@ from pathlib import Path
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.reports import DRILLS, LOCK
 from conclave.cluster.model.errors import Conflict
-from conclave.cluster.model.external import check_not_connected
+from conclave.cluster.model.external import check_may_drill
 from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.run.kubernetes import plane_of
 from conclave.tools.drill.run.requirements import require_kubernetes
@@ -64,7 +64,7 @@ def lock_cluster(client: ClusterClient) -> Iterator[Path]:
         BadRequest: it is a connected cluster.
     """
     status = client.status()
-    check_not_connected(status, "a drill without --target")
+    check_may_drill(status)
     folder = Path(status["directory"], DRILLS)
     folder.mkdir(exist_ok=True, mode=0o700)
     try:

@@ -4,13 +4,16 @@
 // The samples come from the supervisor (`/v1/trend`). In each chart, `columns` returns the values of the
 // lines, and `describe` returns a text for screen readers.
 
-import { make, repeat } from "../dom.js";
+import { make } from "../dom.js";
 import { count, milliseconds } from "../format.js";
+import { keepLive } from "../live.js";
 import { colour, drawMark, makePlot } from "./plot.js";
 
 const KEPT_MS = 900_000;
 const ASK_MS = 1000;
 const HEAT_MS = [0.2, 0.5, 1, 2, 5, 10, 20, 50]; // above each bound a stronger colour
+
+const opacityOf = (level) => (1 + level) / (1 + HEAT_MS.length);
 
 const RATE = {
   title: "Committed entries per second",
@@ -32,7 +35,8 @@ const WRITES = {
 };
 
 const HEARTBEATS = {
-  title: `Heartbeat round trips by link: p99, stronger colors mean slower (${HEAT_MS[0]} to ${HEAT_MS.at(-1)} ms)`,
+  title: "Heartbeat round trips by link, p99",
+  scale: [0, 3, 6, HEAT_MS.length].map((level) => [level ? `over ${HEAT_MS[level - 1]} ms` : `up to ${HEAT_MS[0]} ms`, opacityOf(level)]),
   lines: [],
   columns: () => [],
   describe: (samples) => Object.entries(samples.at(-1).links).map(([link, trip]) => `${link} ${milliseconds(trip[1])}`).join(", "),
@@ -48,6 +52,8 @@ export function makeCharts({ session }) {
   const charts = [RATE, WRITES].map((chart) => ({ ...chart, paint: (area) => markElections(area, samples) })).concat(heat);
   const plots = charts.map(makePlot);
   const element = make("div.charts", {}, ...plots.map((plot) => plot.element));
+  const marks = make("p.legend.marks", {}, make("span", { "data-kind": "election" }, "election"), make("span", { "data-kind": "leaderless" }, "no leader"));
+  const live = keepLive(make("div", {}, marks, element), ASK_MS, ask);
   const redrawAll = () => plots.forEach((plot) => plot.redraw());
   const resized = new ResizeObserver(redrawAll);
   const scheme = matchMedia("(prefers-color-scheme: dark)");
@@ -61,12 +67,13 @@ export function makeCharts({ session }) {
     charts.forEach((chart, at) => plots[at].show(times, chart.columns(samples), chart.describe(samples)));
   }
 
-  async function ask() {
+  async function ask(isCurrent) {
     if (!status) return;
     if (status.uptime_ms < (samples.at(-1)?.t_ms ?? 0)) samples = [];  // a new supervisor with a new clock
     const seen = samples.at(-1)?.t_ms ?? 0;
     const answer = await session.ask(`/v1/trend?since_ms=${Math.floor(seen)}`);
     const lines = (await answer.text()).split("\n").filter(Boolean).map((line) => JSON.parse(line));
+    if (!isCurrent()) return;
     const fresh = lines.filter((sample) => sample.t_ms > seen).map((sample) => ({ ...sample, time: began + sample.t_ms / 1000 }));
     samples = [...samples, ...fresh].filter((sample) => sample.t_ms > status.uptime_ms - KEPT_MS);
     show();
@@ -80,14 +87,13 @@ export function makeCharts({ session }) {
 
   resized.observe(element);
   scheme.addEventListener("change", redrawAll);
-  const stopAsking = repeat(ASK_MS, ask);
   const close = () => {
-    stopAsking();
+    live.close();
     resized.disconnect();
     scheme.removeEventListener("change", redrawAll);
     plots.forEach((plot) => plot.close());
   };
-  return { element, redraw, close };
+  return { element: live.element, redraw, close };
 }
 
 // Links with heartbeats, from bottom to top.
@@ -102,7 +108,7 @@ function drawHeat({ context, top, height, x }, samples) {
   samples.forEach((sample, at) => {
     const left = x(samples[at - 1]?.time ?? sample.time - 1);
     for (const [link, [, p99]] of Object.entries(sample.links)) {
-      context.globalAlpha = (1 + HEAT_MS.filter((bound) => p99 > bound).length) / (1 + HEAT_MS.length);
+      context.globalAlpha = opacityOf(HEAT_MS.filter((bound) => p99 > bound).length);
       context.fillRect(left, top + height - row * (links.indexOf(link) + 1), x(sample.time) - left + 0.5, row - 1);
     }
   });

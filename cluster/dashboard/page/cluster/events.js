@@ -1,7 +1,7 @@
 // The list of events, newest first, with filters by group and text.
 
 import { align, make, write } from "../dom.js";
-import { clock } from "../format.js";
+import { clock, count } from "../format.js";
 
 const ALL = "all";
 const KNOWN = new Set(["seq", "ts", "t_ms", "type", "node", "request"]);
@@ -23,7 +23,8 @@ export function makeEvents() {
     const wanted = all.filter(matches);
     const rows = wanted.slice(-shown).reverse();
     align(list, rows, (event) => `${event.seq}`, makeRow, () => {});
-    write(total, `${wanted.length} of ${all.length}`);
+    const lacksSome = all.length > 0 && all.length < all.at(-1).seq;
+    write(total, `${count(rows.length)} of ${count(wanted.length)} shown${lacksSome ? "; conclave events has earlier ones" : ""}`);
     more.hidden = wanted.length <= shown;
   }
 
@@ -42,7 +43,7 @@ export function makeEvents() {
   }
 
   const filter = make("form.filter", { oninput: () => show((shown = PAGE)), onsubmit: (event) => event.preventDefault() }, group, words, total);
-  return { element: make("div", {}, filter, list, more), redraw };
+  return { element: make("div", {}, filter, make("div.pane", { role: "region", tabindex: 0, "aria-label": "List of events" }, make("div", {}, list, more))), redraw };
 }
 
 function makeRow(event) {

@@ -12,6 +12,7 @@ export function makeLinks(context) {
   const head = make("tr");
   const body = make("tbody");
   const table = make("table.links", {}, make("thead", {}, head), body);
+  const advice = make("p.note");
 
   function cell({ from, to, targets }) {
     const press = (event) => {
@@ -19,21 +20,27 @@ export function makeLinks(context) {
       if (event.currentTarget.dataset.kind) act(context, "heal", { ways: targets }, `Heal ${link}`);
       else act(context, "link", { ways: targets, blocked: true }, `Cut ${link}`);
     };
-    return make("td", {}, make("button", { type: "button", hidden: from === to, onclick: press }));
+    return make("td", {}, make("button", { type: "button", onclick: press }), make("span"));
   }
 
   function redraw(status) {
     const names = status.nodes.map((node) => node.name);
     const [faults, trips] = [faultyLinks(status), heartbeats(status)];
+    const { subjects, refused } = context.feed.actions;
     const fill = (item, { from, to, targets }) => {
-      const button = item.firstElementChild;
+      const [button, plain] = item.children;
       const fault = targets.map((target) => faults.get(target)).find(Boolean);
       const trip = trips.get(targets[0]);
       button.dataset.kind = fault ? (fault === "cut" ? "cut" : "impaired") : "";
-      write(button, fault ?? (trip ? `${milliseconds(trip.p50_ms)} / ${milliseconds(trip.p99_ms)}` : "·"));
+      const text = fault ?? (trip ? `${milliseconds(trip.p50_ms)} / ${milliseconds(trip.p99_ms)}` : "·");
+      button.hidden = from === to || !subjects[from]?.link;
+      write(button, text);
+      write(plain, button.hidden && from !== to ? text : "");
       button.setAttribute("aria-label", `${from} to ${to}: ${button.textContent}; ${fault ? "heal" : "cut"}`);
     };
-    const ends = [...names, ...status.services.map((service) => service.name), CLIENT];
+    const ends = [...names, ...[...status.services.map((service) => service.name), CLIENT].filter((name) => subjects[name]?.link)];
+    write(advice, `Recent heartbeat round-trip times, median / p99.${refused.link ? "" : " Click a link to cut it, and again to heal it."}`);
+    table.style.setProperty("--columns", names.length);
     align(head, ["from \\ to", ...names], (name) => name, () => make("th", { scope: "col" }), write);
     align(body, ends, (name) => name, (name) => make("tr", {}, make("th", { scope: "row", "data-key": name }, name)), (row, from) => {
       const cells = names.map((to) => ({ key: `${from}:${to}`, from, to, targets: targetsOf(from, to, names) }));
@@ -41,7 +48,7 @@ export function makeLinks(context) {
     });
   }
 
-  return { element: scroll("Links", table), redraw };
+  return { element: make("div", {}, advice, scroll("Links", table)), redraw };
 }
 
 function targetsOf(from, to, nodes) {

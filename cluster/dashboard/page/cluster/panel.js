@@ -1,7 +1,8 @@
 // One node in detail: process, view of the cluster, settings, end of the log.
 
-import { align, make, repeat, scroll, write } from "../dom.js";
+import { align, make, scroll, write } from "../dom.js";
 import { bytes, count, duration, localLog, milliseconds, percent } from "../format.js";
+import { keepLive } from "../live.js";
 
 const LOG_MS = 1000;
 const FACTS = [
@@ -17,7 +18,7 @@ const FACTS = [
   ["Writes p50, p99", (node) => `${milliseconds(node.write_p50_ms)}, ${milliseconds(node.write_p99_ms)}`],
   ["Heartbeat delay p99", (node) => milliseconds(node.late_p99_ms)],
   ["Disk sync p99", (node) => milliseconds(node.fsync_p99_ms)],
-  ["Processor, memory", (node) => `${percent(node.cpu_percent)}, ${bytes(node.rss_bytes)}`],
+  ["CPU, memory", (node) => `${percent(node.cpu_percent)}, ${bytes(node.rss_bytes)}`],
   ["Age of metrics", (node) => milliseconds(node.age_ms)],
 ];
 
@@ -25,6 +26,7 @@ export function makePanel({ session }, name, onclose) {
   const facts = make("dl.facts");
   const settings = make("dl.facts");
   const log = make("pre");
+  const live = keepLive(scroll(`Log of ${name}`, log), LOG_MS, readLog);
 
   function list(place, rows) {
     align(place, rows, ([title]) => title, ([title]) => make("div", {}, make("dt", {}, title), make("dd")), (row, [, value]) => write(row.lastElementChild, `${value}`));
@@ -48,9 +50,10 @@ export function makePanel({ session }, name, onclose) {
     { "aria-label": `Node ${name}` },
     make("h2", {}, `Node ${name} `, make("button", { type: "button", onclick: onclose }, "Close")),
     facts,
-    make("h3", {}, "Recent log lines"),
-    scroll(`Log of ${name}`, log),
+    make("h3", {}, "End of the log"),
+    make("p.note", {}, "For earlier lines, run ", make("code", {}, `conclave logs ${name}`), "."),
+    live.element,
     make("details", {}, make("summary", {}, "Settings"), settings),
   );
-  return { element, redraw, close: repeat(LOG_MS, readLog) };
+  return { element, redraw, close: live.close };
 }

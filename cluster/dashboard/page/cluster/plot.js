@@ -4,10 +4,11 @@
 // makePlot takes the definition of a chart:
 //   title
 //   lines         [label, colour, format] for each column of values
+//   scale         optional: [label, opacity] for the legend of a heat map
 //   rows()        optional: names of horizontal bands, from the bottom, instead of an axis of numbers
 //   paint(area)   optional: draws behind the lines; `area.x` converts a time to a position
 
-import { make } from "../dom.js";
+import { make, write } from "../dom.js";
 import { clockSeconds, count } from "../format.js";
 
 const HEIGHT = 150;
@@ -23,9 +24,11 @@ const VALUES = 5; // at most this many numbers on the axis
 const drawings = new Set();
 let pointed = null; // the time under the pointer
 
-export function makePlot({ title, lines, rows, paint = () => {} }) {
+export function makePlot({ title, lines, scale = [], rows, paint = () => {} }) {
   const canvas = make("canvas", { role: "img", onpointermove: (event) => point(timeAt(event.offsetX)), onpointerleave: () => point(null) });
-  const legend = make("p.values", { "aria-hidden": "true" });
+  const moment = make("span");
+  const values = lines.map(([label, name]) => makeKey("span.line", label, `var(${name})`, 1));
+  const legend = make("p.values", {}, moment, values, scale.map(([label, opacity]) => makeKey("span.area", label, "var(--blue)", opacity)));
   const element = make("figure", {}, make("figcaption", {}, title), canvas, legend);
   let times = [];
   let columns = [];
@@ -65,7 +68,8 @@ export function makePlot({ title, lines, rows, paint = () => {} }) {
     lines.forEach(([, name], at) => drawLine(area, colour(name), times, columns[at]));
     const at = pointed === null ? times.length - 1 : nearest(times, pointed);
     if (pointed !== null) drawMark(area, area.x(times[at]), colour("--muted"), 1);
-    fillLegend(legend, lines.length ? times[at] : null, lines, columns.map((column) => column[at]));
+    write(moment, lines.length ? clockSeconds(times[at] * 1000) : "");
+    lines.forEach(([label, , format], line) => write(values[line], `${label} ${format(columns[line][at])}`));
   }
 
   drawings.add(redraw);
@@ -142,11 +146,10 @@ function drawLine({ context, x, y }, style, times, values) {
   context.stroke();
 }
 
-function fillLegend(legend, time, lines, values) {
-  const parts = lines.map(([label, name, format], at) => {
-    const part = make("span", {}, `${label} ${format(values[at])}`);
-    part.style.color = `var(${name})`;
-    return part;
-  });
-  legend.replaceChildren(...(time === null ? [] : [clockSeconds(time * 1000), ...parts]));
+// An entry of the legend. The style sheet draws its sample.
+function makeKey(kind, label, color, opacity) {
+  const key = make(kind, {}, label);
+  key.style.setProperty("--sample", color);
+  key.style.setProperty("--opacity", opacity);
+  return key;
 }

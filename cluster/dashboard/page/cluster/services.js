@@ -1,8 +1,9 @@
 // The table of services: programs of the user beside the nodes, and what their users noticed.
 
-import { nodeButtons } from "./commands.js";
 import { align, make, scroll, section, write } from "../dom.js";
 import { duration } from "../format.js";
+import { nodeButtons } from "./commands.js";
+import { faultsOf, showFaults } from "./faults.js";
 
 const TITLES = ["Service", "State", "Port", "Probe", "Unavailable", "Longest outage", "Actions"];
 
@@ -15,25 +16,26 @@ export function makeServices(context) {
   function create({ name }) {
     const verbs = nodeButtons(name, context);
     buttons.set(name, verbs);
-    return make("tr", {}, make("th", { scope: "row" }, name), TITLES.slice(1, -1).map((title) => make(title === "State" ? "td.state" : "td")), make("td", {}, verbs.element));
+    return make("tr", {}, make("th", { scope: "row" }, name), TITLES.slice(1, -1).map((title) => (title === "State" ? make("td.state", {}, make("span"), make("div")) : make("td"))), make("td", {}, verbs.element));
   }
 
-  function update(row, service) {
+  function update(row, service, status) {
     const [, state, port, probe, total, longest] = row.cells;
     row.dataset.state = service.state;
-    write(state, service.state);
+    write(state.firstChild, service.state);
+    showFaults(state.lastChild, faultsOf(status, service.name), context);
     write(port, String(service.port || "-"));
     write(probe, probeText(service));
     probe.dataset.kind = service.available === false ? "bad" : "";
     const probed = service.available !== null;
     write(total, duration(probed ? service.unavailable_total_ms : null));
     write(longest, duration(probed ? service.unavailable_max_ms : null));
-    buttons.get(service.name).update(service);
+    buttons.get(service.name).update();
   }
 
-  function redraw({ services }) {
-    element.hidden = !services.length;
-    align(body, services, (service) => service.name, create, update);
+  function redraw(status) {
+    element.hidden = !status.services.length;
+    align(body, status.services, (service) => service.name, create, (row, service) => update(row, service, status));
   }
 
   return { element, redraw };

@@ -1,34 +1,38 @@
-// The view "Cluster": the health and its causes, the last fault, nodes, links, events and charts.
+// The view "Cluster": the health, the last outage, faults, nodes, causes, links, events and charts.
+//
+// A stopped cluster has no state, so only its events stay.
 
+import { make, section, write } from "../dom.js";
+import { count, duration } from "../format.js";
+import { makeRing } from "../picture/ring.js";
 import { makeCauses } from "./causes.js";
 import { makeCharts } from "./charts.js";
-import { make, section, write } from "../dom.js";
 import { makeEvents } from "./events.js";
-import { count, duration } from "../format.js";
+import { makeFaults } from "./faults.js";
 import { makeHealth } from "./health.js";
-import { makeLastFault } from "./outage.js";
 import { makeLinks } from "./links.js";
 import { makeNodes } from "./nodes.js";
+import { makeOutage } from "./outage.js";
 import { makePanel } from "./panel.js";
-import { makeRing } from "../picture/ring.js";
 import { makeServices } from "./services.js";
-import { act } from "./commands.js";
 
 const LEGEND = { heartbeat: "heartbeats", impaired: "slow or lossy", cut: "cut" };
 
 export function open(place, context) {
   const headline = make("p.headline");
-  const heal = make("button", { type: "button", onclick: () => act(context, "heal", {}, "Heal") }, "Heal all faults");
-  const advice = make("span", {}, "Click a link to cut it, and again to heal it. ", heal);
   const details = make("div");
-  const legend = make("p.legend", {}, ["heartbeat", "impaired", "cut"].map((kind) => make("span", { "data-kind": kind }, LEGEND[kind])));
+  const legend = make("p.legend", {}, Object.entries(LEGEND).map(([kind, text]) => make("span", { "data-kind": kind }, text)));
   const [ring, links, charts, events] = [makeRing(), makeLinks(context), makeCharts(context), makeEvents()];
-  const health = makeHealth();
-  const causes = makeCauses();
-  const lastFault = makeLastFault();
+  const [health, causes, outage, faults] = [makeHealth(), makeCauses(), makeOutage(), makeFaults(context)];
   const nodes = makeNodes(context, select);
   const services = makeServices(context);
+  const story = section("story", "Events", events.element);
+  const beside = make("div.beside", {}, section("links", "Links", links.element));
+  const tables = make("div", {}, section("nodes-now", "Nodes", nodes.element), services.element, causes.element);
+  const overview = make("div.overview", {}, make("div", {}, ring.element, legend), tables);
+  const trend = section("trend", "Last 15 minutes", charts.element);
   let panel = null;
+  let isWhole = null;
 
   function select(name) {
     panel?.close();
@@ -37,31 +41,21 @@ export function open(place, context) {
     panel?.element.scrollIntoView({ block: "nearest" });
   }
 
-  place.append(
-    health.element,
-    causes.element,
-    headline,
-    lastFault.element,
-    make("div.overview", {}, make("div", {}, ring.element, legend), make("div", {}, section("nodes-now", "Nodes", nodes.element), services.element)),
-    details,
-    make(
-      "div.beside",
-      {},
-      section("links", "Links", make("p.note", {}, "Recent heartbeat round-trip times, median / p99. ", advice), links.element),
-      section("story", "Events", events.element),
-    ),
-    section("trend", "Last 15 minutes", charts.element),
-  );
+  function arrange(whole) {
+    if (whole === isWhole) return;
+    isWhole = whole;
+    if (whole) beside.append(story);
+    place.replaceChildren(...(whole ? [health.element, headline, outage.element, faults.element, overview, details, beside, trend] : [story]));
+  }
+
   const unsubscribe = context.feed.subscribe((feed) => {
+    arrange(Boolean(feed.status) && !feed.isGone);
     events.redraw(feed);
+    if (!isWhole) return;
     health.redraw(feed);
     causes.redraw(feed);
-    lastFault.redraw(feed);
-    if (!feed.status) return;
     write(headline, sentence(feed.status));
-    advice.hidden = Boolean(feed.status.connection);
-    heal.disabled = !feed.status.faults.length;
-    for (const part of [ring, nodes, services, links, charts, panel]) part?.redraw(feed.status);
+    for (const part of [outage, faults, ring, nodes, services, links, charts, panel]) part?.redraw(feed.status);
   });
   return () => {
     unsubscribe();

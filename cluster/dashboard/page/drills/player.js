@@ -11,12 +11,12 @@ import { arrange, makeLink, makeNode, makeProgram, showLink, showNode, showProgr
 const SPEEDS = [0.5, 1, 2, 5, 20]; // steps a second
 const NEAR = 9;  // steps listed before and after the current one
 const DOTS_MAX = 200;
-const NODE_NAME = /^n\d+$/;
+const NODE_NAME = /^n\d+$/; // of a node that the simulator adds during a run
 const GOOD = new Set(["running", "available"]);
 
 // Show a run at its first step; returns a function that stops it.
 export function play(place, replay) {
-  const { steps, messages, title } = replay;
+  const { steps, messages, title, note = "" } = replay;
   const names = namesOf(replay);
   const picture = arrange(names.nodes, names.programs);
   const [links, dots, nodes, programs] = [draw("g"), draw("g.dots"), draw("g"), draw("g")];
@@ -25,7 +25,7 @@ export function play(place, replay) {
   const list = make("ol.events.steps");
   const slider = make("input.time", { type: "range", min: 0, max: steps.length - 1, step: "any", value: 0, "aria-label": "Step", oninput: () => show(Number(slider.value)) });
   const speed = make("select", { "aria-label": "Speed" }, SPEEDS.map((value) => make("option", { selected: value === 1, value }, `${value} ${value === 1 ? "step" : "steps"} per second`)));
-  const button = make("button", { type: "button", onclick: () => (timer ? pause() : start()) }, "Play");
+  const button = make("button.play", { type: "button", onclick: () => (timer ? pause() : start()) }, "Play");
   const where = make("output");
   let [position, timer, before] = [0, 0, 0];
 
@@ -33,10 +33,10 @@ export function play(place, replay) {
     position = Math.min(Math.max(0, next), steps.length - 1);
     slider.value = position;
     const step = Math.floor(position);
-    const { states, cut } = stateAt(steps, step);
-    const now = names.nodes.map((name) => nodeOf(name, states.get(name)));
+    const { states, votes, cut } = stateAt(steps, step);
+    const now = names.nodes.map((name) => ({ ...nodeOf(name, states.get(name)), vote: votes.get(name) }));
     const flying = messages.filter((message) => message.sent <= position && position < (message.arrived ?? message.sent + 1));
-    write(where, `step ${count(step)} of ${count(steps.length - 1)}, ${sinceBegin(steps[step].at_ms)}`);
+    write(where, `step ${count(step)} of ${count(steps.length - 1)}, ${sinceBegin(steps[step].at_ms)}${flying.length > DOTS_MAX ? `; ${DOTS_MAX} of ${count(flying.length)} messages are drawn` : ""}`);
     align(nodes, now, (node) => node.name, makeNode, (group, node) => showNode(group, node, picture));
     align(programs, names.programs, (name) => name, makeProgram, (group, name) => showProgram(group, programOf(name, states.get(name)), picture));
     align(links, pairsOf(cut), ({ key }) => key, makeLink, (group, pair) => showLink(group, pair, picture));
@@ -77,6 +77,7 @@ export function play(place, replay) {
     make("h2", {}, title),
     make("div.filter", {}, button, go("Step back", () => Math.ceil(position) - 1), go("Step forward", () => Math.floor(position) + 1), go("Next election", election), speed, where),
     slider,
+    make("p.note", {}, note),
     make("div.split", {}, make("div", {}, ring, scroll("Logs", make("table", {}, logs))), section("steps", "Steps", list)),
   );
   show(0);
@@ -87,20 +88,23 @@ export function play(place, replay) {
 function namesOf({ nodes, services = [], steps }) {
   const ends = steps.flatMap((step) => step.cut ?? []).flatMap((link) => link.split(":"));
   const all = [...new Set([...nodes, ...services, ...ends])];
-  return { nodes: all.filter((name) => NODE_NAME.test(name)), programs: all.filter((name) => !NODE_NAME.test(name)) };
+  const isNode = (name) => nodes.includes(name) || NODE_NAME.test(name);
+  return { nodes: all.filter(isNode), programs: all.filter((name) => !isNode(name)) };
 }
 
-// The states after a step by name, and the links that were cut. What the first moment tells of a node
-// is known from the beginning.
+// The states and the last votes after a step by name, and the links that were cut. What the first moment
+// tells of a node is known from the beginning.
 function stateAt(steps, last) {
   const begin = steps.filter(({ at_ms, state }) => state && at_ms === steps[0].at_ms);
   const states = new Map(begin.reverse().map(({ node, state }) => [node, state]));
+  const votes = new Map();
   let cut = [];
-  for (const { node, state, cut: links } of steps.slice(0, last + 1)) {
+  for (const { node, state, vote, cut: links } of steps.slice(0, last + 1)) {
     if (state) states.set(node, { ...states.get(node), ...state });
+    if (vote) votes.set(node, vote);
     if (links) cut = links;
   }
-  return { states, cut };
+  return { states, votes, cut };
 }
 
 function nodeOf(name, state = { role: "unknown" }) {
@@ -144,8 +148,9 @@ function makeLog({ name }) {
 }
 
 // Entries have the colour of their term, and a frame once they are known to be committed.
-function showLog(row, { role, term, commit, log = [] }) {
-  write(row.cells[1], term === undefined ? role : `${role}, term ${term}`);
+function showLog(row, { role, term, commit, vote, log = [] }) {
+  const voted = vote && vote[1] === term ? `, voted for ${vote[0]}` : "";
+  write(row.cells[1], term === undefined ? role : `${role}, term ${term}${voted}`);
   align(row.cells[2], log, ([index, term]) => `${index}.${term}`, ([index, term]) => {
     const entry = make("span", { title: `entry ${index} of term ${term}` }, `${index}`);
     entry.style.setProperty("--term", (term * 67) % 360);

@@ -5,7 +5,7 @@
 import { make } from "../dom.js";
 import { dateAndClock } from "../format.js";
 import { play } from "./player.js";
-import { replayOf } from "./reports.js";
+import { olderText, replayOf } from "./reports.js";
 
 const NO_CHOICE = "#/replay";
 
@@ -29,9 +29,10 @@ export function open(place, { session, notify }) {
   }
 
   async function offer() {
-    const { reports } = await (await session.ask("/drills")).json();
+    const { reports, older_reports } = await (await session.ask("/drills")).json();
     const options = reports.map((report) => make("option", { value: replayOf(report), selected: report.run === run }, `${dateAndClock(report.began)} ${report.name}`));
     choice.replaceChildren(make("option", { value: NO_CHOICE }, reports.length ? "choose a drill" : "no drill has run yet"), ...options);
+    if (older_reports) choice.append(make("option", { disabled: true }, olderText(older_reports)));
   }
 
   offer().catch((error) => notify(error.message, true));

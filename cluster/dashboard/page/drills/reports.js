@@ -1,6 +1,6 @@
 // The table of past drills, with what each cost clients and services.
 
-import { align, make, scroll, section } from "../dom.js";
+import { align, make, scroll, section, write } from "../dom.js";
 import { dateAndClock, duration, milliseconds } from "../format.js";
 
 const COLUMNS = ["Started", "Drill", "Outcome", "Longest outage", "Duration", "Nodes", "Seed", "Report"];
@@ -10,12 +10,12 @@ const KINDS = { passed: "good", void: "" };
 export function makeReports({ session, notify }) {
   const body = make("tbody");
   const head = make("thead", {}, make("tr", {}, COLUMNS.map((name) => make("th", { scope: "col" }, name))));
-  const none = make("p.note", {}, "No drill has run on this cluster yet.");
-  const element = section("reports", "Reports", none, scroll("Reports", make("table.reports", {}, head, body)));
+  const note = make("p.note");
+  const element = section("reports", "Reports", note, scroll("Reports", make("table.reports", {}, head, body)));
 
   function makeRow(report) {
     const view = make("button", { type: "button", onclick: () => openReport(report.run) }, "Open");
-    const remarks = [report.reason, ...report.warnings.map((text) => `warning: ${text}`)].filter(Boolean).map((text) => make("p.note", {}, text));
+    const remarks = [report.reason, ...report.warnings.map((text) => `warning: ${text}`), report.more_warnings && `${report.more_warnings} more in the report`].filter(Boolean).map((text) => make("p.note", {}, text));
     const outcome = make("td", { "data-kind": KINDS[report.outcome] ?? "bad" }, report.outcome === "void" ? "inconclusive" : report.outcome, remarks);
     const cells = [outageText(report), duration(report.duration_ms), report.nodes, report.seed].map((value) => make("td", {}, `${value}`));
     return make("tr", {}, make("td", {}, dateAndClock(report.began)), make("th", { scope: "row" }, report.name), outcome, cells, make("td", {}, view, " ", make("a", { href: replayOf(report) }, "Replay")));
@@ -33,13 +33,15 @@ export function makeReports({ session, notify }) {
     }
   }
 
-  function redraw(reports) {
-    none.hidden = reports.length > 0;
+  function redraw(reports, older) {
+    write(note, older ? olderText(older) : reports.length ? "" : "No drill has run on this cluster yet.");
     align(body, reports, (report) => report.run, makeRow, () => {});
   }
 
   return { element, redraw };
 }
+
+export const olderText = (older) => `${older} older ${older === 1 ? "report is" : "reports are"} not shown: conclave drill reports`;
 
 // The address of a recorded run in the view "Replay".
 export const replayOf = ({ run }) => `#/replay?${new URLSearchParams({ run })}`;

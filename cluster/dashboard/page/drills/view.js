@@ -1,6 +1,9 @@
 // The view "Drills": run a drill, follow its output, open its report.
 
-import { align, make, repeat, scroll, section, write } from "../dom.js";
+import { align, make, scroll, section, write } from "../dom.js";
+import { count } from "../format.js";
+import { keepLive } from "../live.js";
+import { reasonOf } from "../session.js";
 import { makeReports } from "./reports.js";
 import { makeRing } from "../picture/ring.js";
 
@@ -18,10 +21,11 @@ export function open(place, context) {
   const choice = make("select", { "aria-label": "Drill", onchange: explain }, make("option", {}, "loading drills …"));
   const warning = make("p.note");
   const title = make("p.note");
-  const run = make("button", {}, "Run");
-  const stop = make("button", { type: "button", onclick: () => post("/drills/stop") }, "Stop");
+  const run = make("button", { disabled: true }, "Run");
+  const stop = make("button", { type: "button", disabled: true, onclick: () => post("/drills/stop") }, "Stop");
   const state = make("p", { role: "status" });
-  const output = make("pre");
+  const output = make("pre", { hidden: true });
+  const refusal = make("p.problem");
   const [ring, reports] = [makeRing(), makeReports(context)];
   let known = [];
   let busy = false;
@@ -35,7 +39,7 @@ export function open(place, context) {
     try {
       show(await (await session.ask(path, { method: "POST", body: JSON.stringify(body) })).json());
     } catch (error) {
-      notify(`${error.message} ${error.hint ?? ""}`, true);
+      notify(reasonOf(error), true);
     }
   }
 
@@ -54,48 +58,48 @@ export function open(place, context) {
     );
   }
 
-  function show({ drills, running, reports: past }) {
+  function show({ drills, running, reports: past, older_reports }) {
     const first = !known.length;
     offer(drills);
     if (first && running) choice.value = running.name;
     busy = Boolean(running && !running.over);
     explain();
-    stop.hidden = !busy;
+    stop.disabled = !busy;
     write(state, running ? `${running.name} ${busy ? "is running" : `finished: ${OUTCOMES[running.exit_code] ?? `exit code ${running.exit_code}`}`}` : "");
     const below = output.scrollHeight - output.scrollTop - output.clientHeight < 40;
     output.hidden = !running?.lines.length;
-    write(output, running ? running.lines.join("\n") : "");
+    const cut = running?.earlier_lines ? [`(${count(running.earlier_lines)} earlier lines are left out)`] : [];
+    write(output, running ? [...cut, ...running.lines].join("\n") : "");
     if (below) output.scrollTop = output.scrollHeight;
-    reports.redraw(past);
+    reports.redraw(past, older_reports);
   }
 
   // A drill shows nothing about a cluster that was broken before.
-  function warn({ nodes, faults }) {
-    const down = nodes.filter((node) => node.state !== "running").map((node) => `${node.name} is ${node.state}`);
-    const trouble = [...down, ...(faults.length ? ["faults are active"] : [])].join(", ");
-    write(warning, trouble && !busy ? `First start all nodes and heal all faults: ${trouble}.` : "");
+  function warn({ health, faults }) {
+    const trouble = [...health.reasons.map(({ text }) => text), ...(faults.length ? ["faults are active"] : [])].join("; ");
+    write(warning, trouble && !busy ? `A drill needs a healthy cluster: ${trouble}.` : "");
   }
 
-  const unsubscribe = feed.subscribe(({ status }) => {
-    if (!status) return;
+  const about = make("p.note", {}, "A drill injects faults into this cluster under load and reports the impact. Your own drills are the YAML files in ", make("code", {}, "drills"), " under the directory where you ran ", make("code", {}, "conclave dashboard"), ".");
+  const controls = make("div", {}, make("form.filter", { onsubmit: start }, choice, run, stop), title, warning, state, scroll("Drill output", output));
+  const runner = make("div.split", {}, ring.element, controls);
+  const live = keepLive(make("div", {}, section("run", "Run a drill", refusal, about, runner), reports.element), ASK_MS, async (isCurrent) => {
+    const document = await (await session.ask("/drills")).json();
+    if (isCurrent()) show(document);
+  });
+  const unsubscribe = feed.subscribe(({ status, actions, isGone }) => {
+    const refused = actions?.refused.drill;
+    about.hidden = runner.hidden = !status || isGone || Boolean(refused);
+    write(refusal, refused ? reasonOf(refused) : "");
+    if (runner.hidden) return;
     ring.redraw(status);
     warn(status);
   });
-  const ask = async () => show(await (await session.ask("/drills")).json());
-  const stopAsking = repeat(ASK_MS, ask, (error) => notify(error.message, true));
 
-  place.append(
-    section(
-      "run",
-      "Run a drill",
-      make("p.note", {}, "A drill injects faults into this cluster under load and reports the impact. Your own drills are the YAML files in ", make("code", {}, "drills"), " under the directory where you ran ", make("code", {}, "conclave dashboard"), "."),
-      make("div.split", {}, ring.element, make("div", {}, make("form.filter", { onsubmit: start }, choice, run, stop), title, warning, state, scroll("Drill output", output))),
-    ),
-    reports.element,
-  );
+  place.append(live.element);
   return () => {
     unsubscribe();
-    stopAsking();
+    live.close();
   };
 }
 

@@ -26,17 +26,22 @@ export function asText(binary) {
 const UNSEEN = /^ | $|[^\S ]|[\u007f-\u009f\u061c\u200b\u200e\u200f\u202a-\u202e\u2060-\u2069\ufeff]/g;
 const NO_ASCII = /[^ -~]/g;
 const EXCERPT = 120;
+const NAME_MAX = 300;
 
 // A key in one line. Bytes that are not text and characters that cannot be seen are escaped.
 export function shown(binary) {
   return asText(binary)?.replace(UNSEEN, (character) => escaped(fromText(character))) ?? binary.replace(NO_ASCII, escaped);
 }
 
+// A key for a list or a message.
+export const shortName = (binary) => shortened(binary, NAME_MAX, shown);
+
 // The beginning of a value.
-export function excerpt(binary) {
-  const long = binary.length > EXCERPT;
-  const part = long ? binary.slice(0, EXCERPT).replace(/[\xc0-\xff][\x80-\xbf]*$/, "") : binary;  // whole characters
-  return `${asText(part) ?? part.replace(NO_ASCII, escaped)}${long ? "…" : ""}`;
+export const excerpt = (binary) => shortened(binary, EXCERPT, (part) => asText(part) ?? part.replace(NO_ASCII, escaped));
+
+function shortened(binary, limit, format) {
+  if (binary.length <= limit) return format(binary);
+  return `${format(binary.slice(0, limit).replace(/[\xc0-\xff][\x80-\xbf]*$/, ""))}…`; // whole characters
 }
 
 const escaped = (bytes) => Array.from(bytes, (byte) => `\\x${hex(byte.charCodeAt(0))}`).join("");

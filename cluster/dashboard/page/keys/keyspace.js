@@ -1,12 +1,15 @@
 // The part of etcd's JSON API that the page needs:
 // https://etcd.io/docs/v3.6/dev-guide/api_grpc_gateway/
 
+import { Refused } from "../session.js";
 import { endOf, fromBase64, toBase64 } from "./binary.js";
 
 const BATCH = 200;
+const SEARCH_BATCH = 5000;
 const RESUME_MS = 500;
 const UNAVAILABLE = 14; // a gRPC status
-const BAD_REQUEST = 400; // the HTTP status of a read at a compacted revision
+const BAD_REQUEST = 400; // also the HTTP status of a read at a compacted revision
+const NOT_SERVING = 503;
 
 export class Keyspace {
   #session;
@@ -19,79 +22,118 @@ export class Keyspace {
     return (await this.#session.ask(`/v3/${path}`, { method: "POST", body: JSON.stringify(request) })).json();
   }
 
-  // The keys and folders directly below a prefix: [{ path, folder }]. A folder's path ends in "/" and
-  // stands for all keys that begin with it. Folders are skipped, so that one with a million keys costs
-  // no more. Returns at most `limit` of them, and the key to continue from (null = no more).
-  async list(prefix, after, limit) {
-    const end = endOf(prefix);
+  // A text that changes with every write to the cluster. The user may be permitted to read only `prefix`.
+  async state(prefix) {
+    const { header } = await this.#ask("kv/range", { key: toBase64(prefix || "\0"), count_only: true });
+    return `${header.cluster_id} ${header.revision}`;
+  }
+
+  async #names(start, prefix, limit) {
+    const answer = await this.#ask("kv/range", { key: toBase64(start), range_end: toBase64(endOf(prefix)), limit: `${limit}`, keys_only: true });
+    return { keys: (answer.kvs ?? []).map((record) => fromBase64(record.key)), more: answer.more, count: Number(answer.count ?? 0) };
+  }
+
+  // At most `limit` keys and folders directly below a prefix: [{ path, folder }]. A folder's path ends in
+  // "/" and stands for all keys that begin with it. Folders are skipped, so that one with a million keys
+  // costs no more. `total` counts all keys with the prefix.
+  async list(prefix, limit, isWanted) {
     const found = [];
-    let start = after ?? (prefix || "\0");
+    let [start, total] = [prefix || "\0", null];
     for (;;) {
-      const answer = await this.#ask("kv/range", { key: toBase64(start), range_end: toBase64(end), limit: `${BATCH}`, keys_only: true });
-      const keys = (answer.kvs ?? []).map((record) => fromBase64(record.key));
+      const { keys, more, count } = await this.#names(start, prefix, BATCH);
+      total ??= count;
       for (const key of keys) {
         if (key < start) continue;  // in a folder that was listed
-        if (found.length === limit) return { found, next: start };
+        if (found.length === limit) return { found, more: true, total };
         const slash = key.indexOf("/", prefix.length);
         const folder = slash >= 0;
         const path = folder ? key.slice(0, slash + 1) : key;
         found.push({ path, folder });
         start = folder ? endOf(path) : `${key}\0`;
       }
-      if (!answer.more) return { found, next: null };
+      if (!more || !isWanted()) return { found, more: false, total };
     }
+  }
+
+  // The first `limit` keys with a prefix whose names contain `part`. etcd cannot search, so this reads the
+  // names of up to `searchedMax` keys.
+  async search(prefix, part, limit, searchedMax, isWanted) {
+    const result = { found: [], matches: 0, searched: 0, total: 0, exists: false };
+    for (let start = prefix || "\0"; result.searched < searchedMax && isWanted(); ) {
+      const { keys, more, count } = await this.#names(start, prefix, SEARCH_BATCH);
+      const matches = keys.filter((key) => key.includes(part));
+      result.found.push(...matches.slice(0, limit - result.found.length));
+      result.matches += matches.length;
+      result.exists ||= matches.includes(part);
+      result.total = result.searched + count;
+      result.searched += keys.length;
+      if (!more) break;
+      start = `${keys.at(-1)}\0`;
+    }
+    return result;
   }
 
   // A key now or at a revision; null = it did not exist.
   async get(key, revision = 0) {
-    const answer = await this.#ask("kv/range", { key: toBase64(key), revision: `${revision}` });
-    const [record] = answer.kvs ?? [];
-    if (!record) return null;
-    const number = (name) => Number(record[name] ?? 0);
-    return {
-      key,
-      value: fromBase64(record.value),
-      created: number("create_revision"),
-      modified: number("mod_revision"),
-      version: number("version"),
-      lease: record.lease ?? "0",
-    };
+    return recordOf(await this.#ask("kv/range", { key: toBase64(key), revision: `${revision}` }));
   }
 
-  put(key, value, lease) {
-    return this.#ask("kv/put", { key: toBase64(key), value: toBase64(value), lease });
+  // The revision of a key's last change; 0 = it does not exist.
+  async modified(key) {
+    return recordOf(await this.#ask("kv/range", { key: toBase64(key), keys_only: true }))?.modified ?? 0;
   }
 
-  remove(key) {
-    return this.#ask("kv/deleterange", { key: toBase64(key) });
+  // Write a key if it is still `expected` (null = absent). It keeps its lease.
+  put(key, value, expected) {
+    const request_put = { key: toBase64(key), value: toBase64(value), ignore_lease: expected !== null };
+    return this.#ifUnchanged(key, expected, { request_put });
   }
 
-  // All leases with { id, left, granted } in seconds, and their number of keys.
-  async leases(limit) {
+  // Delete a key if it is still this record.
+  remove(record) {
+    return this.#ifUnchanged(record.key, record, { request_delete_range: { key: toBase64(record.key) } });
+  }
+
+  // Returns whether the operation `isDone`, and the cluster's `revision` and the key's `record` afterwards.
+  async #ifUnchanged(key, expected, operation) {
+    const read = { request_range: { key: toBase64(key) } };
+    const compare = [{ key: toBase64(key), target: "MOD", result: "EQUAL", mod_revision: `${expected?.modified ?? 0}` }];
+    const { succeeded, header, responses } = await this.#ask("kv/txn", { compare, success: [operation, read], failure: [read] });
+    return { isDone: Boolean(succeeded), revision: Number(header.revision), record: recordOf(responses.at(-1).response_range) };
+  }
+
+  // The first `limit` leases with { id, left, granted } in seconds, and their number of keys. The requests
+  // follow each other, because a browser has only six connections.
+  async leases(limit, isWanted) {
     const { leases = [] } = await this.#ask("lease/leases", {});
-    return Promise.all(
-      leases.slice(0, limit).map(async ({ ID: id }) => {
-        const lease = await this.#ask("lease/timetolive", { ID: id, keys: true });
-        return { id, left: Number(lease.TTL ?? 0), granted: Number(lease.grantedTTL ?? 0), keys: (lease.keys ?? []).length };
-      }),
-    );
+    const ids = leases.map(({ ID }) => BigInt(ID)).sort((one, other) => (one < other ? -1 : 1));
+    const found = [];
+    for (const id of ids.slice(0, limit).map(String)) {
+      if (!isWanted()) break;
+      const lease = await this.#ask("lease/timetolive", { ID: id, keys: true });
+      found.push({ id, left: Number(lease.TTL ?? 0), granted: Number(lease.grantedTTL ?? 0), keys: (lease.keys ?? []).length });
+    }
+    return { found, total: ids.length };
   }
 
   async left(lease) {
     return Number((await this.#ask("lease/timetolive", { ID: lease })).TTL ?? 0);
   }
 
-  // Call `listener({ type, key, value, revision })` for every change below a prefix, until aborted.
-  // If changes may be missing or undone, call `onGap(reason)` and go on.
-  async watch(prefix, signal, listener, onGap) {
+  // Follow the changes below a prefix until aborted. The listeners are:
+  //   onChange({ type, key, value, revision })
+  //   onGap(reason)     changes may be missing or undone
+  //   onPause(reason)   no changes arrive for now; "" = they do again
+  async watch(prefix, signal, listeners) {
     const range = { key: toBase64(prefix || "\0"), range_end: toBase64(endOf(prefix)) };
     const position = {}; // the `cluster` ID, the `next` revision, and the `last` event's key-value pair
-    for (;;) {
+    while (!signal.aborted) {
       const connection = new AbortController();
       try {
-        await this.#follow(range, position, AbortSignal.any([signal, connection.signal]), listener, onGap);
+        await this.#follow(range, position, AbortSignal.any([signal, connection.signal]), listeners);
       } catch (error) {
-        if (!(position.cluster && error.status >= 500)) throw error; // otherwise a member is restarting
+        if (error.status < 500) throw error; // otherwise a member or the supervisor is restarting
+        listeners.onPause(error.message);
       } finally {
         connection.abort();
       }
@@ -115,7 +157,7 @@ export class Keyspace {
   }
 
   // Follow a watch until its member is lost or replaced, or until it has to start at another revision.
-  async #follow(range, position, signal, listener, onGap) {
+  async #follow(range, position, signal, { onChange, onGap, onPause }) {
     const create_request = { ...range, start_revision: position.next };
     const answer = await this.#session.ask("/v3/watch", { method: "POST", body: JSON.stringify({ create_request }), signal });
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
@@ -127,13 +169,14 @@ export class Keyspace {
       rest = lines.pop();
       for (const line of lines.filter(Boolean)) {
         const { result = {}, error } = JSON.parse(line);
-        if (error && error.code !== UNAVAILABLE) throw new Error(error.message);
+        if (error) throw new Refused((error.code ?? error.grpc_code) === UNAVAILABLE ? NOT_SERVING : BAD_REQUEST, error);
         if (result.compact_revision) {
           Object.assign(position, { next: Number(result.compact_revision), last: null });
           return onGap(`The history before revision ${position.next} is compacted. Changes may be missing or undone here.`);
         }
-        if (result.canceled) throw new Error(result.cancel_reason || "the member canceled it");
+        if (result.canceled) throw new Refused(BAD_REQUEST, { message: result.cancel_reason || "the member canceled it" });
         if (result.created) {
+          onPause("");
           const present = { cluster: result.header.cluster_id, next: Number(result.header.revision) + 1, last: null };
           if (!position.cluster) Object.assign(position, present);
           else if (!(await this.#hasHistory(range.key, position))) {
@@ -144,9 +187,23 @@ export class Keyspace {
         }
         for (const { type = "PUT", kv } of result.events ?? []) {
           Object.assign(position, { next: Number(kv.mod_revision) + 1, last: kv });
-          listener({ type, key: fromBase64(kv.key), value: fromBase64(kv.value), revision: Number(kv.mod_revision) });
+          onChange({ type, key: fromBase64(kv.key), value: fromBase64(kv.value), revision: Number(kv.mod_revision) });
         }
       }
     }
   }
+}
+
+// The first key of a range response; null = it has none.
+function recordOf({ kvs: [found] = [] }) {
+  if (!found) return null;
+  const number = (name) => Number(found[name] ?? 0);
+  return {
+    key: fromBase64(found.key),
+    value: fromBase64(found.value),
+    created: number("create_revision"),
+    modified: number("mod_revision"),
+    version: number("version"),
+    lease: found.lease ?? "0",
+  };
 }

@@ -6,6 +6,7 @@
 import { align, draw } from "../dom.js";
 import { milliseconds } from "../format.js";
 import { CLIENT, faultOf, faultyLinks, heartbeats } from "./link_state.js";
+import { faultsOf } from "../cluster/faults.js";
 import { describeService } from "../cluster/services.js";
 import { arrange, makeLink, makeNode, makeProgram, showLink, showNode, showProgram } from "./shapes.js";
 
@@ -18,7 +19,7 @@ export function makeRing() {
     const links = linksOf(status);
     const picture = arrange(status.nodes.map((node) => node.name), beside.map((program) => program.name));
     element.setAttribute("viewBox", picture.viewBox);
-    align(nodes, status.nodes, (node) => node.name, makeNode, (group, node) => showNode(group, node, picture));
+    align(nodes, status.nodes, (node) => node.name, makeNode, (group, node) => showNode(group, node, picture, faultsOf(status, node.name).map((fault) => fault.text)));
     align(programs, beside, (program) => program.name, makeProgram, (group, program) => showProgram(group, program, picture));
     align(lines, links, (link) => `${link.one}:${link.other}`, makeLink, (group, link) => showLink(group, link, picture));
     element.setAttribute("aria-label", describe(status, beside));

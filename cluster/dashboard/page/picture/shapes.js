@@ -4,6 +4,7 @@ import { draw, write } from "../dom.js";
 
 const [WIDTH, NODE, ROW, GAP] = [340, 24, 40, 8];
 const COLUMNS_MAX = 3;
+const FAULT_CHARACTERS = 28;
 const [RADIUS_MIN, RADIUS_PER_NODE] = [108, 8];
 const [NAME_CHARACTER, WORDS_CHARACTER] = [7, 4.6]; // average widths
 
@@ -16,7 +17,7 @@ export function arrange(nodes, programs) {
       return [name, [WIDTH / 2 + radius * Math.cos(angle), NODE + GAP + radius * (1 + Math.sin(angle))]];
     }),
   );
-  const bottom = Math.max(0, ...[...places.values()].map(([, y]) => y)) + NODE + GAP;
+  const bottom = Math.max(0, ...[...places.values()].map(([, y]) => y)) + NODE + 2 * GAP;
   const columns = Math.min(programs.length, COLUMNS_MAX);
   programs.forEach((name, at) => {
     const row = Math.floor(at / columns);
@@ -28,14 +29,17 @@ export function arrange(nodes, programs) {
 }
 
 export function makeNode({ name }) {
-  return draw("g.node", {}, draw("circle", { r: NODE }), draw("text.name", { y: -1 }, name), draw("text.term", { y: 11 }));
+  return draw("g.node", {}, draw("circle", { r: NODE }), draw("text.name", { y: -1 }, name), draw("text.term", { y: 11 }), draw("text.fault", { y: NODE + 12 }), draw("title"));
 }
 
-export function showNode(group, { name, role, state, term }, { places }) {
+// `faults` are the descriptions of the node's own.
+export function showNode(group, { name, role, state, term }, { places }, faults = []) {
   group.setAttribute("transform", `translate(${places.get(name).join(" ")})`);
   group.dataset.role = role;
   group.dataset.state = state;
   write(group.children[2], state === "running" ? `term ${term ?? "-"}` : state);
+  write(group.children[3], shorten(faults.join(", "), FAULT_CHARACTERS));
+  write(group.children[4], [name, ...faults].join(", "));
 }
 
 export function makeProgram() {

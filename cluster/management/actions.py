@@ -1,0 +1,107 @@
+"""Lists the actions that a cluster permits, for user interfaces that show buttons.
+
+This module has no rule about permissions. It runs the checks that the commands run themselves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+from typing import Final
+
+from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.fault_commands import FaultCommands
+from conclave.cluster.management.params import Slow
+from conclave.cluster.model.document import CLIENT, ActionsDocument, Refusal, StatusDocument
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.external import check_may_drill, check_may_write
+from conclave.cluster.model.recovery import command_for
+from conclave.cluster.model.state import DOWN, LIVE, State
+from conclave.cluster.process.process import Process
+from conclave.cluster.supervisor.table import Node
+
+RUNNING: Final = frozenset({State.RUNNING})
+STATES: Final[Mapping[str, Collection[State]]] = {
+    "kill": LIVE,
+    "pause": RUNNING,
+    "resume": {State.PAUSED},
+    "restart": RUNNING,
+    "stop": LIVE - {State.STOPPING},
+    "start": DOWN,
+    "transfer": RUNNING,
+}
+"""The commands for a process → the states in which they change something."""
+REPAIRS: Final = frozenset({"resume", "start"})
+"""A target's plan need not list them."""
+SLOW: Final[Mapping[str, Slow]] = {
+    "slow.disk": Slow(nodes=(), fsync_ms=1),
+    "slow.cpu": Slow(nodes=(), cpu=0.5),
+    "slow.clock": Slow(nodes=(), clock_rate=0.5),
+}
+"""An example of each fault of `slow`."""
+
+
+class Actions:
+    """The actions of one cluster."""
+
+    def __init__(self, commands: Commands, faults: FaultCommands) -> None:
+        self._commands = commands
+        self._faults = faults
+
+    def document(self, status: StatusDocument) -> ActionsDocument:
+        """The actions at the moment of a status."""
+        commands = self._commands
+        checks: dict[str, Callable[[], object]] = {
+            "write": partial(check_may_write, status),
+            "drill": partial(check_may_drill, status),
+            "link": partial(commands.check_method, "link"),
+            "heal": partial(commands.check_method, "heal"),
+        }
+        processes = [*commands.supervisor.nodes, *commands.services]
+        return {
+            "refused": {name: why for name, check in checks.items() if (why := refusal(check))},
+            "subjects": {
+                **{each.name: self._of_process(each, status) for each in processes},
+                CLIENT: self._of_links(CLIENT),
+            },
+            "start": command_for(status["cluster"], "up"),
+        }
+
+    def _of_process(self, process: Process, status: StatusDocument) -> dict[str, bool]:
+        found = {
+            method: process.state in states
+            for method, states in STATES.items()
+            if not refusal(partial(self._check_command, method, process))
+        }
+        if isinstance(process, Node) and "transfer" in found:
+            found["transfer"] &= not process.learner and status["leader"] not in (
+                None,
+                process.name,
+            )
+        else:
+            found.pop("transfer", None)
+        if "connection" in status:  # only a rolling restart, which needs more than a click
+            found.pop("restart", None)
+        for name, example in SLOW.items():
+            if not refusal(partial(self._faults.check_slow, example, process)):
+                found[name] = True
+        return found | self._of_links(process.name)
+
+    def _of_links(self, name: str) -> dict[str, bool]:
+        return {} if refusal(partial(self._faults.check_cut, name)) else {"link": True}
+
+    def _check_command(self, method: str, process: Process) -> None:
+        self._commands.check_method(method)
+        if isinstance(process, Node) and method not in REPAIRS:
+            self._commands.check_permitted(method, [process.name])
+
+
+def refusal(check: Callable[[], object]) -> Refusal | None:
+    """Why a check fails; None = it passes."""
+    try:
+        check()
+    except ClusterError as error:
+        return {"message": error.message, "hint": error.hint}
+    except OSError as error:  # the check of a service's links needs a socket
+        return {"message": str(error), "hint": "conclave doctor"}
+    return None
