@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from conclave.tools.cli.explore_scenario import command_line
 from conclave.tools.explore.report.document import SearchReport
-from conclave.tools.explore.report.view.extent import partial_text
+from conclave.tools.explore.report.view.extent import NOTHING_TRIED, partial_text
 from conclave.tools.scenario.plan.notation import DURATION
 
 SELECTING: Final = ("only", "faults", "shard")
@@ -17,8 +17,8 @@ def next_steps(report: SearchReport, file: str | None, options: Mapping[str, Any
     """Return the next command, and then the same in a few words; [] = there is none."""
     if report.findings:
         return [report.findings[0].command, "run the command below FOUND"]
-    if report.outcome == "inconclusive":  # the error's hint follows
-        return []
+    if report.outcome == "inconclusive" and report.reason != NOTHING_TRIED:
+        return []  # the error's hint follows
     selecting = " and ".join(f"--{key}" for key in SELECTING if options[key])
     unfinished = report.count("left") + report.count("suspect")
     if unfinished or any(each.outcome == "left" for each in report.tests):

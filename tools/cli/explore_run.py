@@ -33,7 +33,12 @@ from conclave.tools.explore.model.scenario import Scenario, Source
 from conclave.tools.explore.plan.choice import Choice, read_choice, with_properties
 from conclave.tools.explore.plan.scenario import with_entries, with_texts
 from conclave.tools.explore.report.document import Finding, SearchReport
-from conclave.tools.explore.report.outcome import LIST, MinCoverage, with_min_coverage
+from conclave.tools.explore.report.outcome import (
+    LIST,
+    MinCoverage,
+    with_current_results,
+    with_min_coverage,
+)
 from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.report.unfinished import with_earlier_results
@@ -184,6 +189,8 @@ def explore(
             publish(session, report, file, options, in_text=bool(report.runs))
             raise
     report = with_min_coverage(report, least)
+    if options["period"] is None:
+        report = with_current_results(report)
     if report.hint == LIST:
         report = replace(report, hint=command_line(file, program, options, "--list"))
     publish(session, report, file, options)
@@ -287,7 +294,7 @@ def publish(
             lines = brief.summary_lines(shown, session.out, next_steps(shown, file, options))
         if session.json or (in_text and lines):
             session.result(msgspec.to_builtins(report), lines)
-    if report.exit_code == Exit.DONE and not report.runs:
+    if report.outcome == "listed" and not report.runs:
         session.note(f"shard {options['shard']} has no runs: all of them belong to other shards")
     if options["html"] is not None:
         session.note(f"report: {printable(str(options['html']))}")

@@ -139,6 +139,7 @@ class Search:
             else "",
             began=rfc3339(datetime.now(UTC)),
             shard=choice.shard,
+            is_selected=bool(choice.selections) or choice.shard[1] > 1,
             source=scenario.source,
             scenario_digest=self._origin.scenario_digest,
             program_digest=self._origin.program_digest,

@@ -35,6 +35,7 @@ from conclave.tools.explore.plan.scenario import (
 )
 from conclave.tools.explore.plan.selector import Selector, read_selection
 from conclave.tools.explore.report.document import SearchReport
+from conclave.tools.explore.report.outcome import with_min_coverage
 from conclave.tools.explore.report.view.progress import stuck_lines
 from conclave.tools.explore.report.view.text import finding_lines, obsolete_texts, summary_lines
 from conclave.tools.explore.search import Search
@@ -57,7 +58,7 @@ class SearchFailed(AssertionError):
 
     def __init__(self, report: SearchReport) -> None:
         findings = (line for each in report.findings for line in finding_lines(each))
-        hint = [report.hint] if report.count("unclear") else []
+        hint = [report.hint] if report.count("unclear") or report.has_tried_nothing else []
         super().__init__("\n".join([*findings, *summary_lines(report, whole=False), *hint]))
         self.report = report
 
@@ -235,7 +236,8 @@ def search(
     entries = [accept] if isinstance(accept, Mapping) else _listed(accept)
     scenario = replace(with_entries(scenario, entries), source="pytest")
     with open_workspace() as workspace:
-        return Search(backend_for(scenario, workspace, kube), choice, _repeats).run()
+        report = Search(backend_for(scenario, workspace, kube), choice, _repeats).run()
+    return with_min_coverage(report)
 
 
 def require_pass(report: SearchReport) -> None:

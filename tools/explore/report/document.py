@@ -306,6 +306,8 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
     """The fields that `updates` leaves out. Each stands for all fields within it."""
     shard: tuple[int, int] = (1, 1)
     """Its number, and the count of shards."""
+    is_selected: bool = False
+    """`--only` or `--shard` has chosen its runs, which may all be those of properties."""
     source: Source = "yaml"
     """Where the scenario is written."""
     scenario_digest: str = ""
@@ -327,9 +329,10 @@ class SearchReport(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_tried_nothing(self) -> bool:
-        """Whether it has a plan, but has tried no field and no fault."""
-        has_plan = bool(self.runs or self.covered)
-        return has_plan and not any(row.is_covered for row in self.fields_and_faults)
+        """Whether it has a plan, but has tried no field and no fault. If the selected runs have
+        neither, any of them counts."""
+        rows = self.fields_and_faults or (self.runs if self.is_selected else ())
+        return bool(self.runs or self.covered) and not any(row.is_covered for row in rows)
 
     def without_outdated(self) -> SearchReport:
         """Return the report as its views show it. Only JSON keeps another program's results."""

@@ -16,7 +16,7 @@ from conclave.tools.explore.model.words import first_few
 from conclave.tools.explore.report.document import EXIT_CODES, RunRow, SearchOutcome, SearchReport
 from conclave.tools.explore.report.notes import Notes
 from conclave.tools.explore.report.tally import Tally
-from conclave.tools.explore.report.view.extent import change_text
+from conclave.tools.explore.report.view.extent import NOTHING_TRIED, change_text
 from conclave.tools.explore.report.view.reasons import reason_text
 from conclave.tools.explore.verdict.rule import RunVerdict
 from conclave.wording import counted
@@ -32,6 +32,7 @@ SETTLE: Final = (
     "follow the lines under UNCLEAR; if a result is intended, add the 'accept' entry from -v"
 )
 MORE_TIME: Final = "give --for a longer time; with --report FILE --resume FILE, the results add up"
+RENEW: Final = "the program has changed: search without --resume, or with enough time in --for"
 INDEPENDENT: Final = "make the runs independent: keep files in $TMPDIR, or reset them in 'always'"
 
 
@@ -116,19 +117,45 @@ class MinCoverage(NamedTuple):
     is_percent: bool = False
 
 
-def with_min_coverage(report: SearchReport, least: MinCoverage) -> SearchReport:
-    """Return a report that has passed only if it has tried so many fields and faults, or all. A
-    field whose change Kubernetes rejects cannot be tried."""
+ANY: Final = MinCoverage(0)
+
+
+def with_min_coverage(report: SearchReport, least: MinCoverage = ANY) -> SearchReport:
+    """Return a report that has passed only if it has tried something, and so many fields and
+    faults, or all. A field whose change Kubernetes rejects cannot be tried."""
+    if report.outcome == "passed" and report.has_tried_nothing:
+        return inconclusive(report, NOTHING_TRIED, _how_to_try(report))
     rows = [
         it for it in report.fields_and_faults if not (it.outcome == "skipped" and it.is_decided)
     ]
     tried = sum(row.is_covered for row in rows)
     due = ceil(least.number * len(rows) / 100) if least.is_percent else min(least.number, len(rows))
-    due = max(due, min(least.number, 1) if report.has_tried_nothing else 0)
     if report.outcome != "passed" or tried >= due:
         return report
     reason = f"{tried} of {len(rows)} fields and faults were tried, but --min-coverage needs {due}"
-    return inconclusive(report, reason, MORE_TIME if rows else LIST)
+    return inconclusive(report, reason, MORE_TIME)
+
+
+def with_current_results(report: SearchReport) -> SearchReport:
+    """Return the report of a search without a time limit. It does not repeat the runs of another
+    build, so it has passed only if it has none."""
+    outdated = sum(row.is_outdated for row in report.runs)
+    if report.outcome != "passed" or not outdated:
+        return report
+    reason = f"{counted(outdated, 'run')} of {len(report.runs)} did not test this build"
+    return inconclusive(report, reason, RENEW)
+
+
+def _how_to_try(report: SearchReport) -> str:
+    if any(row.is_outdated for row in report.runs):
+        return RENEW
+    if report.count("left"):
+        return MORE_TIME
+    if not report.runs:
+        return "this shard has no runs: use fewer shards"
+    if not report.fields_and_faults:
+        return "add a fault or the property 'updates', or name the runs to check with --only"
+    return LIST
 
 
 def inconclusive(report: SearchReport, reason: str, hint: str) -> SearchReport:

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from conclave.tools.explore.model.progress import Sign
-from conclave.tools.explore.report.outcome import MinCoverage, with_min_coverage
+from conclave.tools.explore.report.outcome import with_min_coverage
 from conclave.tools.explore.report.view import brief
 from conclave.tools.explore.report.view.junit import junit_xml
 from conclave.tools.explore.report.view.page import html_page
@@ -196,13 +196,17 @@ def test_promising_fields_of_all_samples_precede_the_other_fields(search):
     assert names.index(SIZE.replace("mine", "other")) < names.index(SIZE.replace("size", "group"))
 
 
-def test_search_that_has_planned_no_field_and_no_fault_misses_its_coverage(search):
+def test_search_that_has_planned_no_field_and_no_fault_is_inconclusive(search):
     report = search("", faults=["none"], properties=["cleanup"], recovery=SHORT)
 
     assert "bugs: unknown, because no field and no fault was tried" in brief.summary_lines(report)
-    guarded = with_min_coverage(report, MinCoverage(10))
-    assert (report.exit_code, guarded.exit_code) == (0, 12)
-    assert guarded.reason.endswith("--min-coverage needs 1")
+    assert with_min_coverage(report).exit_code == 12
+
+
+def test_search_of_a_selected_property_run_passes(search):
+    report = with_min_coverage(search("", only=["cleanup of Queue default/mine"], recovery=SHORT))
+
+    assert (report.exit_code, report.has_tried_nothing) == (0, False)
 
 
 def test_finding_of_a_stuck_controller_says_how_to_rule_its_call_out(search):

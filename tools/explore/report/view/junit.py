@@ -56,7 +56,7 @@ def _search_cases(report: SearchReport) -> Iterator[Case]:
         yield Case("search", "error", f"inconclusive: {report.reason}", "\n".join(report.detail))
     elif report.outcome == "interrupted":
         yield Case("search", "error", "interrupted")
-    elif not report.runs:  # some CI servers refuse a document without a case
+    elif not report.runs:  # a list; some CI servers refuse a document without a case
         yield Case("search", "skipped", "this shard has no runs")
     elif (report.count("left") or report.shard[1] > 1) and (partial := partial_text(report)):
         yield Case("search", "skipped", partial, "\n".join(uncovered_lines(report.covered)))

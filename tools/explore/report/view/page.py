@@ -133,7 +133,6 @@ def tone_of(report: SearchReport) -> Tone:
     if report.outcome != "passed":
         return SEARCH_TONES[report.outcome]
     word = "NO NEW FINDING" if report.count("accepted") else SEARCH_TONES["passed"].word
-    word = "NOTHING TRIED" if report.has_tried_nothing else word
     if report.stuck:
         return Tone(f"{word}, {label_of(report.stuck)}", "?", "yellow")
     if partial_text(report) or any(row.program_changed for row in report.runs):

@@ -12,7 +12,7 @@ from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.progress import Sign
 from conclave.tools.explore.model.properties import Remark
 from conclave.tools.explore.report.document import CoveredRuns, SearchedTest
-from conclave.tools.explore.report.outcome import with_min_coverage
+from conclave.tools.explore.report.outcome import with_current_results, with_min_coverage
 from conclave.tools.explore.report.view.github import job_summary
 from conclave.tools.explore.report.view.junit import junit_xml
 from conclave.tools.explore.report.view.page import html_page
@@ -115,9 +115,10 @@ def with_rows(*outcomes):
 
 @pytest.mark.parametrize("outcome", ["left", "stuck", "not-reached"])
 def test_search_without_a_field_or_a_fault_does_not_say_that_it_found_no_bug(outcome):
-    report = with_rows(outcome)
+    report = with_min_coverage(with_rows(outcome))
 
-    assert summary_of(report)[0] == "bugs: unknown, because no field and no fault was tried"
+    assert report.exit_code == 12
+    assert "bugs: unknown, because no field and no fault was tried" in "".join(summary_of(report))
     assert all("no field and no fault" in view(report) for view in (junit_xml, job_summary))
     assert "NO FINDING" not in html_page(report)
 
@@ -125,7 +126,8 @@ def test_search_without_a_field_or_a_fault_does_not_say_that_it_found_no_bug(out
 @pytest.mark.parametrize(
     ("outcomes", "least", "code"),
     [
-        ("left", "0", 0),
+        ("left", "0", 12),
+        ("passed left", "0", 0),
         ("left", "1", 12),
         ("rejected", "1", 12),
         ("passed left left", "2", 12),
@@ -152,3 +154,22 @@ def test_results_of_another_build_are_not_covered(scripted):
     assert lines[1] == "covered: 0 of 12 runs, 0 passed"
     assert "12 runs with only another build's result" in lines[2]
     assert lines[-1] == "next: conclave explore a.yaml"
+
+
+def test_resumed_search_of_another_build_is_inconclusive(scripted):
+    earlier = scripted(faults=())
+    same = with_min_coverage(scripted(faults=(), resume=[earlier]))
+    scripted.program = "second"
+
+    changed = with_min_coverage(scripted(faults=(), resume=[earlier]))
+
+    assert (same.exit_code, changed.exit_code) == (0, 12)
+    assert changed.hint.startswith("the program has changed")
+
+
+def test_search_without_a_time_limit_needs_all_results_from_this_build():
+    current = with_rows("passed", "passed")
+    *others, last = current.runs
+    mixed = replace(current, runs=(*others, replace(last, program_changed=True)))
+
+    assert [with_current_results(each).exit_code for each in (current, mixed)] == [0, 12]
