@@ -80,8 +80,7 @@ def failing_to(what: str) -> Iterator[None]:
     except ClientError as error:
         text = f"failed to {what}: {error}"
         if is_unanswered(error):
-            cause = "the cluster has no leader or no quorum, or a member is paused or busy"
-            raise Degraded(text, hint="conclave health", data={"cause": cause}) from error
+            raise Degraded(text, hint="conclave health") from error
         hints = (hint for end, hint in REFUSALS.items() if str(error).endswith(end))
         raise ClusterError(text, hint=next(hints, "conclave status")) from error
 

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from conclave.cluster.model.errors import USER_NAME_EMPTY
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError
 from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE
 from conclave.tools.cli.framework.exit import Exit, Failure
 
 DEADLINE_EXCEEDED = 4
 UNAVAILABLE = 14
 """gRPC status codes. They are defined here, because importing the codec would be slow."""
+HEALTH_MS = 2_000
 FREE_SPACE_THERE = "run etcdctl compact REVISION, defrag and alarm disarm with those endpoints"
 
 
@@ -21,28 +23,37 @@ def call_failure(
     login: str = "--user",
     *,
     external: bool = False,
+    cluster: str = "",
 ) -> Failure:
     """A gRPC error as a failure, with etcd's own message. `hint` is for errors of the cluster.
 
     Args:
         login: the command's option for a user.
         external: the endpoints may not be those of the chosen cluster.
+        cluster: the name of the chosen cluster, whose health may show the cause; "" = none.
     """
     data = {"grpc_status": status}
-    if status == DEADLINE_EXCEEDED:
-        cause = "the cluster has no leader or no quorum, or a node is paused"
-        code = Exit.TIMED_OUT
-    elif status == UNAVAILABLE:
-        cause = "the cluster has no leader or no quorum"
-        code = Exit.DEGRADED
-    elif text.endswith(USER_NAME_EMPTY):
+    if status in (DEADLINE_EXCEEDED, UNAVAILABLE):
+        code = Exit.TIMED_OUT if status == DEADLINE_EXCEEDED else Exit.DEGRADED
+        cause = observed_cause(cluster) if cluster else ""
+        return Failure(text, code=code, cause=cause, hint=hint, data=data)
+    if text.endswith(USER_NAME_EMPTY):
         return Failure(text, hint=f"{login} NAME[:PASSWORD]", data=data)
-    elif text.endswith("database space exceeded"):
+    if text.endswith("database space exceeded"):
         hint = FREE_SPACE_THERE if external else FREE_SPACE_HINT
         return Failure(text, cause=NOSPACE, hint=hint, data=data)
-    else:
-        return Failure(text, data=data)
-    return Failure(text, code=code, cause=cause, hint=hint, data=data)
+    return Failure(text, data=data)
+
+
+def observed_cause(cluster: str) -> str:
+    """What the supervisor now finds wrong with the members; "" = nothing, or it is not known."""
+    from conclave.cluster.supervisor.health import obstacles  # only a failure needs it
+
+    try:
+        health = ClusterClient(cluster, timeout_ms=HEALTH_MS).status()["health"]
+    except ClusterError:
+        return ""
+    return "; ".join(each["text"] for each in obstacles(health))
 
 
 def unreachable(cause: str, endpoints: Sequence[str], hint: str = "conclave status") -> Failure:

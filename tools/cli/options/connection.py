@@ -94,6 +94,7 @@ def explaining_calls(
             error.text,
             status_command(options),
             external=not status or "connection" in status,
+            cluster=status["cluster"] if status else "",
         ) from error
     except ClientError as error:
         raise unreachable(str(error), endpoints, status_command(options)) from error

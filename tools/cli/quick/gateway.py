@@ -65,7 +65,7 @@ def read_key(status: StatusDocument, request: Fields, timeout_s: float) -> Simpl
     except (NotSent, OSError):
         return None
     if "code" in found:
-        raise call_failure(found["code"], found["message"])
+        raise call_failure(found["code"], found["message"], cluster=status["cluster"])
     return SimpleNamespace(
         header=_header(found["header"]),
         kvs=[_pair(each) for each in found.get("kvs", ())],
@@ -90,7 +90,7 @@ def write_key(status: StatusDocument, request: Fields, timeout_s: float) -> Simp
         add_unknown_outcome(failure)
         raise failure from error
     if "code" in found:
-        failure = call_failure(found["code"], found["message"])
+        failure = call_failure(found["code"], found["message"], cluster=status["cluster"])
         if found["code"] in UNANSWERED:
             add_unknown_outcome(failure)
         raise failure
