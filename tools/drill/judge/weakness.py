@@ -26,7 +26,7 @@ from conclave.tools.drill.library.weakness import (
     Subject,
 )
 from conclave.tools.drill.report.document import Injection, Outcome, Report
-from conclave.tools.scenario.plan.validate import TOLERANT_SIZE
+from conclave.tools.scenario.plan.expected import TOLERANT_SIZE
 from conclave.wording import format_measured
 
 LEASE_MS_MAX: Final = 60_000.0
@@ -110,10 +110,9 @@ def verdict(trial: Trial, report: Report) -> Finding:
     if why := _inconclusive(report, has_symptoms=bool(wrong)):
         return Finding(undecided=True, reason=why, log=result.log)
     if wrong and (stall_ms := seen.stall_ms()) > STALL_MS:
-        why = (
-            f"etcd itself was unavailable for {format_measured(stall_ms)}; is the machine too busy?"
-        )
-        return Finding(undecided=True, reason=why)
+        why = f"etcd itself was unavailable for {format_measured(stall_ms)}"
+        busy = busy_machine(report.environment)
+        return Finding(undecided=True, reason=f"{why}; {busy}" if busy else why)
     missing = weakness.missing(subject.keys)
     # Without replicas to compare, a service that gave its lock to another program looks down.
     handed_over = weakness.hands_over and not trial.lock_is_free

@@ -14,6 +14,7 @@ from shlex import quote
 from typing import Final, NamedTuple
 
 from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
+from conclave.tools.scenario.plan.expected import TOLERANT_SIZE
 from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.scenario.plan.step import (
     COMPACTED,
@@ -32,7 +33,6 @@ from conclave.tools.scenario.plan.step import (
     Transfer,
     Wait,
 )
-from conclave.tools.scenario.plan.validate import TOLERANT_SIZE
 
 ALLOWED_MS: Final = 5_000.0
 """A client has to give up a request before it tries another member."""

@@ -2,15 +2,15 @@
 
     steps[3] kill n2: n2 is down since steps[1]
 
-The check goes through the steps and tracks only what is certain. After `kill leader`, one node is
-down, but its name is not known. So a later `kill n1` is not refused here.
+The check goes through the steps and relies only on what is certain (`expected`). After `kill
+leader`, a `kill n1` is not refused, because another node may have led.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from random import Random
 from typing import Final
@@ -28,14 +28,15 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.cluster.model.link_selector import part, resolve_links, side_of
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.params import parse_params
-from conclave.cluster.model.selector import Candidate, resolve
+from conclave.cluster.model.selector import resolve
 from conclave.cluster.model.service_settings.validation import TAKEN_NAME
-from conclave.cluster.model.state import State
+from conclave.cluster.process.process import HARMLESS
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN, PARTS
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.data_loss import validate_data_steps
 from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.expected import ExpectedState
 from conclave.tools.scenario.plan.file import describe_step
 from conclave.tools.scenario.plan.notation import key_of
 from conclave.tools.scenario.plan.service import is_traced, service_selectors, validate_services
@@ -45,9 +46,11 @@ from conclave.tools.scenario.plan.step import (
     Add,
     At,
     Command,
+    Compact,
     DataStep,
     Every,
     Failpoint,
+    Heal,
     Kill,
     Link,
     Parallel,
@@ -58,6 +61,7 @@ from conclave.tools.scenario.plan.step import (
     Remove,
     Repeat,
     Replace,
+    Restart,
     Restore,
     Resume,
     Shell,
@@ -75,8 +79,8 @@ from conclave.tools.settings.shell_command import shell_command
 
 FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
 
-TOLERANT_SIZE = 3
-"""The smallest cluster that can elect a leader while one member is down."""
+ROUNDS_MAX: Final = 3
+"""Repeated steps are checked so often. Three kills take the quorum of five nodes."""
 FAULT_EXAMPLES: Final[Mapping[type[Step], str]] = {
     Link: "for example link: {ways: n1-n2, block: true}; or use delay, loss or profile",
     Slow: "for example slow: {nodes: n1, cpu: 20%}; or use fsync, disk or clock",
@@ -84,35 +88,7 @@ FAULT_EXAMPLES: Final[Mapping[type[Step], str]] = {
 """Hints for steps without a fault. Those of the supervisor show command-line options."""
 
 
-@dataclass(slots=True)
-class ExpectedState:
-    """The facts about the cluster that are certain before a step."""
-
-    names: list[str]
-    down: dict[str, str] = field(default_factory=dict)
-    """Node → the step that ended or paused it."""
-    down_since: str = ""
-    """The step since which at least one node is down."""
-    services: Collection[str] = ()
-    """Names of services, which steps take like those of nodes."""
-    members_change: bool = False
-    """Whether members were added or removed, so that the names are not certain."""
-
-    def all_may_run(self) -> None:
-        """Forget which nodes were down."""
-        self.down.clear()
-        self.down_since = ""
-
-    def candidates(self) -> list[Candidate]:
-        """Return candidates with which selectors can be parsed: all run, and the first one
-        leads."""
-        return [
-            Candidate(name, State.RUNNING, leads=number == 0)
-            for number, name in enumerate(self.names)
-        ]
-
-
-def validate_drill(drill: Drill, names: Sequence[str]) -> None:
+def validate_drill(drill: Drill, names: Sequence[str], *, has_learners: bool = False) -> None:
     """Refuse a drill that cannot work on a cluster with these nodes.
 
     Raises:
@@ -122,9 +98,8 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
         validate_services(drill.services)
     except BadRequest as error:
         raise BadDrill(f"services: {error.message}", hint=error.hint, data=error.data) from error
-    expected = ExpectedState(
-        list(names), services=service_selectors(drill.services) | _kube_names(drill)
-    )
+    services = service_selectors(drill.services) | _kube_names(drill)
+    expected = ExpectedState(list(names), services, is_known=not has_learners)
     for number, step in enumerate(drill.setup):
         if not isinstance(step, Shell | Wait | Sleep):
             raise BadDrill(
@@ -134,7 +109,7 @@ def validate_drill(drill: Drill, names: Sequence[str]) -> None:
                 data={"key": f"setup[{number}]"},
             )
     _check_steps(drill.setup, "setup", expected)
-    for _ in range(min(drill.repeat, 2)):
+    for _ in range(min(drill.repeat, ROUNDS_MAX)):
         _check_steps(drill.steps, "steps", expected)
     _check_steps(drill.always, "always", expected)
     validate_data_steps(drill)
@@ -261,12 +236,15 @@ def _check_step(step: Step, path: str, expected: ExpectedState) -> None:
         case Parallel():
             for number, branch in enumerate(step.branches):
                 # The state that the other branches leave is not certain.
-                fresh = replace(expected, down={}, down_since="")
+                fresh = replace(expected, is_known=False)
+                fresh.all_may_run()
                 _check_steps(branch, f"{path}.parallel[{number}]", fresh)
                 expected.members_change = fresh.members_change
-            expected.all_may_run()
+                expected.has_compacted = fresh.has_compacted
+                expected.may_be_paused |= fresh.may_be_paused
+            expected.forget_faults()
         case Repeat() | Every():
-            for _ in range(2):
+            for _ in range(min(step.times, ROUNDS_MAX) if isinstance(step, Repeat) else 2):
                 _check_steps(step.steps, f"{path}.steps", expected)
         case At():
             _check_steps(step.steps, f"{path}.steps", expected)
@@ -287,39 +265,49 @@ def _hint(step: Step, error: ClusterError) -> str:
 
 def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
     nodes = [_resolve_names(selector, expected) for selector in getattr(step, "nodes", ())]
+    named = None if None in nodes else [name for names in nodes if names for name in names]
     _check_parameters(step, expected)
     match step:
-        case Kill(lose_disk=True):  # also for nodes that are down
-            expected.down_since = path
         case Kill() | Stop() | Pause():
-            named = [name for names in nodes if names for name in names]
-            dead = [name for name in named if name in expected.down]
-            if dead and len(dead) == len(named) and all(names is not None for names in nodes):
-                raise BadRequest(f"{dead[0]} has been down since {expected.down[dead[0]]}")
-            ends = ("restart_after_ms", "rolling", "for_ms")
-            if not any(getattr(step, name, None) for name in ends):
-                expected.down.update(dict.fromkeys(named, path))
-                expected.down_since = path
-        case Start() | Resume() | Replace() | Restore() | Recover():
+            _check_hit(step, named, path, expected)
+        case Start() | Restart() if named is not None:
+            expected.bring_back(named)
+        case Start() | Restart() | Replace() | Restore() | Recover():
             expected.all_may_run()
+        case Resume() | Heal():
+            expected.repair(step)
+        case Shell():
+            expected.forget_faults()
         case Add() | Remove():
             expected.members_change = True
         case Partition():
-            _check_majority(step, expected)
-        case Wait() if step.until == COMPACTED:
-            pass
-        case Wait() if step.until != NEW_LEADER:
-            _check_condition(step.until, expected)
-        case Wait() if (
-            expected.down_since
-            and len(expected.names) < TOLERANT_SIZE
-            and not expected.members_change
-        ):
-            raise BadRequest(
-                f"no leader can be elected: {expected.down_since} takes down one of "
-                f"{len(expected.names)} nodes",
-                hint="use three or more nodes: conclave up 3 -c another-name",
-            )
+            _check_majority(step, path, expected)
+        case Compact():
+            expected.has_compacted = True
+        case Wait():
+            if step.until not in (COMPACTED, NEW_LEADER):
+                _check_condition(step.until, expected)
+            expected.check_wait(step)
+
+
+def _check_hit(
+    step: Kill | Stop | Pause, named: Sequence[str] | None, path: str, expected: ExpectedState
+) -> None:
+    """`named` has the step's nodes; None = they are known only when it runs."""
+    loses_disk = isinstance(step, Kill) and step.lose_disk  # also for nodes that are down
+    is_harmless = isinstance(step, Kill) and signal_of(step) in HARMLESS
+    if named and expected.down.keys() >= {*named} and not (loses_disk or is_harmless):
+        raise BadRequest(f"{named[0]} has been down since {expected.down[named[0]]}")
+    ends = any(getattr(step, name, None) for name in ("restart_after_ms", "rolling", "for_ms"))
+    if not (ends or is_harmless):
+        pauses = isinstance(step, Pause)
+        expected.take_down(_words(step.nodes), path, pauses=pauses, adds=not loses_disk)
+    elif expected.may_be_paused:  # it may end an earlier pause
+        expected.all_may_run()
+
+
+def _words(selectors: Iterable[str]) -> list[str]:
+    return [word.strip() for selector in selectors for word in selector.split(",")]
 
 
 def _check_condition(text: str, expected: ExpectedState) -> None:
@@ -337,8 +325,7 @@ def _check_parameters(step: Step, expected: ExpectedState) -> None:
     """
     clients, nodes = (CLIENT, *expected.services), expected.candidates()
     selectors = (step.to or "",) if isinstance(step, Transfer) else getattr(step, "nodes", ())
-    named = [word.strip() for each in selectors for word in each.split(",")]
-    services = [name for name in named if name in expected.services]
+    services = [name for name in _words(selectors) if name in expected.services]
     if isinstance(step, Command) and not isinstance(step, DataStep):
         parse_params(step_name(step), step.params(0), METHODS[step_name(step)].params)
     if isinstance(step, OnNodes):
@@ -365,7 +352,7 @@ def _check_parameters(step: Step, expected: ExpectedState) -> None:
 
 def _has_names_only(step: Partition, expected: ExpectedState) -> bool:
     """Return whether the groups of a partition are certain before it runs."""
-    words = {word.strip() for group in step.groups for each in group for word in each.split(",")}
+    words = {word for group in step.groups for word in _words(group)}
     known = {*expected.names, *expected.services, CLIENT, "all"}
     return words <= known and not expected.members_change
 
@@ -399,7 +386,7 @@ def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
     return names if by_name else None
 
 
-def _check_majority(step: Partition, expected: ExpectedState) -> None:
+def _check_majority(step: Partition, path: str, expected: ExpectedState) -> None:
     clients = {CLIENT, *expected.services}
     groups = [
         {*side_of(group, expected.candidates(), FIXED_RANDOM, clients)} - clients
@@ -407,7 +394,12 @@ def _check_majority(step: Partition, expected: ExpectedState) -> None:
     ]
     groups.append(set(expected.names).difference(*groups))  # nodes in no group form one more
     largest = len(expected.names) if step.shape else max(map(len, groups))
-    if largest <= len(expected.names) // 2 and not (step.majority_lost or step.one_way):
+    expected.split_since = ""
+    if largest > len(expected.names) // 2 or step.one_way:
+        return
+    if step.for_ms is None:
+        expected.split_since = path
+    if not step.majority_lost:
         raise BadRequest(
             "no group has a majority, so no write can succeed",
             hint="add majority_lost: true if this is intended",

@@ -97,9 +97,65 @@ def test_wait_for_an_impossible_leader_is_refused(size: int) -> None:
     steps = "{kill: leader}, {wait: new leader}, start"
     drill = read_drill(f"steps: [{steps}]", "x.yaml", {})
 
-    with pytest.raises(BadDrill, match="no leader can be elected: steps\\[0\\] takes down one of"):
+    with pytest.raises(BadDrill, match=r"without a quorum: steps\[0\] leaves . of . node"):
         validate_drill(drill, NAMES[:size])
     validate_drill(drill, NAMES)
+
+
+@pytest.mark.parametrize(
+    ("steps", "said"),
+    [
+        ("{kill: [n1, n2]}, {wait: new leader}", "quorum: steps[0] leaves 1 of 3 nodes running"),
+        ("{kill: majority}, {wait: leader}", "without a quorum"),
+        ("{stop: followers}, {wait: ready}", "without a quorum"),
+        ("{kill: leader}, {pause: any-follower}, {wait: converged}", "without a quorum"),
+        ("{repeat: 2, steps: [{kill: leader}, {wait: new leader}]}", "without a quorum"),
+        ("{kill: all}, {start: n1}, resume, heal, {wait: leader}", "without a quorum"),
+        ("{partition: {groups: n1/n2/n3, majority_lost: true}}, {wait: ready}", "no group a quo"),
+        ("{kill: any}, {wait: healthy}", "a node has been down since steps[0]"),
+        ("{pause: any}, {wait: converged}", "a node has been paused since steps[0]"),
+        ("{kill: n1}, {wait: node n1=running}", "n1 has been down since steps[0]"),
+        ("{wait: node n9=down}", "no node matches 'n9'"),
+        ("{wait: compacted}", "no earlier step compacts"),
+        ("{wait: {until: ready, for: 1m}}", "'for' is longer than 'timeout'"),
+    ],
+)
+def test_wait_that_cannot_end_is_refused(steps: str, said: str) -> None:
+    with pytest.raises(BadDrill) as caught:
+        validate_drill(read_drill(f"steps: [{steps}]", "x.yaml", {}), NAMES)
+
+    assert said in caught.value.message
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "{kill: [leader, n2]}",
+        "{pause: leader}, {kill: n1}",
+        "{kill: all}, {start: [n1, n2]}",
+        "{kill: majority}, {restart: down}",
+        "{kill: n1}, {restart: n1}, {kill: n1}",
+        "{pause: [n1, n2]}, heal, {pause: n1}",
+        "{kill: majority}, {exec: ./repair.sh}",
+        "{kill: {nodes: all, restart_after: 1s}}",
+        "{kill: {nodes: all, signal: WINCH}}",
+        "{repeat: 1, kill: leader}",
+        "add, add, {kill: [n1, n2]}",
+        "{parallel: [[{kill: all}, {wait: leader}], [{sleep: 1s}, start]]}",
+        "{partition: {groups: n1/n2/n3, majority_lost: true}}, heal",
+        "{partition: {groups: n1/n2/n3, majority_lost: true, for: 1s}}",
+    ],
+)
+def test_wait_for_a_possible_leader_is_accepted(steps: str) -> None:
+    validate_drill(read_drill(f"steps: [{steps}, {{wait: leader}}]", "x.yaml", {}), NAMES)
+
+
+def test_nodes_that_may_be_learners_do_not_count_against_the_quorum() -> None:
+    drill = read_drill("steps: [{kill: [n2, n3]}, {wait: leader}]", "x.yaml", {})
+
+    validate_drill(drill, NAMES, has_learners=True)
+    with pytest.raises(BadDrill, match="without a quorum"):
+        validate_drill(drill, NAMES)
 
 
 def test_repeated_steps_are_walked_twice() -> None:
