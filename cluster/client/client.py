@@ -566,6 +566,11 @@ class ClusterClient:
         """Write the traces of services, by default of all; returns `paths` and `untraced`."""
         return self.call("traces", deadline_ms=PROXY_MS, services=list(services))
 
+    def trace_service(self, name: str, *, trace: bool = True) -> list[str]:
+        """Trace a service from its next start on, or stop that; returns the changed replicas."""
+        changed = self.call("service.trace", deadline_ms=PROXY_MS, name=name, trace=trace)
+        return list(changed["changed"])
+
     def open_trace(self, name: str, *, containers: bool = False) -> dict[str, Any]:
         """Trace a program that conclave does not start; returns its `variables`, and a `path`."""
         return self.call("trace.open", deadline_ms=PROXY_MS, name=name, containers=containers)

@@ -116,6 +116,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "service.answers": Method(DRILLS, params.ServiceAnswers, document.AnswersDocument),
         "service.record": Method(DRILLS, params.RecordService, "name"),
         "service.promises": Method(DRILLS, params.ServicePromises, document.PromisesDocument),
+        "service.trace": Method(DRILLS, params.TraceService, "changed"),
         "traces": Method(DRILLS, params.Traces, "paths untraced"),
         "trace.open": Method(DRILLS, params.OpenTrace, "name variables path"),
         "trace.close": Method(DRILLS, params.CloseTrace, "name"),

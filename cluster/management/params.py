@@ -321,6 +321,16 @@ class RemoveService(Params, frozen=True):
     """The service."""
 
 
+class TraceService(Params, frozen=True):
+    """Trace a service's programs from their next start on, or stop that. The change is not stored.
+    `changed` lists the replicas that need a restart for it. Containers are left out."""
+
+    name: str
+    """A selector of services."""
+    trace: bool = True
+    """`false` = stop tracing."""
+
+
 class Traces(Params, frozen=True):
     """Flush the services' traces and return their paths. `untraced` lists the names that are not
     traced now."""

@@ -12,6 +12,7 @@ from conclave.cluster.management.params import (
     RemoveService,
     ServiceAnswers,
     ServicePromises,
+    TraceService,
 )
 from conclave.cluster.model.document import AnswersDocument, PromisesDocument
 from conclave.cluster.model.errors import BadRequest, NoSuchNode
@@ -31,6 +32,7 @@ class ServiceCommands:
             service_answers=self._answers,
             service_record=self._record,
             service_promises=self._promises,
+            service_trace=self._trace,
         )
 
     async def _add(self, params: AddService) -> Result:
@@ -61,6 +63,18 @@ class ServiceCommands:
 
     async def _promises(self, params: ServicePromises) -> PromisesDocument:
         return await self._group(params.name).promises(params.since_ms, final=params.final)
+
+    async def _trace(self, params: TraceService) -> Result:
+        names = self._services.select(params.name)
+        replicas = [self._services[each] for each in names if each in self._services]
+        changed = [
+            each
+            for each in replicas or self._group(params.name).replicas
+            if not each.outside and each.settings.trace != params.trace
+        ]
+        for service in changed:
+            await self._services.set_trace(service, params.trace)
+        return {"changed": [each.name for each in changed]}
 
     def _group(self, name: str) -> Group:
         groups = self._services.groups

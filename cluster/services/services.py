@@ -196,6 +196,12 @@ class Services(Processes[Service]):
             return False
         return service.settings.trace or (service.outside and name in self.taps)
 
+    async def set_trace(self, service: Service, trace: bool) -> None:
+        """Choose the endpoints of a program's next start. Its open connections go on."""
+        service.settings = msgspec.structs.replace(service.settings, trace=trace)
+        if not trace:
+            await self.taps.close(service.name, also_for_containers=False)
+
     def source_of(self, name: str) -> str:
         """The value of `LinkFault.source` for a service."""
         return self.taps.source_of(name) if self.is_traced(name) else ""

@@ -56,6 +56,7 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("service.answers", {"name": "sleeper"}),
     ("service.record", {"name": "sleeper", "for_ms": 0}),
     ("service.promises", {"name": "sleeper"}),
+    ("service.trace", {"name": "sleeper"}),
     ("trap.set", {"service": "sleeper", "verb": "put", "fault": "delay"}),
     ("trap.release", {}),
     ("trap.deliver", {}),
