@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+DECIMALS_MORE = 4
+
 
 def noun_for(count: int, noun: str) -> str:
     """The singular or the regular plural: `run`, `runs`."""
@@ -55,6 +57,30 @@ def format_measured(milliseconds: float | None) -> str:
     if seconds < 99.95:
         return f"{seconds:.{2 if seconds < 9.995 else 1}f} s"
     return format_duration(1e3 * round(seconds))
+
+
+def same_decimals(a: float, b: float, least: int) -> tuple[str, str]:
+    """Two numbers with the same decimals: at least so many, and enough to tell them apart."""
+    for decimals in range(least, least + DECIMALS_MORE + 1):
+        texts = f"{a:.{decimals}f}", f"{b:.{decimals}f}"
+        if a == b or texts[0] != texts[1]:
+            break
+    return texts
+
+
+def duration_unit(*milliseconds: float) -> tuple[str, float, int]:
+    """The unit, its milliseconds, and the decimals that suit all of these durations."""
+    sizes = [abs(each) for each in milliseconds if each] or [0.0]
+    if max(sizes) >= 999.5:
+        return "s", 1e3, 3 if min(sizes) < 99.5 else 2
+    return "ms", 1.0, 1 if 0 < min(sizes) < 9.95 else 0
+
+
+def format_compared(a_ms: float, b_ms: float) -> tuple[str, str]:
+    """Two durations with the same unit and decimals: `1.41 s` and `0.80 s`."""
+    unit, scale, decimals = duration_unit(a_ms, b_ms)
+    a, b = same_decimals(a_ms / scale, b_ms / scale, decimals)
+    return f"{a} {unit}", f"{b} {unit}"
 
 
 def format_offset(milliseconds: float) -> str:

@@ -59,9 +59,8 @@ def test_commands_of_the_page_work_on_real_members(tmp_path: Path) -> None:
         trouble = newcomer.try_page(f"{before}```")
         reports = json.loads("\n".join(newcomer.type("conclave drill reports --json")[1]))
         folders = " ".join(report["folder"] for report in reports["reports"])
-        rest = (
-            f"conclave drill run defrag.py --target staging.yaml\nconclave drill compare {folders}"
-        )
+        compare = f"conclave drill compare {folders}; test $? = 12"  # one round is too few
+        rest = f"conclave drill run defrag.py --target staging.yaml\n{compare}"
         trouble += newcomer.try_page(f"```sh\n{rest}{after}")
 
     assert not trouble, "\n".join(trouble)

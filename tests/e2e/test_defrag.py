@@ -42,6 +42,7 @@ def test_defrag_frees_space_and_is_a_fault_of_drills(tmp_path: Path, engine: str
     whole, skipped = report["injections"]
     assert (whole["text"], whole["harmful"]) == ("defrag leader → n1", True)
     assert "n1" not in skipped["text"]
+    assert not skipped["harmful"]
 
 
 @pytest.mark.long

@@ -16,6 +16,8 @@ import pytest
 
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.drill.judge.symptom import CAMPAIGN, RESUME
+from conclave.tools.drill.library.weakness import Subject
+from conclave.tools.drill.run.weakness import tracing
 from conclave.tools.scenario.errors import StepFailed
 from conclave.tools.scenario.plan.step import Compact, Heal, Partition, Wait
 from conclave.tools.scenario.run.perform import Performer
@@ -50,6 +52,7 @@ def assert_found(cluster: LiveCluster, case: Case) -> None:
 
     assert (done.exit_code, done.row["found"]) == (Exit.BUDGET, True), done.row
     assert done.row["outage_ms"] > 0
+    assert done.report.services[0].findings[0].rows, "a service is traced by default"
     assert done.recorded.outside["unavailable_max_ms"] > 1_000
 
 
@@ -93,6 +96,23 @@ def test_replica_that_does_not_campaign_again_is_found(cluster: LiveCluster) -> 
     assert done.recorded.run.trial.expiries_ms
 
 
+def test_service_has_a_trace_only_during_its_drills(cluster: LiveCluster) -> None:
+    client, script = cluster.client, 'echo "$ETCDCTL_ENDPOINTS"; exec sleep 600'
+    cluster.home.done("service", "add", "shy", "--run", script, "--replicas", "2")
+    try:
+        client.stop(["shy-2"])
+        with tracing(client, Subject("shy", ["n1"], 0.0), lambda _: None):
+            during = client.traces(["shy"])["untraced"]
+        after = client.traces(["shy"])["untraced"]
+        states = [row["state"] for row in client.status()["services"]]
+        direct, proxied, restored = Path(client.logs(["shy-1"])["shy-1"]).read_text().split()
+    finally:
+        cluster.home.done("service", "rm", "shy")
+
+    assert (during, after, states) == ([], ["shy-1", "shy-2"], ["running", "stopped"])
+    assert direct == restored != proxied
+
+
 def test_what_no_key_can_show_is_not_tested(cluster: LiveCluster) -> None:
     cluster.home.done(
         "service", "add", "gate", "--run", f"{WORKER} watches", "--ready", URL, *PROBE
@@ -102,7 +122,7 @@ def test_what_no_key_can_show_is_not_tested(cluster: LiveCluster) -> None:
     finally:
         cluster.home.done("service", "rm", "gate")
 
-    assert ran.returncode == Exit.DONE, ran.stderr
+    assert ran.returncode == Exit.VOID, ran.stderr
     summary = ran.stdout.splitlines()[-1]
     assert summary == "gate: 0 found, 0 not found, 2 not tested (add leads, fresh)"
 
@@ -151,7 +171,7 @@ def test_replay_of_a_failed_python_drill_has_its_assertion(
     edited = cluster.home("drill", "replay", "asserts")
 
     assert (first.returncode, again.returncode) == (Exit.ABORTED, Exit.ABORTED), again.stderr
-    assert "it has a leader" in again.stderr
+    assert "asserts.py:5: AssertionError: it has a leader" in again.stderr
     assert "but not its assertions" in edited.stderr
 
 
@@ -159,7 +179,7 @@ def test_replay_of_a_failed_python_drill_has_its_assertion(
 def test_probe_that_does_not_use_etcd_clears_no_client(cluster: LiveCluster) -> None:
     done = drill(cluster, Case("quorum", None, f"{WORKER} watches"), allowed_s=2.5)
 
-    assert (done.exit_code, done.row["found"], done.row["needs"]) == (Exit.DONE, None, "fresh")
+    assert (done.exit_code, done.row["found"], done.row["needs"]) == (Exit.VOID, None, "fresh")
 
 
 def test_waits_see_a_member_without_a_leader_and_without_the_compaction(

@@ -48,7 +48,7 @@ def find_drill(session: Session, name: str, *, found: bool = False, kube: bool =
     Raises:
         BadDrill: there is no such drill, or its file is wrong.
     """
-    from conclave.tools.drill.library import NAMES, built_in
+    from conclave.tools.drill.library import built_in
     from conclave.tools.drill.library.own import load_found
     from conclave.tools.drill.plan.source import read_source
     from conclave.tools.scenario.plan.file import load_drill
@@ -59,12 +59,17 @@ def find_drill(session: Session, name: str, *, found: bool = False, kube: bool =
             lambda key: session.note(f"{key} is not shown because it is computed at run time"),
         )
         return with_kubernetes(drill, kube)
-    is_file = name.lower().endswith(FILES) or "/" in name
-    if is_file or (name not in NAMES and os.path.isfile(name)):
-        if found:
-            return load_found(Path(name), kubernetes=kube)
-        return load_drill(Path(name), kubernetes=kube)
+    if path := file_of(name):
+        return (load_found if found else load_drill)(path, kubernetes=kube)
     return with_kubernetes(built_in(name), kube)
+
+
+def file_of(name: str) -> Path | None:
+    """Return the file that DRILL names; None = it names a built-in drill."""
+    from conclave.tools.drill.library import NAMES
+
+    is_file = name.lower().endswith(FILES) or "/" in name
+    return Path(name) if is_file or (name not in NAMES and os.path.isfile(name)) else None
 
 
 def find_runnable(session: Session, name: str, *, found: bool = False, kube: bool = False) -> Drill:
@@ -92,12 +97,17 @@ def with_kubernetes(drill: Drill, wanted: bool) -> Drill:
 
 
 def run_all(
-    session: Session, drills: list[Drill], options: Mapping[str, Any], trial: Trial | None = None
+    session: Session,
+    drills: list[Drill],
+    options: Mapping[str, Any],
+    trial: Trial | None = None,
+    file: Path | None = None,
 ) -> None:
     """Run drills on one cluster, and print each report.
 
     Args:
         trial: the run of `conclave drill service` that is replayed.
+        file: that of the drills, for the line of a step that fails.
 
     Raises:
         Failure: a drill did not pass; the worst one decides the exit code.
@@ -106,6 +116,7 @@ def run_all(
     from conclave.tools.drill.run.cluster import open_cluster
     from conclave.tools.drill.run.footprint import footprint, growth_lines
     from conclave.tools.drill.run.weakness import with_checks_of
+    from conclave.tools.scenario.plan.position import locator, nowhere
     from conclave.tools.scenario.run.consent import Consent
     from conclave.tools.scenario.run.secret import naming_variables
 
@@ -117,6 +128,7 @@ def run_all(
         show_plans(session, drills)
         return
     opened: AbstractContextManager[tuple[ClusterClient, Path]]
+    locate = locator(file) if file else nowhere
     target_state, consent = None, Consent.of(options)
     if options.get("target"):
         from conclave.tools.cli.target_run import open_outside
@@ -143,6 +155,7 @@ def run_all(
                     target_state,
                     command_exit,
                     consent=consent,
+                    locate=locate,
                 )
                 for folder, report in with_checks_of(trial, client, runs) if trial else runs:
                     ended.append((folder, report))

@@ -6,6 +6,7 @@ Each drill injects one fault to look for one *weakness*: a typical mistake of et
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -23,7 +24,7 @@ from conclave.tools.drill.library.weakness import ROLLS_BACK, USUAL, WEAKNESSES,
 from conclave.tools.drill.run.batch import with_seed
 from conclave.tools.drill.run.cluster import lock_cluster
 from conclave.tools.drill.run.service_trace import how_to_trace
-from conclave.tools.drill.run.weakness import find_weaknesses, subject_of
+from conclave.tools.drill.run.weakness import find_weaknesses, subject_of, tracing
 from conclave.tools.report.word import short
 from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.scenario.run.consent import Consent
@@ -82,11 +83,16 @@ def drill_service(
         return
     if "restore" in drills:
         session.warn([ROLLS_BACK])
-    untraced = client.traces([service])["untraced"]
-    with lock_cluster(client) as usual, ProgressBar(service, shown=session.draws) as gauge:
+    traces = bool(drills) and not options["no_trace"]
+    with (
+        lock_cluster(client) as usual,
+        tracing(client, subject, session.note) if traces else nullcontext(),
+        ProgressBar(service, shown=session.draws) as gauge,
+    ):
         root: Path = options["report_dir"] or usual
+        untraced = traces and client.traces([service])["untraced"]
         for fault, each in find_weaknesses(
-            client, subject, drills, root, announcer(session, gauge), consent
+            client, subject, drills, root, announcer(session, gauge), consent, traces=traces
         ):
             found[fault] = each
             gauge.move(len(found), len(faults))
@@ -101,7 +107,7 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
     """Print the table of weaknesses, and count the results.
 
     Raises:
-        Failure: a weakness was found, or a drill could not decide.
+        Failure: a weakness was found, a drill could not decide, or none has tested anything.
     """
     rows = [
         {"fault": fault, "weakness": WEAKNESSES[fault].title, **msgspec.to_builtins(each)}
@@ -125,6 +131,13 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
             f"inconclusive results for {', '.join(undecided)}",
             code=Exit.VOID,
             hint=f"conclave drill report {quote(found[undecided[0]].report)}",
+        )
+    if untested == len(found):
+        raise Failure(
+            f"nothing was tested: no drill could reveal a weakness of {service}",
+            code=Exit.VOID,
+            cause=next(iter(found.values())).reason if len(found) == 1 else "",
+            hint="give the service or the cluster what the column IMPACT asks for",
         )
 
 

@@ -6,6 +6,7 @@ DRILL is the name of a built-in drill (`conclave drill ls`) or a file in YAML or
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any
@@ -18,6 +19,7 @@ from conclave.tools.cli.drill_run import (
     complete_report,
     document_of,
     export,
+    file_of,
     find_drill,
     find_runnable,
     report_document,
@@ -262,7 +264,8 @@ def refuse_endpoint_options() -> None:
 @click.option(
     "--endpoints",
     metavar="HOST:PORT,…",
-    help="Run the load and checks against these etcd endpoints, without injecting faults.",
+    help="Run only the load and checks against these etcd endpoints. A drill whose steps do more "
+    "than wait is then inconclusive.",
 )
 @click.option(
     "--for",
@@ -306,6 +309,8 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     Exit codes: 0 passed, 10 over budget, 11 data lost or inconsistent, 12 inconclusive, 13 aborted.
     Faults are always removed at the end.
     """
+    from conclave.tools.scenario.plan.position import naming_lines
+
     if options["target"] and (options["endpoints"] or options["own"]):
         raise click.UsageError("--target cannot be used with --endpoints or --own")
     if not all(prefix and prefix.isprintable() for prefix in options["prefixes"]):
@@ -332,7 +337,9 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     if options["endpoints"] and not options["dry_run"]:
         run_outside(session, drill, options)
     else:
-        run_all(session, [drill] * repeat, options)
+        file = file_of(name)
+        with naming_lines(file) if file else nullcontext():
+            run_all(session, [drill] * repeat, options, file=file)
 
 
 @drill_command.command("chaos", short_help="Inject random faults.")
@@ -421,6 +428,11 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     "longer.",
 )
 @seed_option("random")
+@click.option(
+    "--no-trace",
+    is_flag=True,
+    help="Do not restart the service with a trace for the drills, and without one afterwards.",
+)
 @click.option("--dry-run", is_flag=True, help="Print the drills without running them.")
 @click.option(
     "--report-dir",
@@ -438,7 +450,7 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
     while a watch is disconnected. The final table lists each weakness, its impact on users, and a
     suggested fix. A weakness is "not tested" if none of the service's checks can detect it.
 
-    Exit codes: 0 none found, 10 found, 12 inconclusive.
+    Exit codes: 0 none found, 10 found, 12 inconclusive or nothing tested.
     """
     from conclave.tools.cli.service_drills import drill_service
     from conclave.tools.drill.library.weakness import WEAKNESSES
@@ -582,7 +594,7 @@ def outcome_text(run: Summary) -> str:
 @click.option(
     "--fail",
     is_flag=True,
-    help="Exit with code 10 if a metric is worse in B, or 12 if none can be compared.",
+    help="Exit with code 10 if a metric is worse in B.",
 )
 @pass_session
 def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
@@ -590,7 +602,7 @@ def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
     to give several for one side.
 
     A metric counts as worse only if the change is statistically significant, which requires at
-    least five samples on each side.
+    least five samples on each side. If no metric has that many, the exit code is 12.
     """
     import msgspec
 
@@ -622,6 +634,4 @@ def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
     else:
         cause = "a metric needs at least five samples on each side"
         hint = "add more faults to the drill, or use conclave drill run --repeat 5"
-    if fail:
-        raise Failure("the comparison is inconclusive", code=Exit.VOID, cause=cause, hint=hint)
-    session.note(f"the comparison is inconclusive: {cause}; {hint}")
+    raise Failure("the comparison is inconclusive", code=Exit.VOID, cause=cause, hint=hint)

@@ -12,6 +12,7 @@ from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Report, wr
 from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
 from conclave.tools.scenario.plan.drill import Budget
 from conclave.tools.scenario.plan.service import ServiceBudget
+from conclave.wording import format_compared, same_decimals
 
 INFINITE: Final = inf
 
@@ -86,20 +87,21 @@ def _lines(
     for name, value in figures.items():
         limit = getattr(budget, name)
         if limit is not None:
+            found, bound = _write(name, limit if value in (None, INFINITE) else value or 0, limit)
             yield BudgetLine(
                 name=prefix + name.removesuffix("_ms"),
-                limit=_write(name, limit),
-                found=UNKNOWN if value is None else _write(name, value),
+                limit=bound,
+                found={None: UNKNOWN, INFINITE: "never"}.get(value, found),
                 kept=value is not None and value <= limit,
             )
 
 
-def _write(name: str, value: float) -> str:
-    """Write a value with its unit: `402ms`, `1.5s`, `2`, `0.4%`."""
-    if value == INFINITE:
-        return "never"
+def _write(name: str, value: float, limit: float) -> tuple[str, str]:
+    """Write a value and its limit with the same unit and decimals: `1.41s` and `0.80s`."""
     if name.endswith("_ms"):
-        if value < 10:
-            return f"{value:.2g}ms"
-        return f"{value:.0f}ms" if value < 1_000 else f"{value / 1_000:.4g}s"
-    return f"{100 * value:.3g}%" if name == "failed_max" else f"{value:g}"
+        found, bound = format_compared(value, limit)
+        return found.replace(" ", ""), bound.replace(" ", "")
+    if name == "failed_max":
+        found, bound = same_decimals(100 * value, 100 * limit, 2)
+        return f"{found}%", f"{bound}%"
+    return same_decimals(value, limit, 0)

@@ -9,14 +9,15 @@
 
 A *target* is an etcd that others run. With a target, or after a refused step, aborted wins over
 void. An exceeded budget becomes void if the cluster might have kept it on a machine that is less
-busy. A known cause comes first among the reasons. A run that would pass is void if the command of
-`conclave run` exited before the first fault.
+busy. A known cause comes first among the reasons. A run that would pass is void if it has tested
+nothing.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
+from math import inf
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 import msgspec
@@ -44,6 +45,7 @@ from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.lateness import Lateness, lateness_of
 from conclave.tools.drill.judge.leader_loss import (
     REMOVING,
+    Event,
     leader_losses,
     times_without_leader,
     unexplained_elections,
@@ -77,6 +79,7 @@ from conclave.tools.drill.report.document import (
 from conclave.tools.scenario.measure.rollback import Rollback
 from conclave.tools.scenario.plan.drill import Budget, Steady
 from conclave.tools.scenario.plan.service import ServiceBudget
+from conclave.tools.scenario.plan.step import SHELL_STEPS
 
 STEPS_MAX: Final = 20_000
 """Search steps in addition to one for each revision. Only writes without a known outcome need
@@ -84,6 +87,9 @@ them."""
 INTERRUPTED: Final = "interrupted"
 """The reason of a run that the user interrupted."""
 NOTHING_TESTED: Final = "nothing was tested: the command exited before the first fault"
+NO_FAULT: Final = "nothing was tested: no step injected a fault"
+OTHER_TESTS: Final = SHELL_STEPS | {"compact"}
+"""Steps that test something without being a fault. A command may inject a fault of its own."""
 FINDINGS_MAX: Final = 20
 """Findings shown for each check."""
 SomeBudget = TypeVar("SomeBudget", Budget, ServiceBudget)
@@ -122,8 +128,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     aborted: str = ""
     """Why the steps ended early."""
     refused: bool = False
-    """A step was refused because it can never work, however fast the machine is. Also true if
-    the watchdog ended the steps."""
+    """The steps would have ended early on any machine: the drill has a mistake, or the watchdog
+    ended them."""
     void: str = ""
     """Why no step was executed."""
     slow: bool = False
@@ -134,6 +140,13 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     """As in `Report`."""
     trial: Trial | None = None
     """The weakness that the drill has looked for, if it is one of `conclave drill service`."""
+    without_fault: str = ""
+    """Why the run is void if it has no fault; "" = only its load is to be checked."""
+
+    @property
+    def acting(self) -> list[Injection]:
+        """The executed steps, without the faults that had no effect."""
+        return [each for each in self.injections if not each.idle]
 
 
 class Reason(NamedTuple):
@@ -150,7 +163,7 @@ def judge_run(run: Run, history: History) -> Report:
         history,
         run.recording,
         run.rollbacks,
-        run.injections,
+        run.acting,
         run.events,
         run.endpoints,
         run.services,
@@ -199,11 +212,11 @@ def judge_run(run: Run, history: History) -> Report:
         *(() if certain else aborted),
         *_budget_reasons(report),
     ]
-    reasons = [*_cause_reasons(run, report, reasons), *reasons]
+    reasons = _with_cause(run, report, reasons)
     reasons += _unobserved_faults(run, lateness, report.duration_ms)
     faults, missed = sum(each.harmful for each in run.injections), _faults_after_command(run)
-    if faults and missed == faults:
-        reasons.append(Reason(Outcome.VOID, NOTHING_TESTED))
+    if not (run.void or run.aborted or run.exec_failed) and (why := _nothing_tested(run)):
+        reasons.append(Reason(Outcome.VOID, why))
     elif missed:
         warning = f"the command exited before fault {faults - missed + 1} of {faults}"
         report = replace(report, warnings=(warning, *report.warnings))
@@ -235,10 +248,10 @@ def measure_run(run: Run, history: History, lateness: Lateness | None = None) ->
     recording = run.recording
     ended_ms = recording.at_ms(recording.ended_ns)
     samples = samples_of(history.operations, recording.began_ns, recording.ended_ns)
-    first_ms = phases(run.injections, ended_ms).get("before", (0.0, 0.0))[1]
+    first_ms = phases(run.acting, ended_ms).get("before", (0.0, 0.0))[1]
     stall_ms = stall_of(samples, first_ms)
     services = {name for each in run.services for name in (each.name, *each.replicas)}
-    on_cluster = [each for each in run.injections if {*each.nodes} - services or not each.nodes]
+    on_cluster = [each for each in run.acting if not _spares_cluster(each, services, run.events)]
     losses = leader_losses(on_cluster, run.events)
     # `stall_ms` is the latency that counts as an outage, derived from the p99 before the first
     # fault. While there is no leader, the limit is derived from the median (0.5) instead.
@@ -273,18 +286,44 @@ def measure_run(run: Run, history: History, lateness: Lateness | None = None) ->
         stall_ms=stall_ms,
         injections=run.injections,
         failovers=tuple(
-            failovers_of(samples, windows, run.injections, run.events, ended_ms, losses, lateness)
+            failovers_of(samples, windows, on_cluster, run.events, ended_ms, losses, lateness)
         ),
         unexplained_elections=unexplained,
         windows=tuple(windows),
         operations=count_operations(history),
-        load=tuple(load_of(samples, run.injections, ended_ms, lateness)),
+        load=tuple(load_of(samples, run.acting, ended_ms, lateness)),
         slices=tuple(slices_of(samples, ended_ms)),
         events=run.events,
         logs=run.logs,
         target=run.target,
-        services=tuple(service_results(run.services, run.events, run.injections, ended_ms)),
+        services=tuple(service_results(run.services, run.events, run.acting, ended_ms)),
     )
+
+
+def _spares_cluster(step: Injection, services: Set[str], events: Sequence[Event]) -> bool:
+    """Return whether a step acts only on services and their links. It cannot affect the load."""
+    targets = [
+        event.get("target", "").split(":")
+        for event in events
+        if event["type"] == "fault.set" and event.get("request") == step.request
+    ]
+    on_their_links = bool(targets) and not any(map(services.isdisjoint, targets))
+    return on_their_links or (bool(step.nodes) and {*step.nodes} <= services)
+
+
+def _nothing_tested(run: Run) -> str:
+    """Return why a run whose steps were completed shows nothing; "" = it has tested something."""
+    faults = [each for each in run.injections if each.harmful]
+    # Followers send each other nothing. A cut between them is a test all the same.
+    tests = [each for each in faults if each.took_effect]
+    if not tests and all(each.between_members for each in faults):
+        tests = faults
+    if tests:
+        exited_ms = inf if run.command_exited_ms is None else run.command_exited_ms
+        return NOTHING_TESTED if all(each.at_ms > exited_ms for each in tests) else ""
+    if missed := next((each for each in faults if not each.between_members), None):
+        return f"no fault had any effect (for example, {missed.label})"
+    return "" if any(each.verb in OTHER_TESTS for each in run.injections) else run.without_fault
 
 
 def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
@@ -305,7 +344,7 @@ def _unobserved_faults(run: Run, lateness: Lateness, ended_ms: float) -> Iterato
     """Yield the faults that the probe has missed. If a fault ends a process, the supervisor's
     events show its outage. The effect of any other shows only in requests."""
     limit_ms = run.budget.unavailable_max_ms or ended_ms
-    for fault in (each for each in run.injections if each.harmful and each.verb not in REMOVING):
+    for fault in (each for each in run.acting if each.harmful and each.verb not in REMOVING):
         if lateness.hides(fault.at_ms, fault.ended_ms or ended_ms, limit_ms):
             yield Reason(Outcome.VOID, f"the drill's own clients did not run during {fault.label}")
 
@@ -412,24 +451,27 @@ def _violations(report: Report) -> Iterator[Reason]:
             yield Reason(Outcome.VIOLATED, f"{check.name}: {check.findings[0]}")
 
 
-def _cause_reasons(run: Run, report: Report, reasons: Sequence[Reason]) -> Iterator[Reason]:
-    """Yield a known cause of a broken promise, or of a run that was too slow or was aborted."""
+def _with_cause(run: Run, report: Report, reasons: Sequence[Reason]) -> list[Reason]:
+    """Put a known cause before the reasons. A failed step or a silent service stays the first
+    reason, because nothing shows that a busy machine or a stalled disk caused it."""
     worst = reasons[0].outcome if reasons else Outcome.PASSED
     # A cause outside of the cluster: a busy machine, or another program that killed nodes.
     outside = busy_machine(report.environment) or killed_nodes(report.events)
     stalled = stalled_disks(report.events, report.windows)
     if worst is Outcome.VIOLATED and (replaced := replaced_data(report.events, len(run.rollbacks))):
-        yield Reason(worst, replaced)
-    elif outside and _lacks_answers(run, report, worst):
-        yield Reason(worst, outside)
-    elif worst is Outcome.ABORTED:
+        return [Reason(worst, replaced), *reasons]
+    if outside and _lacks_answers(run, report, worst):
+        cause = Reason(worst, outside)
+        return [cause, *reasons] if worst is Outcome.VOID else [*reasons, cause]
+    if worst is Outcome.ABORTED:
         explained = run.refused or run.aborted == INTERRUPTED or node_cannot_run(report.events)
         if not explained and run.target is None and (outside or stalled):
-            yield Reason(worst, outside or stalled)
-    elif worst is Outcome.BUDGET and outside and _within_scaled_budget(run, report):
-        yield Reason(Outcome.VOID, outside)
-    elif worst is Outcome.BUDGET and stalled:
-        yield Reason(worst, stalled)
+            return [*reasons, Reason(worst, outside or stalled)]
+    if worst is Outcome.BUDGET and outside and _within_scaled_budget(run, report):
+        return [Reason(Outcome.VOID, outside), *reasons]
+    if worst is Outcome.BUDGET and stalled:
+        return [Reason(worst, stalled), *reasons]
+    return list(reasons)
 
 
 def _lacks_answers(run: Run, report: Report, worst: Outcome) -> bool:
@@ -458,17 +500,12 @@ def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
         return iter([Reason(Outcome.VOID, why)])
     texts = [run.void] if run.void else []
     rate, needed = _rate_before(report), run.steady.operations_min
-    when = " before the first fault" if report.injections else ""
+    when = " before the first fault" if any(each.took_effect for each in run.injections) else ""
     if rate < needed and not run.void:
         texts.append(
             f"too little traffic{when}: {rate:.0f} operations per second were "
             f"acknowledged, but {needed:.0f} are needed"
         )
-    faults = [each for each in report.injections if each.harmful]
-    # Followers send each other nothing. A cut between them is a test all the same.
-    missed = [each for each in faults if not each.between_members]
-    if missed and all(each.idle for each in faults):
-        texts.append(f"no fault had any effect (for example, {missed[0].label})")
     if not run.recording.settled:
         texts.append(f"the final state is not known: {run.recording.note}")
     texts += [f"{each.name}: {each.note}" for each in report.checks if each.result == "unknown"]

@@ -26,7 +26,7 @@ from conclave.tools.drill.report.document import (
 )
 from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
 from conclave.tools.scenario.measure.span import ServiceSpan
-from conclave.wording import format_measured
+from conclave.wording import format_compared, format_measured
 
 FAILED_MAX: Final = 0.1
 """Allowed fraction of failed requests. A client that keeps asking a hung member of three fails a
@@ -73,6 +73,8 @@ class Trial(msgspec.Struct, frozen=True):
     """The service passes its probes and writes without etcd."""
     expiries_ms: tuple[float, ...] = ()
     """Moments at which a lease with keys was in its last second, and was not being renewed."""
+    traces: bool = False
+    """The drill has asked for a trace of the service."""
 
 
 class Observation:
@@ -383,7 +385,7 @@ def _costs(
     usual_ms = max((each.p50_ms for each in before), default=0.0)
     p99_ms = max(each.p99_ms for each in struck)
     if p99_ms > usual_ms + WAIT_MAX * seen.subject.allowed_ms:
-        yield f"requests took {format_measured(p99_ms)}, up from {format_measured(usual_ms)}"
+        yield "requests took {}, up from {}".format(*format_compared(p99_ms, usual_ms))
 
 
 def _requests(phases: Sequence[ServicePhase]) -> int:

@@ -23,6 +23,7 @@ import yaml
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import VALIDATE, edit_hint, read_drill
+from conclave.tools.scenario.plan.position import add_position
 from conclave.tools.scenario.plan.step import STEP_TYPES
 from conclave.transport.text_file import BadText, decode_text
 
@@ -41,7 +42,11 @@ def drill_of(function: str, documentation: str, keys: Mapping[str, Any]) -> Dril
     document.pop("faults", None)
     if title := documentation.strip().partition("\n")[0]:
         document.setdefault("title", title)
-    found = read_drill(yaml.safe_dump(document), f"@drill of {function}", {})
+    try:
+        found = read_drill(yaml.safe_dump(document), "@drill", {})
+    except BadDrill as error:  # its line is not one of the user's file
+        text = error.message.removeprefix(f"@drill:{error.data.get('line')}: ")
+        raise BadDrill(f"@drill of {function}: {text}", hint=error.hint) from error
     return msgspec.structs.replace(found, steps=())
 
 
@@ -94,7 +99,11 @@ def read_source(path: Path, on_computed: Callable[[str], None]) -> Drill:
             on_computed(argument.arg or ast.unparse(argument.value))
         else:
             keys |= {argument.arg: value} if argument.arg else value
-    return drill_of(function.name, ast.get_docstring(function) or "", keys)
+    try:
+        return drill_of(function.name, ast.get_docstring(function) or "", keys)
+    except BadDrill as error:
+        add_position(error, path.name, call.lineno)
+        raise
 
 
 def _decorated(tree: ast.Module) -> Iterator[tuple[ast.FunctionDef, ast.Call]]:

@@ -82,19 +82,25 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     nodes: tuple[str, ...]
     """The affected nodes."""
     harmful: bool
-    """Whether the step was a fault."""
+    """Whether the step was a fault. A repair, such as the restart of a dead node, is not."""
     at_ms: float
     """When the step was executed."""
     ended_ms: float | None = None
     """When the fault ended; None = it lasted until the end of the run."""
     idle: bool = False
-    """The fault had no effect: it affected no message, connection, write or failpoint."""
+    """The fault had no effect: it affected no message, connection, write, failpoint or running
+    process. It counts for no metric."""
     between_members: bool = False
     """The fault was active only on links between members."""
     warning: str = ""
     """The connections between services that a partition did not block."""
     request: str = ""
     """The ID of the step's request to the supervisor. The events that it caused have it too."""
+
+    @property
+    def took_effect(self) -> bool:
+        """Whether it is a fault that counts for the metrics and the verdict."""
+        return self.harmful and not self.idle
 
     @property
     def label(self) -> str:
@@ -597,7 +603,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     injections: tuple[Injection, ...] = ()
     """All steps that acted on the cluster."""
     failovers: tuple[Failover, ...] = ()
-    """The impact of each fault."""
+    """The impact of each fault that affected the cluster, and not only a service."""
     unexplained_elections: tuple[Election, ...] = ()
     """The elections during the workload that belong to no fault."""
     windows: tuple[Window, ...] = ()
@@ -631,11 +637,12 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def write_gaps_ms(self) -> list[float]:
         """The outages of writes of the client that fails over. If the run has faults, only those
-        that faults caused."""
+        since the first one."""
+        first_ms = min((each.at_ms for each in self.injections if each.took_effect), default=0.0)
         return [
             window.length_ms
             for window in write_gaps(self.windows)
-            if window.injection is not None or not self.injections
+            if window.injection is not None or window.began_ms >= first_ms
         ]
 
     @property

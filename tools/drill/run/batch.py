@@ -16,6 +16,7 @@ from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.rejudge import save_run
 from conclave.tools.drill.run.runner import OnProgress, objection_of, run_drill
 from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.position import Locate, nowhere
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 
 SEEDS = 1 << 31
@@ -40,13 +41,14 @@ def run_drills(
     command_exit: Path | None = None,
     *,
     consent: Consent = NO_CONSENT,
+    locate: Locate = nowhere,
 ) -> Iterator[tuple[Path, Report]]:
     """Run the drills, and yield each report as soon as it is written.
 
     Args:
         begin: called with each drill. It returns the function that receives the progress.
         target_state: as for `run_drill`. No further drill runs on a target that needs repair.
-        command_exit, consent: as for `run_drill`.
+        command_exit, consent, locate: as for `run_drill`.
 
     Raises:
         ClusterError: as `run_drill`. The folder of that run is deleted.
@@ -62,6 +64,7 @@ def run_drills(
                 target_state,
                 command_exit,
                 consent=consent,
+                locate=locate,
             )
         except BaseException:
             shutil.rmtree(folder)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from math import inf
 from typing import Final
 
 import msgspec
@@ -16,10 +17,9 @@ from conclave.cluster.model.document import Event
 from conclave.tools.check.history import ClockRate
 from conclave.tools.drill.report.document import Injection
 from conclave.tools.scenario.plan.step import (
+    NODE_STARTS,
     Command,
     InjectFault,
-    Link,
-    Partition,
     Pause,
     Slow,
     step_name,
@@ -52,28 +52,34 @@ def injections(
 def _injection(
     number: int, done: DoneStep, events: Sequence[Event], members: Collection[str]
 ) -> Injection:
+    ended_ms = _ended_ms(done, events)
     return Injection(
         number=number,
         verb=step_name(done.step),
         text=text_of(done),
         nodes=done.nodes,
-        harmful=isinstance(done.step, Command) and done.step.harmful,
+        harmful=done.is_fault,
         at_ms=_began_ms(done, events),
-        ended_ms=_ended_ms(done, events),
-        idle=_is_idle(done, events),
+        ended_ms=ended_ms,
+        idle=isinstance(done.step, InjectFault) and _is_idle(done, events, ended_ms),
         between_members=_is_between_members(done, events, members),
         warning=done.warning,
         request=done.request,
     )
 
 
-def _is_idle(done: DoneStep, events: Sequence[Event]) -> bool:
-    """Return whether a step has injected only faults that count their hits, and none had any."""
+def _is_idle(done: DoneStep, events: Sequence[Event], ended_ms: float | None) -> bool:
+    """Return whether a step has found nothing to impair, its nodes were down throughout, or all of
+    its faults count their hits and none had any."""
     own = [event for event in events if event.get("fault") in done.faults]
-    counted = all(event.get("kind") in COUNTED and event["type"] != "fault.hit" for event in own)
-    # These two may find no link that they can impair, and then inject no fault at all.
-    on_links = isinstance(done.step, Link | Partition)
-    return counted and isinstance(done.step, InjectFault) and bool(own or on_links)
+    if not own or any(event["type"] == "fault.hit" for event in own):
+        return not done.faults
+    has_started = any(
+        event["type"] in NODE_STARTS and done.at_ms < event["at_ms"] < (ended_ms or inf)
+        for event in events
+        if event.get("node") in done.nodes
+    )
+    return (done.were_down and not has_started) or all(each.get("kind") in COUNTED for each in own)
 
 
 def _is_between_members(done: DoneStep, events: Sequence[Event], members: Collection[str]) -> bool:

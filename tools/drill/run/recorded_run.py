@@ -108,8 +108,8 @@ class RunResult:
     aborted: str = ""
     """Why the steps ended early; "" = they did not."""
     refused: bool = False
-    """The abort does not depend on the machine's speed: a step was refused as invalid or unsafe,
-    or the watchdog ended the steps."""
+    """The abort does not depend on the machine's speed: the drill has a mistake, or the watchdog
+    ended the steps."""
     exec_failed: str = ""
     down: Mapping[str, str] = field(default_factory=dict)
     """Services that did not answer after all faults had ended, each with the reason."""

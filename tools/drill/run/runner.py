@@ -28,9 +28,9 @@ from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning, Unsafe
+from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, NotRunning, Unsafe
 from conclave.tools.drill.errors import NotSteady
-from conclave.tools.drill.judge.judge import INTERRUPTED
+from conclave.tools.drill.judge.judge import INTERRUPTED, NO_FAULT
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR
 from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.probe import Live, Probe
@@ -40,7 +40,7 @@ from conclave.tools.drill.run.kubernetes import as_started, control_plane, disco
 from conclave.tools.drill.run.leases import await_restored_leases
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
-from conclave.tools.drill.run.script import Script, act_out
+from conclave.tools.drill.run.script import Script, act_out, explain_error
 from conclave.tools.drill.run.service_health import (
     ended_service,
     service_trouble,
@@ -53,8 +53,17 @@ from conclave.tools.drill.run.watchdog import Watchdog
 from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.scenario.errors import BadDrill, ExecFailed, StepFailed
 from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
+from conclave.tools.scenario.plan.position import Locate, nowhere
 from conclave.tools.scenario.plan.service import ServicePlan
-from conclave.tools.scenario.plan.step import Repeat, Step, longest_ms
+from conclave.tools.scenario.plan.step import (
+    Repeat,
+    Sleep,
+    Step,
+    Wait,
+    longest_ms,
+    path_of,
+    single_steps,
+)
 from conclave.tools.scenario.plan.validate import validate_drill
 from conclave.tools.scenario.run.cluster_secrets import secrets_now
 from conclave.tools.scenario.run.cluster_values import ClusterValues
@@ -66,6 +75,7 @@ from conclave.tools.scenario.run.perform import Performer, all_running
 from conclave.tools.scenario.run.secret import hiding_secrets, secrets_of
 from conclave.tools.terminal.view.health_view import state_text
 from conclave.transport.tls import ClientFiles
+from conclave.wording import format_compared
 
 POLL_S = 0.25
 USUAL_S = 10.0
@@ -78,6 +88,10 @@ MARGIN_MS = 10_000.0
 """Faults outlive the longest possible duration of their drill by this time."""
 SCRIPT_MS = 600_000.0
 """The longest duration of a drill in Python. Then, its faults end."""
+NO_STEP = (
+    "the drill was not tested: --endpoints runs none of its steps; use --target for its faults, or "
+    "conclave check --endpoints for the load alone"
+)
 NO_SERVICES: Mapping[str, ServicePlan] = MappingProxyType({})
 OnProgress = Callable[[float, str], None]
 """Receives progress: a time in the report, and a text."""
@@ -92,6 +106,7 @@ def run_drill(
     command_exit: Path | None = None,
     *,
     consent: Consent = NO_CONSENT,
+    locate: Locate = nowhere,
 ) -> tuple[Report, BaseException | None]:
     """Run a drill on a running cluster. The history of its load is written to `directory`.
 
@@ -101,6 +116,7 @@ def run_drill(
         target_state: looks at an etcd that others run, after the drill.
         command_exit: the path of the `ExitFile` of a command that runs beside the drill.
         consent: what the user has agreed to. On the drill's own cluster, it includes data loss.
+        locate: finds the line of a step that fails.
 
     Raises:
         BadDrill: the drill cannot work on this cluster. Nothing was done.
@@ -111,7 +127,8 @@ def run_drill(
     """
     status = client.status()
     names = [node["name"] for node in status["nodes"]]
-    validate_drill(drill, names)
+    has_learners = any(node["role"] == "learner" for node in status["nodes"])
+    validate_drill(drill, names, has_learners=has_learners)
     consent = consent.on(status)
     if lack := consent.lack_for(drill):
         hint = f"to run it on {client.name!r}, add {lack.options}"
@@ -156,10 +173,12 @@ def run_drill(
         for note in stand_in_notes(drill, client):
             say(0.0, f"note: {note}")
         guard = partial(Guardian, client, drill, names, has_new_plane=has_new_plane)
-        result = _run_steps(drill, client, names, recorded.clock, recorded.probe, say, guard)
+        result = _run_steps(
+            drill, client, names, recorded.clock, recorded.probe, say, guard, locate
+        )
         _require_cluster(client)
         say(recorded.clock.now_ms(), "reading the final state")
-        run = recorded.finish(result)
+        run = replace(recorded.finish(result), without_fault=NO_FAULT)
     if target_state is not None:
         run = replace(run, target=target_state())
     if command_exit is not None and (at_ns := exited_ns(command_exit)) is not None:
@@ -180,7 +199,31 @@ def _set_up(drill: Drill, client: ClusterClient, on_progress: OnProgress) -> Non
         performer.perform(drill.setup, Random(drill.seed))  # noqa: S311
     except (ExecFailed, StepFailed) as error:
         hint = error.hint or "fix the drill's 'setup' steps"
-        raise StepFailed(f"setup: {error.message}", hint=hint) from error
+        key = _failed_key(performer, drill.setup, "setup")
+        raise StepFailed(f"setup: {error.message}", hint=hint, data={"key": key}) from error
+
+
+def _failed_key(performer: Performer, steps: Sequence[Step], path: str) -> str:
+    """Return the path of the step that has failed; "" = none has."""
+    return path_of(performer.failed_step.steps[0], steps, path) if performer.failed_step else ""
+
+
+def _explain(error: Exception, drill: Drill, performer: Performer, locate: Locate) -> str:
+    """Return why the steps have ended, with the file and the line."""
+    if isinstance(drill, Script):
+        return explain_error(error, drill.act)
+    text = error.message if isinstance(error, ClusterError) else repr(error)
+    return locate(_failed_key(performer, drill.steps, "steps")) + text
+
+
+def _is_mistake(error: Exception) -> bool:
+    """Return whether the drill is wrong, so that it would fail on any machine."""
+    if not isinstance(error, ClusterError):
+        return True
+    cause = error.__cause__ if isinstance(error, StepFailed) else error
+    if isinstance(cause, NoSuchNode):
+        return cause.data.get("selector") != "leader"  # an election may be under way
+    return isinstance(cause, BadRequest | Unsafe)
 
 
 def _run_steps(
@@ -191,6 +234,7 @@ def _run_steps(
     probe: Probe,
     on_progress: OnProgress,
     guard: Callable[[], Guardian],
+    locate: Locate,
 ) -> RunResult:
     """Execute the steps if the cluster is steady, and then `always`."""
 
@@ -201,13 +245,7 @@ def _run_steps(
     try:
         await_steady(drill.steady, client, probe, drill.services)
     except NotSteady as error:
-        status = client.status()
-        result.void, result.aborted = error.message, objection_of(status)
-        of_service = error.message.partition(": ")[2].startswith("service ")
-        result.slow = all_running(status) and not (
-            of_service or service_trouble(drill.services, status)
-        )
-        return result
+        return _not_steady(drill, client.status(), error.message, locate)
     say("steady")
     result.steady_ms = clock.now_ms()
     steps: tuple[Step, ...] = (Repeat(times=drill.repeat, steps=drill.steps),)
@@ -244,15 +282,11 @@ def _run_steps(
                 else:
                     result.done = performer.perform(steps, Random(drill.seed))  # noqa: S311
         except ExecFailed as error:
-            result.exec_failed = error.message
-            say(f"failed: {error.message}")
+            result.exec_failed = _explain(error, drill, performer, locate)
+            say(f"failed: {result.exec_failed}")
         except Exception as error:  # a drill in Python may raise anything
-            text = error.message if isinstance(error, ClusterError) else repr(error)
-            result.aborted = watchdog.reason or text
-            refusals = BadRequest, Unsafe
-            result.refused = (
-                isinstance(error.__cause__ or error, refusals) or text != result.aborted
-            )
+            result.aborted = watchdog.reason or _explain(error, drill, performer, locate)
+            result.refused = bool(watchdog.reason) or _is_mistake(error)
             say(f"aborted: {result.aborted}")
         except BaseException as error:
             result.aborted, result.interruption = INTERRUPTED, error
@@ -260,7 +294,7 @@ def _run_steps(
         finally:
             performer.stop()
             performer.data.close()
-            last = undo(client, drill.always, names, clock.now_ms, say)
+            last = undo(client, drill.always, names, clock.now_ms, say, locate)
             guardian.dismiss()
     result.done_steps = [*performer.done_steps, *last.done_steps]
     result.aborted = result.aborted or watchdog.reason
@@ -274,6 +308,18 @@ def _run_steps(
         with suppress(NotRunning):  # the caller reports that the cluster has ended
             result.down = silent_services(drill.services, client, clock.supervisor_ms, recovery_ms)
     return result
+
+
+def _not_steady(drill: Drill, status: StatusDocument, why: str, locate: Locate) -> RunResult:
+    """Return the result of a run in which no step was executed."""
+    of_service = why.partition(": ")[2].startswith("service ")
+    slow = all_running(status) and not (of_service or service_trouble(drill.services, status))
+    workload, needed = drill.workload, drill.steady.operations_min
+    sent = workload.rate + workload.linearizable + workload.serializable
+    if slow and sent < needed:  # no machine would be fast enough
+        lack = f"the workload sends {sent:g} operations per second, but 'steady' needs {needed:g}"
+        why, slow = f"{locate('workload') or locate('steady')}{lack}; {why}", False
+    return RunResult(void=why, aborted=objection_of(status), slow=slow)
 
 
 def _heed_target(client: ClusterClient, probe: Probe, probe_lock: Lock) -> str:
@@ -353,7 +399,10 @@ def unsteady_reason(steady: Steady, status: StatusDocument, live: Live) -> str:
         )
     bound_ms, found_ms = steady.write_p99_max_ms, live.write_p99_ms
     if bound_ms is not None and (found_ms is None or found_ms > bound_ms):
-        return f"p99 write latency is {found_ms or 0:.0f} ms, above {bound_ms:g} ms"
+        if found_ms is None:
+            return "no write was acknowledged, so the p99 write latency is not known"
+        found, bound = format_compared(found_ms, bound_ms)
+        return f"p99 write latency is {found}, above {bound}"
     return ""
 
 
@@ -400,7 +449,8 @@ def observe_etcd(
     status: StatusDocument | None = None,
     client: ClusterClient | None = None,
 ) -> Report:
-    """Put load on any etcd for a time, without steps. Others may break it meanwhile.
+    """Put load on any etcd for a time, without steps. Others may break it meanwhile. A drill whose
+    steps do more than wait cannot pass.
 
     Args:
         status: the cluster's status, if conclave runs it.
@@ -415,4 +465,8 @@ def observe_etcd(
         time.sleep(for_ms / 1e3)
         run = recorded.finish(RunResult())
     environment = run.environment | {"endpoints": ", ".join(endpoints)}
-    return judge_recorded(replace(run, environment=environment), directory)
+    has_steps = isinstance(drill, Script) or not all(
+        isinstance(step, Sleep | Wait) for _, step in single_steps(drill.steps, "steps")
+    )
+    run = replace(run, environment=environment, without_fault=NO_STEP if has_steps else "")
+    return judge_recorded(run, directory)

@@ -16,10 +16,13 @@ reported and replayed like one in YAML.
 
 from __future__ import annotations
 
+import inspect
+import linecache
 import os
 import runpy
-from collections.abc import Callable
-from contextlib import suppress
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from hashlib import file_digest
 from pathlib import Path
@@ -30,13 +33,12 @@ import msgspec
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import COMPACTION_HINT
-from conclave.cluster.model.errors import BadRequest, Unsafe
+from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.recovery import Recovery
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.plan.source import (
     HINT,
-    check_encoding,
     declared_faults,
     drill_of,
     not_python,
@@ -46,6 +48,7 @@ from conclave.tools.drill.report.document import ScriptFile
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.data_loss import CONSENT_HINT
 from conclave.tools.scenario.plan.drill import Drill
+from conclave.tools.scenario.plan.position import add_position
 from conclave.tools.scenario.plan.step import STEP_TYPES, Command, DataStep, Recover
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 from conclave.tools.scenario.run.perform import Performer
@@ -55,6 +58,7 @@ from conclave.tools.scenario.run.selectors import (
     has_choices,
     resolve_choices,
 )
+from conclave.tools.terminal.signals import Terminated
 
 Act = Callable[[Cluster, Probe], None]
 
@@ -79,6 +83,11 @@ def drill(**keys: Any) -> Callable[[Act], Script]:
     """
 
     def decorate(act: Act) -> Script:
+        if inspect.iscoroutinefunction(act) or inspect.isgeneratorfunction(act):
+            raise BadDrill(
+                f"@drill of {act.__name__}: a call would not run the function",
+                hint="write it without 'async' and 'yield'",
+            )
         plain = drill_of(act.__name__, act.__doc__ or "", keys)
         faults = declared_faults(act.__name__, keys)
         script = Script(**msgspec.structs.asdict(plain), act=act)
@@ -94,21 +103,63 @@ def load_script(path: Path) -> Script:
         BadDrill: the file cannot be run, or does not define exactly one drill.
     """
     try:
-        scripts = [each for each in runpy.run_path(str(path)).values() if isinstance(each, Script)]
-    except BadDrill:
-        raise
-    except SyntaxError as error:
-        raise not_python(path.read_bytes(), path, error) from error
-    except OSError as error:
-        raise BadDrill(f"cannot read {path}: {error}") from error
+        with _without_exit():
+            names = runpy.run_path(str(path))
     except Exception as error:  # the user's program may raise anything
-        if isinstance(error, ValueError):  # older Pythons raise it for null bytes
-            check_encoding(path.read_bytes(), path)
-        raise BadDrill(f"cannot run {path}: {type(error).__name__}: {error}") from error
+        if not (line := _last_line(error, str(path))):
+            raise _unreadable(path, error) from error
+        hint = error.hint if isinstance(error, ClusterError) else ""
+        mistake = BadDrill(_describe(error, str(path), line), hint=hint)
+        add_position(mistake, path.name, line)
+        raise mistake from error
+    scripts = [each for each in names.values() if isinstance(each, Script)]
     if len(scripts) != 1:
         text = f"{path} must define exactly one drill, found {len(scripts)}"
         raise BadDrill(text, hint=HINT)
     return msgspec.structs.replace(scripts[0], file=script_file(path))
+
+
+def _unreadable(path: Path, error: Exception) -> BadDrill:
+    """Return the error of a file of which no line was executed."""
+    if isinstance(error, OSError):
+        return BadDrill(f"cannot read {path}: {error}")
+    return not_python(path.read_bytes(), path, error)
+
+
+class ScriptExit(Exception):
+    """A drill has raised an exception that is meant to end its process, as `sys.exit` does."""
+
+
+@contextmanager
+def _without_exit() -> Iterator[None]:
+    """Keep the user's code from choosing the command's exit code."""
+    try:
+        yield
+    except (Exception, KeyboardInterrupt, Terminated):
+        raise
+    except BaseException as error:
+        raise ScriptExit(repr(error)).with_traceback(error.__traceback__) from error
+
+
+def explain_error(error: Exception, act: Act) -> str:
+    """Return an exception of a drill's function, with its file and line."""
+    code = inspect.unwrap(act).__code__
+    # A function with the wrong parameters has not begun.
+    line = _last_line(error, code.co_filename) or code.co_firstlineno
+    return f"{Path(code.co_filename).name}:{line}: {_describe(error, code.co_filename, line)}"
+
+
+def _last_line(error: Exception, file: str) -> int:
+    """Return the innermost line of a file in the traceback; 0 = it has none."""
+    frames = traceback.walk_tb(error.__traceback__)
+    return [0, *(line for frame, line in frames if frame.f_code.co_filename == file)][-1]
+
+
+def _describe(error: Exception, file: str, line: int) -> str:
+    if isinstance(error, ClusterError | ScriptExit):
+        return str(error)
+    text = str(error) or linecache.getline(file, line).strip()
+    return f"{type(error).__name__}: {text}"
 
 
 def script_file(path: Path) -> ScriptFile | None:
@@ -155,7 +206,7 @@ class RecordingClient(ClusterClient):
         if recovers:
             self._performer.proceed()
             done = self._performer.record(
-                Recover(), partial(self._performer.data.execute, Recover())
+                Recover(), partial(self._performer.data.execute, Recover()), self.status()
             )
             return {key: done[key] for key in Recovery.__annotations__}
         # The command `restore` is for saved states, unlike the step.
@@ -163,13 +214,13 @@ class RecordingClient(ClusterClient):
             return super().call(method, deadline_ms=deadline_ms, **params)
         self._performer.proceed()
         given = {name: value for name, value in params.items() if value is not None}
-        step = parse_params(method, given, kind)
+        step, status = parse_params(method, given, kind), self.status()
         if has_choices(step):
-            step = resolve_choices(step, candidates(self.status()), self._random)
+            step = resolve_choices(step, candidates(status), self._random)
             given |= {name: getattr(step, name) for name in SELECTORS if name in given}
         sent = step.params(self._performer.lifetime_ms) | given
         send = partial(super().call, method, deadline_ms=deadline_ms, **sent)
-        return self._performer.record(step, send)
+        return self._performer.record(step, send, status)
 
     def _compact(self, revision: int | None) -> int:
         """Compact as a step does, so that the checks know of it."""
@@ -186,4 +237,5 @@ def act_out(script: Script, client: ClusterClient, performer: Performer, probe: 
     cluster.client = RecordingClient(
         client.name, performer, random, client.given_timeout_ms, consent=script.consent
     )
-    script.act(cluster, probe)
+    with _without_exit():
+        script.act(cluster, probe)

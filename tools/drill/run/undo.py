@@ -28,6 +28,7 @@ from conclave.tools.drill.run.kubernetes import leave_control_plane, plane_of
 from conclave.tools.drill.run.services import end_services
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import read_drill, write_drill
+from conclave.tools.scenario.plan.position import Locate, nowhere
 from conclave.tools.scenario.plan.step import Remove, Step
 from conclave.tools.scenario.run.done_step import DoneStep
 from conclave.tools.scenario.run.perform import Performer
@@ -60,15 +61,16 @@ def undo(
     nodes: Collection[str],
     now_ms: Callable[[], float],
     on_progress: Callable[[str], None],
+    locate: Locate = nowhere,
 ) -> UndoResult:
     """Execute each step, whether or not others fail. Then remove nodes that the drill added."""
     performer = Performer(client, now_ms, on_progress, lifetime_ms=0)
     failures = []
-    for step in always:
+    for number, step in enumerate(always):
         try:
             performer.perform([step], Random(0))  # noqa: S311
         except ClusterError as error:
-            failures.append(error.message)
+            failures.append(locate(f"always[{number}]") + error.message)
     try:
         names = [node["name"] for node in client.status()["nodes"]]
         added = [name for name in names if name not in nodes]

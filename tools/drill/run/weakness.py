@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Final
 
@@ -16,7 +16,13 @@ from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import service_rows
-from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
+from conclave.cluster.model.errors import (
+    BadRequest,
+    ClusterError,
+    NoSuchNode,
+    Outdated,
+    WaitTimeout,
+)
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import Finding, verdict
 from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject, cut_off
@@ -28,6 +34,7 @@ from conclave.tools.drill.run.rejudge import save_trial
 from conclave.tools.drill.run.runner import OnProgress
 from conclave.tools.drill.run.service_health import ENDED, replica_rows
 from conclave.tools.drill.run.service_log import lines_around
+from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.step import Link, Step
 from conclave.tools.scenario.run.cluster_secrets import inherited_credentials, secrets_now
@@ -85,8 +92,14 @@ def find_weaknesses(
     root: Path,
     begin: Callable[[Drill], OnProgress],
     consent: Consent,
+    *,
+    traces: bool = False,
 ) -> Iterator[tuple[str, Finding]]:
-    """Run the drills, by the names of their faults, and yield the result of each."""
+    """Run the drills, by the names of their faults, and yield the result of each.
+
+    Args:
+        traces: the caller has entered `tracing`.
+    """
     blind = _depend_on_probes(drills, subject) and _probes_are_blind(client, subject)
     broken = False
     for fault, drill in drills.items():
@@ -98,7 +111,8 @@ def find_weaknesses(
                 client.restart([subject.service])
         last_words = _last_words(client, subject, consent)
         runs = run_drills([drill], client, root, begin, consent=consent)
-        for folder, report, found in _evaluated(client, Trial(fault, subject, blind=blind), runs):
+        trial = Trial(fault, subject, blind=blind, traces=traces)
+        for folder, report, found in _evaluated(client, trial, runs):
             broken = bool(found.found) or any(map(_is_disturbed, report.services))
             yield fault, replace(found, report=handle(folder), log=found.log or last_words)
 
@@ -119,9 +133,46 @@ def with_checks_of(
             f"service {name} no longer has {', '.join(missing)}, which the recorded run checked",
             hint=f"add the service as it was, or: conclave drill service {name} --faults {fault}",
         )
-    blind = _depend_on_probes([fault], subject) and _probes_are_blind(client, subject)
-    for folder, report, _ in _evaluated(client, Trial(fault, subject, blind=blind), runs):
-        yield folder, report
+    with tracing(client, subject, lambda _: None) if recorded.traces else nullcontext():
+        blind = _depend_on_probes([fault], subject) and _probes_are_blind(client, subject)
+        trial = Trial(fault, subject, blind=blind, traces=recorded.traces)
+        for folder, report, _ in _evaluated(client, trial, runs):
+            yield folder, report
+
+
+@contextmanager
+def tracing(client: ClusterClient, subject: Subject, say: Callable[[str], None]) -> Iterator[None]:
+    """Trace a service during the block, where a drill file would by default. Its running replicas
+    are restarted before and after, because they read their endpoints only at their start."""
+    status, changed = client.status(), list[str]()
+    row = service_rows(status)[subject.service]
+    has_certificates = bool(status["tls"] and status["tls"]["cert"])
+    is_part = any(each["name"] in part_names(status) for each in replica_rows(row, status))
+    try:
+        if not (has_certificates or is_part):
+            with suppress(Outdated):
+                changed = client.trace_service(subject.service)
+        if changed:
+            say(f"restarting {subject.service} to trace its requests; --no-trace avoids that")
+            _restart(client, changed)
+            if "leads" in subject.keys:
+                with suppress(WaitTimeout):  # the first drill reports it
+                    # The lease of the previous process may have to expire.
+                    timeout_ms = round(subject.lease_ms + subject.allowed_ms)
+                    client.wait(f"service {subject.service}.leader=running", timeout_ms=timeout_ms)
+        yield
+    finally:
+        with suppress(ClusterError):  # the cluster has ended, or the service does not start
+            for name in changed:
+                client.trace_service(name, trace=False)
+            _restart(client, changed)
+
+
+def _restart(client: ClusterClient, replicas: Collection[str]) -> None:
+    """A replica that has exited stays down, so that the drills can report it."""
+    rows = client.status()["services"] if replicas else ()
+    if names := [it["name"] for it in rows if it["name"] in replicas and it["state"] == "running"]:
+        client.restart(names)
 
 
 def _evaluated(

@@ -22,12 +22,11 @@ import msgspec
 
 from conclave.tools.drill.report.document import Failover, Outcome, Report, ServiceResult
 from conclave.tools.drill.view.claim import measures_outages
-from conclave.tools.drill.view.figure import count_text
 from conclave.tools.drill.view.story import outcome_name
 from conclave.tools.report.word import NONE, plural
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import columns, printable
-from conclave.wording import format_measured
+from conclave.wording import duration_unit
 
 COMPARISON_SCHEMA: Final = "conclave/drill-comparison.v1"
 SEED: Final = 1
@@ -301,19 +300,18 @@ def side_line(letter: str, side: Side) -> str:
 def change_row(change: Change, paint: Paint) -> list[str]:
     """Return the row of a figure. A change that is not significant is marked as such, however
     large."""
+    written = writer(change)
     if change.low is None or change.high is None:
         between, said = NONE, "too few samples"
     else:
-        between = (
-            f"{written(change.low, change.unit, '+')} … {written(change.high, change.unit, '+')}"
-        )
+        between = f"{written(change.low, '+')} … {written(change.high, '+')}"
         said = word(change) if change.seen else "no significant difference"
     return [
         change.name,
-        written(change.a, change.unit),
-        written(change.b, change.unit),
+        written(change.a),
+        written(change.b),
         f"{change.a_count}, {change.b_count}",
-        written(change.change, change.unit, "+"),
+        written(change.change, "+"),
         between,
         paint(said, word_colour(change)),
     ]
@@ -337,9 +335,16 @@ def word_colour(change: Change) -> str:
     return "green" if is_better(change) else "red"
 
 
-def written(value: float, unit: str, sign: str = "") -> str:
-    """Return a value with its unit, and a sign if it is a change."""
-    text = (
-        format_measured(abs(value)) if unit == "ms" else f"{count_text(round(abs(value), 1))}{unit}"
-    )
-    return ("-" if value < 0 else sign if value > 0 else "") + text
+def writer(change: Change) -> Callable[..., str]:
+    """Return a function that writes the values of a row, all with the same unit and decimals. It
+    takes the sign of a positive value too."""
+    unit, scale, decimals = change.unit, 1.0, int(bool(change.a % 1 or change.b % 1))
+    if unit == "ms":
+        name, scale, decimals = duration_unit(change.a, change.b)
+        unit = f" {name}"
+
+    def written(value: float, sign: str = "") -> str:
+        text = f"{abs(value) / scale:.{decimals}f}{unit}"
+        return ("-" if value < 0 else sign if value > 0 else "") + text
+
+    return written

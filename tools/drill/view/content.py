@@ -42,6 +42,7 @@ from conclave.tools.drill.view.figure import (
     bound_words,
     figures,
     lateness_note,
+    limit_text,
     other_budget,
     relation,
     slow_note,
@@ -211,7 +212,7 @@ def perspective(figure: Figure) -> str:
         return "not caused by a fault"
     low, middle, high = figure.over_faults
     usual = "for every fault" if low == high else f"median {figure.write(middle)}"
-    limits = [line.limit for line in figure.budget if "_max" in line.name]
+    limits = [limit_text(line) for line in figure.budget if "_max" in line.name]
     return usual + (f" · budget {limits[0]}" if limits else "")
 
 

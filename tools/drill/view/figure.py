@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
@@ -108,9 +109,19 @@ def relation(line: BudgetLine) -> str:
 
 
 def bound_words(line: BudgetLine) -> str:
-    """Return a limit as text: `max ≤ 1.5s`, or `max 2.2s > 1.5s` if it was exceeded."""
+    """Return a limit as text: `max ≤ 1.50s`, or `max 2.20s > 1.50s` if it was exceeded."""
     which = line.name.removesuffix("_ms").rpartition("_")[2]
-    return f"{which} {line.found} > {line.limit}" if line.exceeded else f"{which} ≤ {line.limit}"
+    if line.exceeded:
+        return f"{which} {line.found} > {line.limit}"
+    return f"{which} ≤ {limit_text(line)}"
+
+
+def limit_text(line: BudgetLine) -> str:
+    """Return a limit that stands beside a table's value. If that value is in milliseconds and the
+    limit in seconds, they have no decimals in common, and `4.000s` becomes `4s`."""
+    return (
+        re.sub(r"\.?0+s$", "s", line.limit) if re.fullmatch(r"0\.\d+s", line.found) else line.limit
+    )
 
 
 def other_budget(report: Report) -> list[BudgetLine]:

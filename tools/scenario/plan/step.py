@@ -45,7 +45,7 @@ class Command(Step, frozen=True, kw_only=True):
     """One call of the management API. The class has the name of the command."""
 
     harmful: ClassVar[bool] = True
-    """Whether the report lists the step as a fault."""
+    """Whether the step can be a fault. `run.done_step` decides whether it was one."""
     duration_field: ClassVar[str] = ""
     """The parameter with the duration of the fault; "" = the command has none."""
     end_events: ClassVar[frozenset[str]] = frozenset()
@@ -347,6 +347,11 @@ def single_steps(steps: Sequence[Step], path: str) -> Iterator[tuple[str, Step]]
             yield from single_steps(inner, f"{place}.steps")
         else:
             yield place, step
+
+
+def path_of(step: Step, steps: Sequence[Step], path: str) -> str:
+    """Return the place of this very step among others, which may equal it."""
+    return next((place for place, each in single_steps(steps, path) if each is step), "")
 
 
 def longest_ms(steps: tuple[Step, ...]) -> float:

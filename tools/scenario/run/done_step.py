@@ -2,14 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
+from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.model.document import NOT_CUT
+from conclave.cluster.management.process_commands import signal_of
+from conclave.cluster.model.document import NOT_CUT, StatusDocument
+from conclave.cluster.model.state import DOWN, State
+from conclave.cluster.process.process import HARMLESS
 from conclave.tools.scenario.plan.file import describe_step
-from conclave.tools.scenario.plan.step import Step, Transfer
+from conclave.tools.scenario.plan.step import (
+    Command,
+    InjectFault,
+    Kill,
+    Restart,
+    Restore,
+    Step,
+    Transfer,
+)
+
+ALL_RUNNING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class DoneStep(msgspec.Struct, frozen=True, kw_only=True):
@@ -25,17 +39,34 @@ class DoneStep(msgspec.Struct, frozen=True, kw_only=True):
     """The last line that a command of the user has printed."""
     warning: str = ""
     request: str = ""
+    is_fault: bool = False
+    """It could cause an outage. A repair, and a command that has changed nothing, could not."""
+    were_down: bool = False
+    """All of its nodes were down before it."""
+
+
+def states_in(status: StatusDocument) -> dict[str, str]:
+    """Return the state of each node and service."""
+    return {row["name"]: row["state"] for row in (*status["nodes"], *status["services"])}
 
 
 def done_step(
-    step: Step, answer: Mapping[str, Any], at_ms: float, returned_ms: float, request: str = ""
+    step: Step,
+    answer: Mapping[str, Any],
+    at_ms: float,
+    returned_ms: float,
+    request: str = "",
+    states: Mapping[str, str] = ALL_RUNNING,
 ) -> DoneStep:
-    """Combine a step with the supervisor's answer."""
+    """Combine a step with the supervisor's answer, and with the states before the step."""
     nodes = answer.get("done", answer.get("resolved"))
     if nodes is None:
         nodes = [answer[name] for name in ("node", "from", "to") if answer.get(name)]
+    if isinstance(step, Transfer) and len({*nodes}) == 1:  # that node led already
+        nodes = []
     faults = tuple(fault["id"] for fault in answer.get("faults", ()))
     names = tuple(dict.fromkeys(nodes))
+    before = [State(states.get(name, State.RUNNING.value)) for name in names]
     return DoneStep(
         step=step,
         nodes=names,
@@ -45,7 +76,22 @@ def done_step(
         output=answer.get("output", ""),
         warning=answer.get("warning", "").partition(NOT_CUT)[2],
         request=request,
+        is_fault=_is_fault(step, before),
+        were_down=bool(before) and {*before} <= DOWN,
     )
+
+
+def _is_fault(step: Step, before: Sequence[State]) -> bool:
+    """Return whether a step could cause an outage, from the states of the nodes that it changed."""
+    match step:
+        case InjectFault() | Restore():  # they also affect a node that starts later
+            return True
+        case Kill() if signal_of(step) in HARMLESS:
+            return False
+        case Restart():
+            return not {*before} <= {*DOWN, State.PAUSED}
+        case _:
+            return isinstance(step, Command) and step.harmful and not {*before} <= DOWN
 
 
 def text_of(done: DoneStep) -> str:

@@ -44,16 +44,19 @@ from conclave.tools.scenario.plan.step import (
     Every,
     Exec,
     Expect,
+    Kill,
     Parallel,
+    Pause,
     Repeat,
     Shell,
     Sleep,
     Step,
+    Stop,
     Wait,
     step_name,
 )
 from conclave.tools.scenario.run.data_steps import DataSteps
-from conclave.tools.scenario.run.done_step import DoneStep, done_step, text_of
+from conclave.tools.scenario.run.done_step import DoneStep, done_step, states_in, text_of
 from conclave.tools.scenario.run.environment import exec_variables
 from conclave.tools.scenario.run.execute import execute_step, last_line, repeat_pauses
 from conclave.tools.scenario.run.selectors import candidates, has_choices, resolve_choices
@@ -118,8 +121,8 @@ class Performer:
         self._began_s = time.monotonic()
         self._deadline_s = self._began_s + lifetime_ms / 1e3
         self._clients_served = clients_served
-        self._term = 0
-        """The term before the last fault."""
+        self._terms = [0]
+        """The term before each fault."""
         self._stopped = Event()
         self._interrupter = Interrupter()
         self.done_steps: list[DoneStep] = []
@@ -212,7 +215,7 @@ class Performer:
                 resolve_choices(step, candidates(status), random) if has_choices(step) else step
             )
             if isinstance(settled, Command):
-                self._do(settled, status)
+                self.record(settled, partial(self._call_with_effect, settled, status), status)
             return settled
 
     def _await_served(self) -> None:
@@ -234,13 +237,17 @@ class Performer:
                 )
             self._sleep(POLL_MS)
 
-    def _do(self, step: Command, status: StatusDocument) -> None:
-        if step.harmful:
-            self._term = status["term"]
-        self.record(step, partial(self._call_with_effect, step, status))
+    def record(
+        self, step: Command, call: Callable[[], dict[str, Any]], status: StatusDocument
+    ) -> dict[str, Any]:
+        """Make the call for a step, record the step, and return the answer.
 
-    def record(self, step: Command, call: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        """Make the call for a step, record the step, and return the answer."""
+        Args:
+            status: the cluster just before the step.
+        """
+        states, term = states_in(status), status["term"]
+        if step.harmful:  # now, because a parallel branch may wait for the new leader
+            self._terms.append(term)
 
         def call_and_note() -> dict[str, Any]:
             at_ms = self.now_ms()
@@ -251,9 +258,12 @@ class Performer:
                 if not self._stopped.is_set():
                     raise
                 if error.data.get("done"):
-                    self._note(done_step(step, error.data, at_ms, self.now_ms(), request))
+                    self._note(done_step(step, error.data, at_ms, self.now_ms(), request, states))
                 raise Stopped(STOPPED) from error
-            self._note(done_step(step, answer, at_ms, self.now_ms(), request))
+            done = done_step(step, answer, at_ms, self.now_ms(), request, states)
+            if step.harmful and not done.is_fault:
+                self._terms.remove(term)
+            self._note(done)
             return answer
 
         must_end = step.harmful or isinstance(step, DataStep)
@@ -264,11 +274,11 @@ class Performer:
         if isinstance(step, DataStep) and not answer.get("done"):
             raise BadRequest("the cluster has not lost its majority", hint="use 'replace' instead")
         if step.must_change and not (answer.get("done") or answer.get("skipped")):
-            rows = {row["name"]: row["state"] for row in (*status["nodes"], *status["services"])}
+            rows = states_in(status)
             states = ", ".join(
                 f"{name} is {rows.get(name, 'unchanged')}" for name in answer["resolved"]
             )
-            raise StepFailed(
+            raise BadRequest(
                 f"the step had no effect: {states or 'no node matches'}",
                 hint="add a 'start' or 'wait' step before this step",
             )
@@ -284,8 +294,12 @@ class Performer:
         return self._cluster.call(step_name(step), **step.params(self.lifetime_ms))
 
     def _note(self, done: DoneStep) -> None:
-        """Record an executed step, unless it had no effect."""
-        if done.nodes or done.faults or not isinstance(done.step, Command) or done.step.harmful:
+        """Record an executed step. Without an effect, a repair is left out, and so is a step that
+        would abort a replay."""
+        needs_effect = isinstance(done.step, Kill | Stop | Pause) or (
+            isinstance(done.step, Command) and not done.step.harmful
+        )
+        if done.nodes or done.faults or not needs_effect:
             self.done_steps.append(done)
             self._on_progress(text_of(done))
 
@@ -295,7 +309,7 @@ class Performer:
             self._await_compacted(timeout_ms)
             return
         if until == NEW_LEADER:
-            waited = self._cluster.wait(f"term>{self._term}", timeout_ms=timeout_ms)
+            waited = self._cluster.wait(f"term>{self._terms[-1]}", timeout_ms=timeout_ms)
             until, timeout_ms = "ready", timeout_ms - round(waited["waited_ms"])
         self._cluster.wait(until, timeout_ms=max(1, timeout_ms), for_ms=round(step.for_ms))
 

@@ -153,7 +153,7 @@ def test_comparison_of_too_few_values_says_that_nothing_is_decided(
 
     shown, gate = run("drill", "compare", "a", "a"), run("drill", "compare", "--fail", "a", "a")
 
-    assert (shown.exit_code, gate.exit_code) == (Exit.DONE, Exit.VOID)
+    assert (shown.exit_code, gate.exit_code) == (Exit.VOID, Exit.VOID)
     for result in (shown, gate):
         assert "a metric needs at least five samples on each side" in result.stderr
 

@@ -31,7 +31,7 @@ TRAP = "trap 'etcdctl put k heard >&2; exit 7' {}; echo hearing; while :; do sle
 SHORT_DRILL = """
 workload: {rate: 50/s, linearizable: 20/s, serializable: 10/s, timeout: 5s}
 steady: {for: 0s, operations_min: 1/s, patience: 1m}
-steps: [heal]
+steps: [exec: "true"]
 """
 
 

@@ -55,10 +55,10 @@ def test_budget_that_no_machine_could_keep_is_broken_on_a_busy_one_too() -> None
     assert (report.exit_code, report.reasons) == (Outcome.BUDGET, (EXCEEDED,))
 
 
-def test_step_that_failed_on_a_busy_machine_names_the_machine() -> None:
+def test_step_that_failed_on_a_busy_machine_is_the_headline() -> None:
     report = judged(aborted="n2 did not come back")
 
-    assert (report.exit_code, report.reasons) == (Outcome.ABORTED, (BUSY, "n2 did not come back"))
+    assert (report.exit_code, report.reasons) == (Outcome.ABORTED, ("n2 did not come back", BUSY))
 
 
 def test_step_that_can_never_work_is_not_explained_by_load() -> None:
@@ -90,7 +90,8 @@ def test_silent_service_fails_the_run_and_the_busy_machine_is_named() -> None:
 
     report, lost = judged(services=silent), judged(lose, services=silent)
 
-    assert (report.exit_code, report.reasons[0]) == (Outcome.VIOLATED, BUSY)
+    assert report.exit_code == Outcome.VIOLATED
+    assert report.reasons == ("service web: no answer within 1000 ms", BUSY)
     assert BUSY not in lost.reasons
 
 

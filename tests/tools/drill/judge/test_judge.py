@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from conclave.tools.drill.judge.budget import budget_lines
 from conclave.tools.drill.judge.judge import NOTHING_TESTED, Run, judge_run
 from conclave.tools.drill.probe import Recording
 from conclave.tools.drill.report.document import (
@@ -17,6 +18,7 @@ from conclave.tools.drill.report.document import (
     decode_report,
     encode_report,
 )
+from conclave.tools.drill.view.figure import bound_words
 from conclave.tools.scenario.plan.drill import Budget, Steady
 from tests.support.drill_report import leader_kill
 from tests.tools.drill.row import fault
@@ -112,11 +114,32 @@ def test_budget_has_units() -> None:
     lines = judge_run(run, stage.history()).budget
 
     assert [(line.name, line.limit, line.kept) for line in lines] == [
-        ("unavailable_max", "1.5s", True),
-        ("recover_max", "250ms", True),
+        ("unavailable_max", "1.50s", True),
+        ("recover_max", "250.0ms", True),
         ("elections_max", "2", True),
-        ("failed_max", "0.5%", True),
+        ("failed_max", "0.50%", True),
     ]
+
+
+@pytest.mark.parametrize(
+    ("found_ms", "limit_ms", "texts"),
+    [
+        (1_412.0, 800.0, ("1.41s", "0.80s", "max 1.41s > 0.80s")),
+        (3_001.0, 3_000.0, ("3.001s", "3.000s", "max 3.001s > 3.000s")),
+        (1_412.0, 10_000.0, ("1.41s", "10.00s", "max ≤ 10.00s")),
+        (48.0, 10_000.0, ("0.048s", "10.000s", "max ≤ 10s")),
+        (402.3, 0.0, ("402ms", "0ms", "max 402ms > 0ms")),
+    ],
+)
+def test_value_and_its_limit_have_the_same_decimals(
+    found_ms: float, limit_ms: float, texts: tuple[str, str, str]
+) -> None:
+    window = Window(client=FAILOVER, kind="write", began_ms=0.0, ended_ms=found_ms, injection=1)
+    report = replace(leader_kill(), windows=(window,))
+
+    (line,) = budget_lines(Budget(unavailable_max_ms=limit_ms), report)
+
+    assert (line.found, line.limit, bound_words(line)) == texts
 
 
 def test_report_survives_its_file() -> None:

@@ -154,9 +154,46 @@ def test_failed_step_aborts_and_undoes(cluster: LiveCluster) -> None:
     ran = run(cluster, "hopeless", LIGHT + steps)
 
     assert ran.returncode == Exit.ABORTED, ran.stdout + ran.stderr
-    assert "wait term>999999 timeout 100ms" in ran.stderr
+    assert "error: hopeless.yaml:5: wait term>999999 timeout 100ms" in ran.stderr
     assert "term>999999" in load_report(folder_of(cluster, "hopeless")).plan  # for a replay
     assert_whole(cluster)
+
+
+def test_python_drill_reports_its_mistake_and_only_real_faults(cluster: LiveCluster) -> None:
+    path = cluster.home.directory / "typo.py"
+    path.write_text(
+        "from conclave import drill\n"
+        "@drill(workload={'rate': '40/s'}, steady={'for': '250ms', 'operations_min': '1/s'})\n"
+        "def typo(cluster, load):\n"
+        "    cluster.kill('n2'); cluster.kill('n2'); cluster.restart('down')\n"
+        "    cluster.no_such_method()\n"
+    )
+
+    ran = cluster.home("drill", "run", str(path))
+    steps = load_report(folder_of(cluster, "typo")).injections
+
+    assert ran.returncode == Exit.ABORTED, ran.stdout + ran.stderr
+    assert "error: typo.py:5: AttributeError" in ran.stderr
+    assert [(each.verb, each.harmful) for each in steps] == [("kill", True), ("restart", False)]
+
+
+def test_timeout_of_a_write_names_only_a_cause_that_was_seen(cluster: LiveCluster) -> None:
+    put = ("kv", "put", "order", "17", "--timeout", "1s")
+    cluster.client.wait("healthy")
+    cluster.client.link(["client-all"], answer="lost", count=1)
+    lost = cluster.home(*put)
+    cluster.client.kill(["n1", "n2"])
+    try:
+        cluster.client.wait("no-leader")
+        refused = cluster.home(*put)
+    finally:
+        cluster.client.heal()
+        cluster.client.start(["down"])
+        cluster.client.wait("converged")
+
+    assert "may or may not have been committed" in lost.stderr
+    assert "leader" not in lost.stderr
+    assert "cause: no leader is available; n1 is down" in refused.stderr
 
 
 def test_drill_runs_on_a_cluster_with_users(cluster: LiveCluster) -> None:
@@ -179,11 +216,11 @@ def test_impossible_drill_is_refused(cluster: LiveCluster) -> None:
     ran = run(cluster, "impossible", "steps: [{kill: n1}, {kill: n9}]")
 
     assert ran.returncode == Exit.USAGE
-    assert "steps[1] kill n9: no node matches 'n9'" in ran.stderr
+    assert "impossible.yaml:1: steps[1] kill n9: no node matches 'n9'" in ran.stderr
     assert cluster.events(since, "node.signalled") == []
 
 
-def test_foreign_etcd_is_judged_without_faults(cluster: LiveCluster) -> None:
+def test_drill_on_endpoints_is_inconclusive_without_its_faults(cluster: LiveCluster) -> None:
     since = cluster.last_event()
     path, reports = written(cluster, "outside", LIGHT + KILL), cluster.home.directory / "reports"
     given = (
@@ -198,7 +235,8 @@ def test_foreign_etcd_is_judged_without_faults(cluster: LiveCluster) -> None:
     ran = cluster.home("drill", "run", path, *given)
     (folder,) = reports.iterdir()
 
-    assert ran.returncode == Exit.DONE, ran.stdout + ran.stderr
+    assert ran.returncode == Exit.VOID, ran.stdout + ran.stderr
+    assert "error: the drill was not tested: --endpoints runs none of its steps" in ran.stderr
     assert load_report(folder).injections == ()
     assert cluster.events(since, "node.signalled") == []
 
@@ -391,7 +429,8 @@ steps: [{{sleep: 10ms}}]
 """
     ran = run(cluster, "setup", LIGHT + text)
 
-    assert ran.returncode == Exit.DONE, ran.stdout + ran.stderr
+    assert ran.returncode == Exit.VOID, ran.stdout + ran.stderr
+    assert "error: nothing was tested: no step injected a fault" in ran.stderr
     assert "setup:" in load_report(folder_of(cluster, "setup")).plan
 
 
@@ -399,5 +438,5 @@ def test_failed_setup_aborts_the_drill_with_its_output(cluster: LiveCluster) -> 
     ran = run(cluster, "unprepared", "setup: [echo no table >&2; false]\nsteps: [{kill: n1}]")
 
     assert ran.returncode == Exit.ABORTED
-    assert "setup: echo no table >&2; false: exit code 1: no table" in ran.stderr
+    assert "unprepared.yaml:1: setup: echo no table >&2; false: exit code 1: no table" in ran.stderr
     assert_whole(cluster)

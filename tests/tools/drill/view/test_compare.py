@@ -11,6 +11,7 @@ from conclave.tools.drill.report.document import Report, ServiceResult
 from conclave.tools.drill.view.compare import (
     Comparison,
     change,
+    change_row,
     compare_reports,
     comparison_lines,
     worsened,
@@ -148,3 +149,17 @@ def test_difference_between_ways_to_lose_a_leader_is_explained() -> None:
     (note,) = compare_reports([leader_kill()], [patient]).notes
 
     assert note.startswith("leader loss: fast vs. etcd; leader failover takes")
+
+
+@pytest.mark.parametrize(
+    ("unit", "a", "b", "cells"),
+    [
+        ("ms", 1_412.0, 650.0, ["1.41 s", "0.65 s", "-0.76 s"]),
+        ("ms", 4.2, 231.0, ["4.2 ms", "231.0 ms", "+226.8 ms"]),
+        ("", 1.0, 1.5, ["1.0", "1.5", "+0.5"]),
+    ],
+)
+def test_both_sides_have_the_same_decimals(unit: str, a: float, b: float, cells: list[str]) -> None:
+    row = change_row(change("metric", unit, [a], [b]), Paint(on=False))
+
+    assert [row[1], row[2], row[4]] == cells

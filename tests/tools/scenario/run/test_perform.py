@@ -23,6 +23,7 @@ from conclave.tools.scenario.plan.step import (
     Partition,
     Pause,
     Repeat,
+    Restart,
     Resume,
     Sleep,
     Start,
@@ -210,3 +211,12 @@ def test_fault_ends_with_its_lifetime(daemon: Daemon) -> None:
 def test_wait_for_compaction_needs_a_compaction(daemon: Daemon) -> None:
     with pytest.raises(StepFailed, match="no earlier step has run a compaction"):
         performer_of(daemon).perform([Wait(until="compacted")], Random(1))
+
+
+def test_restart_of_a_dead_node_does_not_wait_for_another_leader(daemon: Daemon) -> None:
+    performer, elected = performer_of(daemon), Wait(until="new leader", timeout_ms=20_000.0)
+    steps = Kill(nodes=("leader",)), elected, Restart(nodes=("down",)), Restart(nodes=("down",))
+
+    performer.perform((*steps, elected), Random(1))
+
+    assert [done.is_fault for done in performer.done_steps] == [True, False, False]
