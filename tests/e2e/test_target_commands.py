@@ -84,7 +84,7 @@ def test_command_without_effect_aborts_the_drill(operator: Operator) -> None:
     ended = operator.run(path, operator.every_member("pause", "true"))
 
     assert ended.code == Exit.ABORTED
-    assert ended.reasons.startswith("b still responds after its 'pause' command")
+    assert "b still responds after its 'pause' command" in ended.report["reasons"][0]
 
 
 @pytest.mark.long

@@ -123,7 +123,7 @@ def test_refusal_aborts_a_python_drill(operator: Operator) -> None:
     ended = operator.run(operator.script("cluster.clear()"))
 
     assert ended.code == Exit.ABORTED
-    assert ended.reasons.startswith("deleting all keys is not allowed on a target")
+    assert ended.reasons.startswith("mine.py:5: deleting all keys is not allowed on a target")
 
 
 @pytest.mark.parametrize("step", ["exec", "expect"])

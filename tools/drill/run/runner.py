@@ -317,7 +317,7 @@ def _not_steady(drill: Drill, status: StatusDocument, why: str, locate: Locate) 
     workload, needed = drill.workload, drill.steady.operations_min
     sent = workload.rate + workload.linearizable + workload.serializable
     if slow and sent < needed:  # no machine would be fast enough
-        lack = f"the workload sends {sent:g} operations per second, but 'steady' needs {needed:g}"
+        lack = f"the rates of 'workload' add up to {sent:g}/s, but 'steady' needs {needed:g}/s"
         why, slow = f"{locate('workload') or locate('steady')}{lack}; {why}", False
     return RunResult(void=why, aborted=objection_of(status), slow=slow)
 

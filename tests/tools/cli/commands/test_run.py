@@ -148,7 +148,8 @@ def test_run_ends_as_its_command_or_else_as_its_drill(
 
     assert (process.returncode, out) == (expected, "mine\n"), err
     assert "never" in err
-    assert len(list(home.directory.glob("data/conclave/drills/*-never/report.json"))) == 1
+    (path,) = home.directory.glob("data/conclave/drills/*-never")
+    assert load_report(path).reasons[0].startswith("never.yaml:1: the rates of 'workload' add up")
 
 
 def test_command_that_exits_before_the_first_fault_is_not_tested(home: ConclaveHome) -> None:
