@@ -98,8 +98,21 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No scheduled backup has succeeded for two intervals.
+          summary: No scheduled backup has succeeded for two intervals, or changes are not saved.
           next: conclave status; conclave snapshot ls
+      - alert: ConclaveBackupDamaged
+        expr: conclave_backup_verification_problems > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The verification has found a damaged or missing backup.
+          next: conclave snapshot ls
+      - alert: ConclaveBackupUnverified
+        expr: time() - conclave_backup_last_verification_timestamp_seconds > 2 * 86400
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: The backups have not been verified for two days.
+          next: conclave events --type backup.unverified; conclave snapshot verify
       - alert: ConclaveSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[1m])) > 0.1
         for: 1m

@@ -14,6 +14,7 @@ FOLDER = Path(__file__).parents[2] / "docs" / "observability"
 RULES = yaml.safe_load((FOLDER / "alerts.yml").read_text())["groups"][0]["rules"]
 SYNCS = "etcd_disk_wal_fsync_duration_seconds_bucket"
 EXPIRY = "conclave_certificate_expiry_timestamp_seconds"
+VERIFIED = "conclave_backup_last_verification_timestamp_seconds"
 WELL = {
     'up{job="conclave"}': "1x240",
     'conclave_health{state="healthy"}': "1x240",
@@ -30,6 +31,8 @@ WELL = {
     EXPIRY: f"{31 * 86_400}x240",
     "conclave_backup_failing": "0x234 1x6",
     "conclave_backup_overdue": "0x240",
+    "conclave_backup_verification_problems": "0x240",
+    VERIFIED: "-86400x240",
     f'{SYNCS}{{le="0.008"}}': "0+10x240",
     f'{SYNCS}{{le="0.512"}}': "0+10x240",
     f'{SYNCS}{{le="+Inf"}}': "0+10x240",
@@ -65,6 +68,8 @@ CASES: dict[str, tuple[dict[str, str], list[str]]] = {
     "old certificate": ({EXPIRY: f"{29 * 86_400}x240"}, ["CertificateExpiring"]),
     "failing backups": ({"conclave_backup_failing": "1x240"}, ["BackupFailing"]),
     "old backup": ({"conclave_backup_overdue": "1x240"}, ["BackupOverdue"]),
+    "damaged backup": ({"conclave_backup_verification_problems": "1x240"}, ["BackupDamaged"]),
+    "unverified": ({VERIFIED: "-200000x240"}, ["BackupUnverified"]),
     "slow disk": ({f'{SYNCS}{{le="0.008"}}': "0x240"}, ["SlowDisk"]),
     "full": ({"etcd_mvcc_db_total_size_in_bytes": "95x240"}, ["StoreFull"]),
     "near the quota": ({'conclave_node_database_size_bytes{node="n3"}': "85x240"}, ["QuotaNear"]),
