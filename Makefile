@@ -115,7 +115,7 @@ test-languages: compile
 
 ##@ Search for bugs in conclave
 .PHONY: sim sim-coverage sim-determinism sim-mutants
-.PHONY: differential drills busy-kills operations operations-connected
+.PHONY: differential drills busy-kills operations operations-connected operations-backups
 .PHONY: recoveries stalls blind-test fuzz
 
 # The argument is the default number of seeds.
@@ -168,6 +168,11 @@ operations-connected: compile $(or $(ETCD),$(ETCDS))
 		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %) \
 		$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
 
+## operations-backups: Run 100 sequences that restore recorded changes [SEED SEEDS FIRST JOBS ETCD]
+operations-backups: compile etcd
+	$(MODULE) tests.operations --backups --etcd $(SLOW_ETCD) --jobs $(JOBS) \
+		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %)
+
 ## recoveries: Interrupt 100 recoveries of a lost quorum, on both engines [SEEDS]
 recoveries: compile
 	RECOVERY_SEEDS=$(or $(SEEDS),100) $(BIN)/pytest -n 2 tests/e2e/test_recovery_seeds.py
@@ -189,6 +194,7 @@ fuzz: .venv/installed
 
 ##@ Measure
 .PHONY: bench bench-size bench-commands bench-proxy bench-transparency bench-explore soak
+.PHONY: bench-recording host-loss
 
 MEASURE = $(MODULE) tests.bench.interpreter
 BENCH_HEAVY = $(MEASURE) tests.bench.heavy_requests $(ETCD:%=--etcd %)
@@ -233,6 +239,14 @@ bench-explore: compile
 	$(MAKE) -C tests/languages controller-runtime
 	$(MODULE) tests.bench.explore.first_pass $(BASELINE:%=--baseline %)
 	$(MODULE) tests.bench.explore.fields $(BASELINE:%=--baseline %)
+
+## bench-recording: Measure the recording of changes, and their replay [ETCD]
+bench-recording: compile
+	$(MODULE) tests.bench.recording $(ETCD:%=--etcd %)
+
+## host-loss: Lose a host 20 times, and restore it from S3 [RUNS ETCD KUBE_BIN]
+host-loss: compile
+	$(MODULE) tests.bench.host_loss $(RUNS:%=--rounds %) $(ETCD:%=--etcd %)
 
 ## soak: Check that memory levels off in an hour of light load [MINUTES RATE]
 soak: compile

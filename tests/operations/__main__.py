@@ -20,6 +20,7 @@ def main() -> int:
         metavar="DIR",
         help="connect to an external etcd; each seed takes its release from one of the directories",
     )
+    parser.add_argument("--backups", action="store_true", help="restore recorded changes")
     parser.add_argument("--seeds", type=int, default=300, help="number of sequences")
     parser.add_argument("--first", type=int, default=0, help="first seed")
     parser.add_argument("--seed", type=int, nargs="+", help="run these, and print each script")
@@ -30,7 +31,7 @@ def main() -> int:
 
     def passes(seed: int) -> bool:
         began = time.monotonic()
-        kind, etcd = "own", options.etcd or ""
+        kind, etcd = "backups" if options.backups else "own", options.etcd or ""
         if options.connect:
             kind, etcd = "connected", f"{options.connect[seed % len(options.connect)]}/etcd"
         outcome = run_sequence(seed, options.timeout, options.conclave, etcd, kind)
@@ -45,7 +46,7 @@ def main() -> int:
         failed = [str(seed) for seed, has_passed in verdicts if not has_passed]
     sys.stdout.write(f"# {len(seeds) - len(failed)} of {len(seeds)} sequences passed\n")
     if failed:
-        target = "operations-connected" if options.connect else "operations"
+        target = "operations" + "-connected" * bool(options.connect) + "-backups" * options.backups
         sys.stdout.write(f'# to repeat the others: make {target} SEED="{" ".join(failed)}"\n')
     return 1 if failed else 0
 

@@ -1,6 +1,6 @@
 """Runs one sequence inside a sandbox.
 
-python -m tests.operations.machine own|connected SEED TIMEOUT_S ETCD
+python -m tests.operations.machine own|connected|backups SEED TIMEOUT_S ETCD
 """
 
 import signal
@@ -9,6 +9,7 @@ import sys
 from tests.operations.cluster import Cluster
 from tests.operations.connected import steps
 from tests.operations.plan import plan_of
+from tests.operations.recorded import steps as recorded
 from tests.operations.shell import Shell, Violation
 
 TIMEOUTS_MAX = 30
@@ -38,7 +39,9 @@ def main(kind: str, seed: str, timeout_s: str, etcd: str) -> int:
     signal.signal(signal.SIGALRM, give_up)
     signal.alarm(TIMEOUTS_MAX * shell.timeout_s)
     try:
-        {"own": follow, "connected": steps.follow}[kind](int(seed), shell, etcd)
+        {"own": follow, "connected": steps.follow, "backups": recorded.follow}[kind](
+            int(seed), shell, etcd
+        )
     except Violation as violation:
         shell.report(str(violation))
     finally:

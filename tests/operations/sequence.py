@@ -21,7 +21,8 @@ class Outcome(NamedTuple):
 def run_sequence(
     seed: int, timeout_s: int, program: str = PROGRAM, etcd: str = "", kind: str = "own"
 ) -> Outcome:
-    """`kind` is "own" for a cluster that conclave runs, or "connected" for an external `etcd`."""
+    """`kind` is "own" for a cluster that conclave runs, "connected" for an external `etcd`, or
+    "backups"."""
     arguments = [kind, str(seed), str(timeout_s), etcd]
     machine = [sys.executable, "-m", "tests.operations.machine", *arguments]
     ran = subprocess.run(

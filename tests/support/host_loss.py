@@ -14,8 +14,8 @@ def everything(client, revision=0):
     return list(paged(client.page, b"\0", b"\0", revision))
 
 
-def lose_host(home):
-    """Kill all processes of a home's cluster at one moment, and delete its data."""
+def lose_host(home, keep_as=None):
+    """Kill all processes of a home's cluster at one moment, and delete or move its data."""
     supervisor = psutil.Process(home.client().status()["supervisor"]["pid"])
     processes = [supervisor, *supervisor.children(recursive=True)]
     for signal in (psutil.Process.suspend, psutil.Process.kill):
@@ -23,4 +23,8 @@ def lose_host(home):
             with suppress(psutil.NoSuchProcess):
                 signal(each)
     psutil.wait_procs(processes, timeout=5)
-    shutil.rmtree(home.environment["XDG_DATA_HOME"])
+    data = home.environment["XDG_DATA_HOME"]
+    if keep_as:
+        shutil.move(data, keep_as)
+    else:
+        shutil.rmtree(data)

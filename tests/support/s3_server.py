@@ -24,9 +24,9 @@ PARTS = ("master", "volume", "filer", "s3")
 class S3Server:
     """It keeps its objects between `stop` and `start`."""
 
-    def __init__(self, program, directory):
+    def __init__(self, program, directory, first_port):
         self._program, self._directory, self._process = program, directory, None
-        base = free_block(2 * len(PARTS))
+        base = first_port or free_block(2 * len(PARTS))
         self._ports = {part: base + 2 * number for number, part in enumerate(PARTS)}
         self.endpoint = f"http://127.0.0.1:{self._ports['s3']}"
         self.environment = {
@@ -91,9 +91,10 @@ class S3Server:
 
 
 @contextmanager
-def running_s3(directory):
+def running_s3(directory, first_port=0):
     """Without the program, the test is skipped."""
-    server = S3Server(shutil.which("weed") or pytest.skip("weed is not installed"), directory)
+    program = shutil.which("weed") or pytest.skip("weed is not installed")
+    server = S3Server(program, directory, first_port)
     try:
         server.start()
         yield server

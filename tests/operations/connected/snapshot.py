@@ -13,7 +13,7 @@ KEY_FIELD, VALUE_FIELD = 1, 5
 """Of the message mvccpb.KeyValue."""
 
 
-def content_of(snapshot: bytes) -> Content:
+def buckets_of(snapshot: bytes) -> dict[bytes, dict[bytes, bytes]]:
     (page_size,) = unpack_from("<I", snapshot, HEADER + 8)
 
     def pairs_below(data: bytes, page: int) -> Iterator[tuple[bytes, bytes]]:
@@ -31,15 +31,19 @@ def content_of(snapshot: bytes) -> Content:
         return dict(pairs_below(snapshot, root * page_size) if root else pairs_below(header, 16))
 
     meta = max((HEADER, page_size + HEADER), key=lambda at: unpack_from("<Q", snapshot, at + 48))
-    buckets = bucket(snapshot[meta + 16 : meta + 32])
-    changes, keys = bucket(buckets[b"key"]), {}
+    return {name: bucket(each) for name, each in bucket(snapshot[meta + 16 : meta + 32]).items()}
+
+
+def content_of(snapshot: bytes) -> Content:
+    buckets = buckets_of(snapshot)
+    changes, keys = buckets[b"key"], {}
     for revision, message in changes.items():
         fields = fields_of(message)
         if revision[17:] == b"t":  # a tombstone
             keys.pop(fields[KEY_FIELD], None)
         elif fields:  # etcdutl marks a bumped revision with an empty message
             keys[fields[KEY_FIELD]] = fields[VALUE_FIELD]
-    compacted = bucket(buckets[b"meta"]).get(b"scheduledCompactRev", b"")
+    compacted = buckets[b"meta"].get(b"scheduledCompactRev", b"")
     return Content(max(int.from_bytes(each[:8], "big") for each in (*changes, compacted)), keys)
 
 
